@@ -12,13 +12,14 @@ use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use ipnet::IpNet;
+use parking_lot::Mutex;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     task::AbortHandle,
@@ -132,7 +133,7 @@ impl Connections {
 
     /// Number of open connections.
     pub(crate) fn count(&self) -> usize {
-        self.lock().count
+        self.0.table.lock().count
     }
 
     /// Maximum number of open connections.
@@ -154,7 +155,7 @@ impl Connections {
 
     fn register(&self, peer: IpAddr) -> ConnectionGuard {
         let inner = &self.0;
-        let mut table = self.lock();
+        let mut table = self.0.table.lock();
         let id = table.next;
         table.next += 1;
         let is_proxy = is_in_any(peer, &inner.trusted);
@@ -180,10 +181,6 @@ impl Connections {
         table.clients.entry(client).or_default().insert(id, open);
         table.count += 1;
         ConnectionGuard { id, client, activity, permit: None }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -258,7 +255,7 @@ impl ConnectionGuard {
     pub(super) fn task_setter(&self) -> impl FnOnce(AbortHandle) + use<> {
         let (connections, client, id) = (self.activity.connections.clone(), self.client, self.id);
         move |task| {
-            let mut table = connections.lock();
+            let mut table = connections.0.table.lock();
             // The entry is gone if the connection has already ended.
             if let Some(open) = table.clients.get_mut(&client).and_then(|open| open.get_mut(&id)) {
                 open.task = Some(task);
@@ -269,7 +266,7 @@ impl ConnectionGuard {
 
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
-        self.activity.connections.lock().remove(self.client, self.id);
+        self.activity.connections.0.table.lock().remove(self.client, self.id);
     }
 }
 
@@ -319,7 +316,7 @@ mod tests {
     }
 
     fn is_open(connections: &Connections, guard: &ConnectionGuard) -> bool {
-        connections.lock().clients.get(&guard.client).is_some_and(|open| open.contains_key(&guard.id))
+        connections.0.table.lock().clients.get(&guard.client).is_some_and(|open| open.contains_key(&guard.id))
     }
 
     #[test]

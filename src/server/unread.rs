@@ -10,7 +10,7 @@
 
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -21,6 +21,7 @@ use axum::{
 };
 use http_body_util::BodyExt;
 use hyper::body::{Frame, Incoming, SizeHint};
+use parking_lot::Mutex;
 
 use crate::{server::body::BODY_BYTES_MAX, timeout::with_timeout};
 
@@ -44,12 +45,6 @@ struct Rest {
     has_ended: bool,
 }
 
-impl Shared {
-    fn lock(&self) -> MutexGuard<'_, Rest> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl HttpBody for Shared {
     type Data = Bytes;
     type Error = hyper::Error;
@@ -58,19 +53,19 @@ impl HttpBody for Shared {
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        let rest = &mut *self.lock();
+        let rest = &mut *self.0.lock();
         let polled = Pin::new(&mut rest.body).poll_frame(context);
         rest.has_ended |= matches!(polled, Poll::Ready(None));
         polled
     }
 
     fn is_end_stream(&self) -> bool {
-        let rest = self.lock();
+        let rest = self.0.lock();
         rest.has_ended || rest.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.lock().body.size_hint()
+        self.0.lock().body.size_hint()
     }
 }
 

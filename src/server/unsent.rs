@@ -7,13 +7,14 @@
 use std::{
     collections::BTreeMap,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
 
 use axum::body::{Body, Bytes, HttpBody};
 use hyper::body::{Frame, SizeHint};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 /// Maximum time for a client to accept a piece of a response: 64 KiB at 4 kbit/s.
@@ -38,7 +39,7 @@ struct Piece {
 
 impl Drop for Piece {
     fn drop(&mut self) {
-        self.unsent.lock().ready_at.remove(&self.id);
+        self.unsent.0.lock().ready_at.remove(&self.id);
     }
 }
 
@@ -47,7 +48,7 @@ impl Unsent {
     pub(super) async fn stalled(&self, limit: Duration) {
         loop {
             let now = Instant::now();
-            let oldest = self.lock().ready_at.first_key_value().map_or(now, |(_, ready_at)| *ready_at);
+            let oldest = self.0.lock().ready_at.first_key_value().map_or(now, |(_, ready_at)| *ready_at);
             if now.duration_since(oldest) >= limit {
                 return;
             }
@@ -62,15 +63,11 @@ impl Unsent {
     }
 
     fn add(&self) -> Piece {
-        let mut pieces = self.lock();
+        let mut pieces = self.0.lock();
         let id = pieces.next;
         pieces.next += 1;
         pieces.ready_at.insert(id, Instant::now());
         Piece { id, unsent: self.clone() }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Pieces> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -162,7 +159,7 @@ mod tests {
     async fn a_response_that_the_client_accepts_does_not_stall() {
         let (unsent, response) = exchange(1_024).await;
         assert_eq!(response.into_body().collect().await.expect("it is complete").to_bytes(), "four");
-        while !unsent.lock().ready_at.is_empty() {
+        while !unsent.0.lock().ready_at.is_empty() {
             tokio::task::yield_now().await;
         }
         let stalled = timeout(Duration::from_millis(20), unsent.stalled(Duration::from_millis(5))).await;

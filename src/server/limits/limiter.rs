@@ -1,11 +1,6 @@
 //! A rate limit with a separate state per key.
 
-use std::{
-    hash::Hash,
-    num::NonZeroU32,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{hash::Hash, num::NonZeroU32, time::Duration};
 
 use axum::http::{HeaderName, HeaderValue, header};
 use governor::{
@@ -14,6 +9,7 @@ use governor::{
     middleware::NoOpMiddleware,
     state::keyed::HashMapStateStore,
 };
+use parking_lot::Mutex;
 
 use crate::server::problems::Problem;
 
@@ -68,7 +64,7 @@ impl<K: Clone + Eq + Hash, C: Clock> Limiter<K, C> {
     }
 
     fn shrink(&self, now: C::Instant) {
-        let mut last_shrink = self.last_shrink.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_shrink = self.last_shrink.lock();
         if Duration::from(now.duration_since(*last_shrink)) >= SHRINK_INTERVAL {
             *last_shrink = now;
             drop(last_shrink);

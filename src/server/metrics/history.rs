@@ -3,12 +3,9 @@
 //! The console plots them, so operators see what happened before they opened it. They are only in
 //! memory. Use Prometheus for longer periods.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, MutexGuard},
-    time::Duration,
-};
+use std::{collections::VecDeque, time::Duration};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -45,12 +42,12 @@ pub(crate) struct MetricsHistory(Mutex<VecDeque<MetricsSample>>);
 impl MetricsHistory {
     /// Returns the latest sample.
     pub(crate) fn latest(&self) -> Option<MetricsSample> {
-        self.lock().back().copied()
+        self.0.lock().back().copied()
     }
 
     /// Returns all samples, oldest first.
     pub(crate) fn samples(&self) -> Vec<MetricsSample> {
-        self.lock().iter().copied().collect()
+        self.0.lock().iter().copied().collect()
     }
 
     /// Adds a sample every few seconds. Never returns.
@@ -79,15 +76,11 @@ impl MetricsHistory {
     }
 
     fn add(&self, sample: MetricsSample) {
-        let mut samples = self.lock();
+        let mut samples = self.0.lock();
         if samples.len() >= SAMPLES_MAX {
             samples.pop_front();
         }
         samples.push_back(sample);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<MetricsSample>> {
-        self.0.lock().expect("no thread panics while it holds the lock")
     }
 }
 
