@@ -24,6 +24,7 @@ pub mod routes;
 mod sdk;
 pub mod server;
 pub mod store;
+mod throttle;
 mod timeout;
 pub mod transport;
 mod turns;

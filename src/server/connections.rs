@@ -29,6 +29,7 @@ use tokio::{
 use crate::{
     node::Counter,
     server::client_network::{ClientNetwork, is_in_any},
+    throttle::Throttle,
 };
 
 /// Maximum number of open connections, if the process may open as many files. Beyond it, a new one
@@ -76,7 +77,7 @@ struct Table {
     next: u64,
     count: usize,
     clients: BTreeMap<Client, BTreeMap<u64, OpenConnection>>,
-    logged: Option<Instant>,
+    log: Throttle,
 }
 
 #[derive(Debug)]
@@ -214,8 +215,7 @@ impl Table {
             task.abort();
         }
         counter.add(1);
-        if self.logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
-            self.logged = Some(Instant::now());
+        if self.log.is_due(LOG_INTERVAL) {
             let (address, closed) = (client.address(), counter.total());
             tracing::warn!(limit, address, closed, "connection limit reached: closing quiet connections");
         }

@@ -80,8 +80,8 @@ async fn handle_request(
     app.metrics.responses.record(pattern.as_ref(), status, reason);
     app.metrics.latency.record(route.purpose, status, duration);
     let may_take_long = route.purpose == Purpose::Operate;
-    let last_slow = if may_take_long { None } else { Some(&app.metrics.last_slow_request) };
-    let request_id = logged.finish(pattern.as_ref(), status, duration, last_slow);
+    let slow_log = if may_take_long { None } else { Some(&app.metrics.slow_log) };
+    let request_id = logged.finish(pattern.as_ref(), status, duration, slow_log);
     response.headers_mut().insert(REQUEST_ID, request_id);
     if response.status() == StatusCode::TOO_MANY_REQUESTS {
         let delay = rand::rng().random_range(REJECT_DELAY / 2..REJECT_DELAY * 3 / 2);

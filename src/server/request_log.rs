@@ -10,8 +10,6 @@ use axum::{
     extract::{MatchedPath, Request},
     http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri},
 };
-use parking_lot::Mutex;
-use tokio::time::Instant;
 use tracing::{Span, field::display};
 
 use crate::{
@@ -20,6 +18,7 @@ use crate::{
         auth::{RequestAuth, Subject},
         client_network::ClientNetwork,
     },
+    throttle::Throttle,
 };
 
 /// The header that load balancers use for the id of a request.
@@ -57,14 +56,14 @@ impl LoggedRequest {
         tracing::error_span!("request", request_id = self.id())
     }
 
-    /// Logs the request, and returns its id for the response. Without `last_slow`, it may take
+    /// Logs the request, and returns its id for the response. Without `slow_log`, it may take
     /// long.
     pub(super) fn finish(
         self,
         pattern: Option<&MatchedPath>,
         status: StatusCode,
         duration: Duration,
-        last_slow: Option<&Mutex<Option<Instant>>>,
+        slow_log: Option<&Throttle>,
     ) -> HeaderValue {
         let pattern = pattern.map_or("", MatchedPath::as_str);
         let (request_id, status, ms) = (self.id(), status.as_u16(), to_ms(duration));
@@ -74,7 +73,7 @@ impl LoggedRequest {
         if is_command || self.method == Method::DELETE {
             tracing::debug!(target: "audit", request_id, method, path, status, client, caller = self.caller());
         }
-        if duration >= SLOW && last_slow.is_some_and(is_due) {
+        if duration >= SLOW && slow_log.is_some_and(|log| log.is_due(SLOW_INTERVAL)) {
             tracing::warn!(request_id, method, route = pattern, status, ms, "slow request");
         }
         self.id
@@ -90,16 +89,6 @@ impl LoggedRequest {
             Subject::Token(name) | Subject::Key(name) => Some(name),
         }
     }
-}
-
-/// Whether to log another slow request. Records the time if so.
-fn is_due(last_slow: &Mutex<Option<Instant>>) -> bool {
-    let mut last = last_slow.lock();
-    if last.is_some_and(|last| last.elapsed() < SLOW_INTERVAL) {
-        return false;
-    }
-    *last = Some(Instant::now());
-    true
 }
 
 fn request_id(headers: &HeaderMap) -> HeaderValue {

@@ -16,6 +16,7 @@ use tracing::field::display;
 use crate::{
     crdt::{Origin, ReplicaId},
     membership::{MEMBERS_MAX, MemberUpdate, Members},
+    throttle::Throttle,
     transport::{
         CloseReason, Link, LinkId, LinkRejection, NodeName, PeerAddress, PeerHello, TransportOptions,
     },
@@ -97,8 +98,8 @@ pub(super) struct Peers {
     pub(super) members: watch::Sender<Members>,
     /// Each change wakes the tasks that wait for the end of a link.
     pub(super) entries: watch::Sender<Entries>,
-    /// When the log last had an error of an unknown peer. Anybody can cause them.
-    last_unknown_error: Mutex<Option<Instant>>,
+    /// Limits the errors of unknown peers in the log. Any host can cause them.
+    unknown_error_log: Throttle,
     /// The last errors at addresses of the `join` list, until a node answers there.
     join_errors: Mutex<BTreeMap<String, CloseReason>>,
 }
@@ -133,7 +134,7 @@ impl Peers {
             configured: options.peers.clone(),
             members: watch::Sender::new(members),
             entries: watch::Sender::default(),
-            last_unknown_error: Mutex::default(),
+            unknown_error_log: Throttle::default(),
             join_errors: Mutex::default(),
         };
         peers.update_entries();
@@ -301,7 +302,7 @@ impl Peers {
                 entry.refusal = reason.is_refusal().then(|| text.clone());
                 entry.status.last_error.replace(text.clone()) == Some(text)
             }),
-            None => self.had_unknown_error(),
+            None => !self.unknown_error_log.is_due(UNKNOWN_ERROR_INTERVAL),
         };
         let (peer, address) = (name.as_ref().map(display), address.map(display));
         if is_repeated {
@@ -322,16 +323,6 @@ impl Peers {
             }
         }
         None
-    }
-
-    /// Whether the log had an error of an unknown peer recently. If not, it gets one now.
-    fn had_unknown_error(&self) -> bool {
-        let mut last = self.last_unknown_error.lock();
-        let is_recent = last.is_some_and(|at| at.elapsed() < UNKNOWN_ERROR_INTERVAL);
-        if !is_recent {
-            *last = Some(Instant::now());
-        }
-        is_recent
     }
 
     pub(super) fn close_all(&self, reason: &CloseReason) {

@@ -4,8 +4,7 @@ mod history;
 mod latency;
 mod requests;
 
-use parking_lot::Mutex;
-use tokio::time::Instant;
+use crate::throttle::Throttle;
 
 pub(crate) use history::{MetricsHistory, MetricsSample, SAMPLE_INTERVAL};
 pub(crate) use latency::RequestLatency;
@@ -16,7 +15,7 @@ pub(crate) use requests::ResponseCounts;
 pub(crate) struct RequestMetrics {
     pub(crate) latency: RequestLatency,
     pub(crate) responses: ResponseCounts,
-    /// When the log last had a slow request.
-    pub(in crate::server) last_slow_request: Mutex<Option<Instant>>,
+    /// Limits the slow requests in the log.
+    pub(in crate::server) slow_log: Throttle,
     pub(crate) history: MetricsHistory,
 }
