@@ -14,6 +14,7 @@ use axum::{
     },
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -184,7 +185,7 @@ fn view((key, register): &(Key, Register)) -> ShardRegisterView {
         slot: slot_name(key.slot),
         time_ms: register.stamp.time.as_ms(),
         counter: register.stamp.counter,
-        writer: format_id(register.stamp.writer),
+        writer: HEXLOWER.encode(&register.stamp.writer),
         origin: register.dot.origin.to_string(),
         version: register.dot.version.as_u64(),
         checksum: format!("{:016x}", register.checksum),
@@ -197,9 +198,5 @@ fn slot_name(slot: Slot) -> String {
         Some(kind) => kind.as_str().to_owned(),
         None => format!("kind {}", slot.kind),
     };
-    if slot.id == [0; 16] { kind } else { format!("{kind} {}", format_id(slot.id)) }
-}
-
-fn format_id(bytes: [u8; 16]) -> String {
-    format!("{:032x}", u128::from_be_bytes(bytes))
+    if slot.id == [0; 16] { kind } else { format!("{kind} {}", HEXLOWER.encode(&slot.id)) }
 }

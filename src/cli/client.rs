@@ -1,8 +1,7 @@
 //! HTTP client for commands that talk to running nodes.
 
 use std::{
-    fmt::{self, Write as _},
-    fs,
+    fmt, fs,
     path::{Path, PathBuf},
     slice,
     str::FromStr,
@@ -13,6 +12,7 @@ use std::{
 use anyhow::{Context, anyhow, bail, ensure};
 use axum::http::{StatusCode, Uri, header};
 use clap::Args;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use playmark::server::{PROBLEMS, tls};
 use serde::{Deserialize, de::DeserializeOwned};
 use ureq::{Agent, Body, RequestBuilder, http::Response, tls::TlsConfig};
@@ -236,15 +236,7 @@ pub(super) fn run_parallel<T: Send, R: Send>(
 
 /// Encodes an id as a segment of a path.
 pub(super) fn encode_path(id: &str) -> String {
-    let mut segment = String::new();
-    for byte in id.bytes() {
-        if byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_' {
-            segment.push(byte.into());
-        } else {
-            let _ = write!(segment, "%{byte:02X}");
-        }
-    }
-    segment
+    utf8_percent_encode(id, NON_ALPHANUMERIC).to_string()
 }
 
 /// The part of an error document that is for people.

@@ -5,6 +5,7 @@
 
 use std::{fs, path::Path, sync::Arc};
 
+use data_encoding::HEXLOWER_PERMISSIVE;
 use quick_cache::{Weighter, sync::Cache};
 
 use crate::{
@@ -85,7 +86,7 @@ impl Verifier {
 fn parse_secrets(text: &str) -> Result<TokenKeys, String> {
     let mut keys: Option<TokenKeys> = None;
     for line in text.split_whitespace() {
-        let secret = from_hex(line).ok_or_else(|| {
+        let secret = HEXLOWER_PERMISSIVE.decode(line.as_bytes()).map_err(|_| {
             format!(
                 "expected one secret per line, with at least {SECRET_BYTES_MIN} bytes in hexadecimal digits"
             )
@@ -96,13 +97,6 @@ fn parse_secrets(text: &str) -> Result<TokenKeys, String> {
         }
     }
     keys.ok_or_else(|| "it is empty".to_owned())
-}
-
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    if !text.len().is_multiple_of(2) || !text.is_ascii() {
-        return None;
-    }
-    (0..text.len()).step_by(2).map(|index| u8::from_str_radix(&text[index..index + 2], 16).ok()).collect()
 }
 
 /// Weighs a token by its memory, with its claims.

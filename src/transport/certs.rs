@@ -16,6 +16,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use data_encoding::HEXLOWER;
 use rand::{TryRngCore, rngs::OsRng};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -179,7 +180,7 @@ fn invalid_ca(path: &Path, error: &(impl ToString + ?Sized)) -> CertsError {
 fn random_hex(bytes: usize) -> String {
     let mut random = vec![0_u8; bytes];
     OsRng.try_fill_bytes(&mut random).expect("the system gives random bytes");
-    random.iter().fold(String::new(), |hex, byte| hex + &format!("{byte:02x}"))
+    HEXLOWER.encode(&random)
 }
 
 fn check_none_exist(paths: &[&Path]) -> Result<(), CertsError> {

@@ -2,6 +2,7 @@
 
 use std::{fs, path::Path};
 
+use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
 use crate::file_watch::Reloaded;
@@ -23,8 +24,7 @@ pub(super) fn watch<T: Send + Sync + 'static>(
 
 /// Tells two versions of a file apart, without revealing it.
 pub(super) fn fingerprint(content: &[u8]) -> String {
-    let digest = Sha256::digest(content.trim_ascii_end());
-    format!("{:02x}{:02x}{:02x}{:02x}", digest[0], digest[1], digest[2], digest[3])
+    HEXLOWER.encode(&Sha256::digest(content.trim_ascii_end())[..4])
 }
 
 fn read<T>(path: &Path, parse: fn(&[u8]) -> Result<T, String>) -> Result<T, String> {

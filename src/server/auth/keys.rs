@@ -13,6 +13,7 @@
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
@@ -48,7 +49,7 @@ impl NewKey {
     /// Creates a key from 256 random bits.
     pub fn from_random(bits: [u8; HASH_BYTES]) -> Self {
         let key = format!("{KEY_PREFIX}{}", URL_SAFE_NO_PAD.encode(bits));
-        let sha256 = hash(&key).iter().fold(String::new(), |hex, byte| hex + &format!("{byte:02x}"));
+        let sha256 = HEXLOWER.encode(&hash(&key));
         Self { key, sha256 }
     }
 }
@@ -121,7 +122,8 @@ impl KeyEntry {
         if !has_valid_length || self.name.chars().any(char::is_control) {
             return Err(format!("a name must have 1 to {NAME_CHARS_MAX} characters"));
         }
-        let hash = from_hex(&self.sha256).ok_or("`sha256` must be 64 hexadecimal digits")?;
+        let bytes = HEXLOWER_PERMISSIVE.decode(self.sha256.as_bytes()).unwrap_or_default();
+        let hash = bytes.try_into().map_err(|_| "`sha256` must be 64 hexadecimal digits")?;
         let mut scopes = BTreeSet::new();
         for name in &self.scopes {
             let Some(scope) = Scope::parse(name) else {
@@ -141,18 +143,6 @@ impl KeyEntry {
 
 fn hash(key: &str) -> [u8; HASH_BYTES] {
     Sha256::digest(key.as_bytes()).into()
-}
-
-fn from_hex(text: &str) -> Option<[u8; HASH_BYTES]> {
-    let digits = text.as_bytes();
-    if digits.len() != 2 * HASH_BYTES || !digits.iter().all(u8::is_ascii_hexdigit) {
-        return None;
-    }
-    let mut bytes = [0; HASH_BYTES];
-    for (byte, start) in bytes.iter_mut().zip((0..).step_by(2)) {
-        *byte = u8::from_str_radix(&text[start..start + 2], 16).ok()?;
-    }
-    Some(bytes)
 }
 
 #[cfg(test)]

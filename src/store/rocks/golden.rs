@@ -5,6 +5,7 @@
 
 use std::{fmt::Write, fs};
 
+use data_encoding::HEXLOWER;
 use rocksdb::IteratorMode;
 use tempfile::TempDir;
 
@@ -49,7 +50,7 @@ fn store_writes_the_recorded_bytes() {
     for family in Family::ALL {
         for entry in store.reader.db().iterator_cf(store.reader.family(family), IteratorMode::Start) {
             let (key, value) = entry.expect("it was just written");
-            writeln!(lines, "{} {} = {}", family.name(), encode_hex(&key), encode_hex(&value))
+            writeln!(lines, "{} {} = {}", family.name(), HEXLOWER.encode(&key), HEXLOWER.encode(&value))
                 .expect("writing to a string cannot fail");
         }
     }
@@ -65,11 +66,8 @@ fn store_reads_the_recorded_bytes() {
         let (family_and_key, value) = line.split_once(" = ").expect("a key and a value");
         let (family, key) = family_and_key.split_once(' ').expect("a family and a key");
         let family = store.reader.db().cf_handle(family).expect("its name is known");
-        store
-            .reader
-            .db()
-            .put_cf(family, decode_hex(key), decode_hex(value))
-            .expect("the disk can be written");
+        let [key, value] = [key, value].map(|hex| HEXLOWER.decode(hex.as_bytes()).expect("digits"));
+        store.reader.db().put_cf(family, key, value).expect("the disk can be written");
     }
     drop(store);
     fs::write(directory.path().join("FORMAT"), FORMAT).expect("the file can be written");
@@ -86,18 +84,4 @@ fn store_reads_the_recorded_bytes() {
     for (name, value) in metadata {
         assert_eq!(store.metadata(&name).expect("it is read"), Some(value));
     }
-}
-
-/// Encodes bytes as hexadecimal text.
-fn encode_hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("writing to a string cannot fail");
-        text
-    })
-}
-
-/// Decodes hexadecimal text.
-fn decode_hex(hex: &str) -> Vec<u8> {
-    let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("two digits");
-    (0..hex.len()).step_by(2).map(byte).collect()
 }
