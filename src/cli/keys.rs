@@ -3,7 +3,7 @@
 use anyhow::anyhow;
 use playmark::{
     node::identity,
-    server::auth::{NewKey, Profiles, Scope},
+    server::auth::{NewKey, Profiles},
 };
 
 use super::{Failure, KeysCommand};
@@ -27,10 +27,4 @@ pub(super) fn run(command: KeysCommand) -> Result<(), Failure> {
     println!("scopes = {}", toml::Value::from(scopes));
     println!("profiles = {}", toml::Value::from(profile));
     Ok(())
-}
-
-/// Parses a scope from the command line.
-pub(super) fn parse_scope(name: &str) -> Result<Scope, String> {
-    let all = Scope::ALL.map(Scope::as_str).join(", ");
-    Scope::parse(name).ok_or_else(|| format!("expected one of {all}"))
 }

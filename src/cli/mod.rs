@@ -120,7 +120,7 @@ enum KeysCommand {
         #[arg(long)]
         name: String,
         /// Scope of the key: play, read, write, events or admin. Repeatable.
-        #[arg(long, required = true, value_parser = keys::parse_scope)]
+        #[arg(long, required = true, value_parser = Scope::parse)]
         scope: Vec<Scope>,
         /// Profile that the key may access, or "*" for all. Repeatable.
         #[arg(long)]

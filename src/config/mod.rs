@@ -11,7 +11,6 @@ mod reader;
 mod replication;
 
 use std::{
-    fmt,
     ops::RangeInclusive,
     path::{Path, PathBuf},
     time::Duration,
@@ -271,7 +270,8 @@ fn section(key: &str) -> &str {
 }
 
 /// All problems of a configuration, one per line. An operator must fix them.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{}", problems.join("\n"))]
 pub struct ConfigError {
     /// Each problem names its key and a remedy.
     pub problems: Vec<String>,
@@ -282,14 +282,6 @@ impl ConfigError {
         Self { problems: vec![problem] }
     }
 }
-
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.problems.join("\n"))
-    }
-}
-
-impl std::error::Error for ConfigError {}
 
 #[cfg(test)]
 mod tests {

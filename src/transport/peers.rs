@@ -53,7 +53,8 @@ pub struct PeerStatus {
 }
 
 /// State of the link with a peer.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum PeerState {
     /// A link is up.
     Up,
@@ -65,12 +66,8 @@ pub enum PeerState {
 
 impl PeerState {
     /// The name in the API.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Up => "up",
-            Self::Dialing => "dialing",
-            Self::Down => "down",
-        }
+    pub fn as_str(self) -> &'static str {
+        self.into()
     }
 }
 

@@ -206,7 +206,7 @@ impl Rules {
         Ok(Credential {
             subject: Subject::Token(claims.sub.into()),
             // Ignores unknown scopes, which the issuer grants for other services.
-            scopes: claims.scope.split(' ').filter_map(Scope::parse).collect(),
+            scopes: claims.scope.split(' ').flat_map(Scope::parse).collect(),
             profiles: profiles.map_err(|_| invalid_credential("its `profiles` are not valid ids"))?,
         })
     }

@@ -124,14 +124,7 @@ impl KeyEntry {
         }
         let bytes = HEXLOWER_PERMISSIVE.decode(self.sha256.as_bytes()).unwrap_or_default();
         let hash = bytes.try_into().map_err(|_| "`sha256` must be 64 hexadecimal digits")?;
-        let mut scopes = BTreeSet::new();
-        for name in &self.scopes {
-            let Some(scope) = Scope::parse(name) else {
-                let all = Scope::ALL.map(Scope::as_str).join(", ");
-                return Err(format!("\"{name}\" is not a scope; use {all}"));
-            };
-            scopes.insert(scope);
-        }
+        let scopes = self.scopes.iter().map(|name| Scope::parse(name)).collect::<Result<_, _>>()?;
         let credential = Credential {
             subject: Subject::Key(self.name.as_str().into()),
             scopes,

@@ -1,11 +1,18 @@
 //! The identity and permissions of a caller.
 
-use std::{collections::BTreeSet, fmt, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc};
+
+use strum::{EnumString, IntoStaticStr, VariantNames};
+use utoipa::ToSchema;
 
 use crate::crdt::ProfileId;
 
-/// A permission that a credential can grant.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+/// A permission of a credential.
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, EnumString, IntoStaticStr, VariantNames, ToSchema,
+)]
+#[strum(serialize_all = "lowercase")]
+#[schema(as = Scopes, rename_all = "lowercase")]
 pub enum Scope {
     /// Play: open sessions, send heartbeats, and query resume points.
     Play,
@@ -20,29 +27,14 @@ pub enum Scope {
 }
 
 impl Scope {
-    /// All scopes.
-    pub const ALL: [Self; 5] = [Self::Play, Self::Read, Self::Write, Self::Events, Self::Admin];
-
     /// The scope's name in credentials.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Play => "play",
-            Self::Read => "read",
-            Self::Write => "write",
-            Self::Events => "events",
-            Self::Admin => "admin",
-        }
+    pub fn as_str(self) -> &'static str {
+        self.into()
     }
 
-    /// Finds a scope by its name.
-    pub fn parse(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|scope| scope.as_str() == name)
-    }
-}
-
-impl fmt::Display for Scope {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
+    /// Finds a scope by its name. The error lists all names.
+    pub fn parse(name: &str) -> Result<Self, String> {
+        name.parse().map_err(|_| format!("\"{name}\" is not a scope; use {}", Self::VARIANTS.join(", ")))
     }
 }
 

@@ -1,10 +1,7 @@
 //! Schemas of responses that any endpoint can send.
 
 use serde::Serialize;
-use utoipa::{
-    PartialSchema, ToSchema,
-    openapi::{ObjectBuilder, RefOr, Schema, schema::Type},
-};
+use utoipa::ToSchema;
 
 use crate::server::auth::Scope;
 
@@ -26,28 +23,13 @@ pub(crate) struct ProblemDocument {
     /// The time from which `elapsed_ms` counts under that token.
     anchor_ms: Option<u64>,
     /// The credential needs one of these scopes.
-    #[schema(value_type = Option<Vec<Scopes>>)]
+    #[schema(value_type = Option<Vec<Scope>>)]
     scopes: Option<Vec<String>>,
     /// The exceeded rate limit.
     policy: Option<String>,
     /// Why the node is not ready.
     readiness: Option<String>,
 }
-
-/// A permission of a credential.
-struct Scopes;
-
-impl PartialSchema for Scopes {
-    fn schema() -> RefOr<Schema> {
-        ObjectBuilder::new()
-            .schema_type(Type::String)
-            .enum_values(Some(Scope::ALL.map(Scope::as_str)))
-            .description(Some("A permission of a credential."))
-            .into()
-    }
-}
-
-impl ToSchema for Scopes {}
 
 /// An event of a stream (HTML standard, 9.2).
 #[derive(ToSchema, Serialize)]

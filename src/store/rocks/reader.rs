@@ -39,7 +39,8 @@ struct Shared {
 }
 
 /// The column families.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub(super) enum Family {
     Registers,
     Changes,
@@ -52,14 +53,8 @@ impl Family {
     pub(super) const ALL: [Self; 5] =
         [Self::Registers, Self::Changes, Self::Vector, Self::Metadata, Self::Journal];
 
-    pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::Registers => "registers",
-            Self::Changes => "changes",
-            Self::Vector => "vector",
-            Self::Metadata => "metadata",
-            Self::Journal => "journal",
-        }
+    pub(super) fn name(self) -> &'static str {
+        self.into()
     }
 }
 
