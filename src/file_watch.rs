@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    error::Error,
     fmt, fs,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
@@ -23,6 +24,9 @@ use crate::node::Clock;
 
 /// Interval between checks for changed files. Short, so that a withdrawn key stops working soon.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Maximum size of a file with credentials, enough for thousands of keys.
+const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// The errors of files whose latest version is invalid, by path. The node uses the previous version, but
 /// would not start again.
@@ -92,6 +96,16 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
         Ok(Self(receiver))
     }
 
+    /// Like [`Reloaded::start`], for one file with credentials. Errors name the file.
+    pub(crate) fn from_file(path: &Path, parse: fn(&[u8]) -> Result<T, String>) -> Result<Self, String> {
+        let file = path.to_owned();
+        Self::start(
+            [path],
+            move || read(&file, parse).map_err(|error| format!("{}: {error}", file.display())),
+            || {},
+        )
+    }
+
     /// Content that never changes.
     pub fn fixed(content: T) -> Self {
         Self(watch::channel(Arc::new(content)).1)
@@ -101,6 +115,14 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
     pub fn current(&self) -> Arc<T> {
         Arc::clone(&self.0.borrow())
     }
+}
+
+fn read<T>(path: &Path, parse: fn(&[u8]) -> Result<T, String>) -> Result<T, Box<dyn Error>> {
+    let length = fs::metadata(path)?.len();
+    if length > FILE_BYTES_MAX {
+        return Err(format!("it has {length} bytes, but the maximum is {FILE_BYTES_MAX}").into());
+    }
+    Ok(parse(&fs::read(path)?)?)
 }
 
 /// Waits until a file has changed or the operator requests a reload, and records the new versions.

@@ -3,7 +3,7 @@
 //! Heartbeats repeat the same token, whose signature and claims never change. So verified tokens are
 //! cached. Admission checks with each heartbeat if a token is still valid.
 
-use std::{fs, path::Path, sync::Arc};
+use std::{path::Path, sync::Arc};
 
 use data_encoding::HEXLOWER_PERMISSIVE;
 use quick_cache::{Weighter, sync::Cache};
@@ -38,8 +38,7 @@ impl Tokens {
     /// # Errors
     /// Describes why the file is invalid.
     pub fn start(path: &Path) -> Result<Self, String> {
-        let file = path.to_owned();
-        Reloaded::start([path], move || Verifier::read(&file), || {}).map(Self)
+        Reloaded::from_file(path, |bytes| Ok(Verifier::new(parse_secrets(bytes)?))).map(Self)
     }
 
     pub(super) fn sign(&self, claims: &Claims, now: WallTime) -> String {
@@ -70,12 +69,6 @@ impl From<TokenKeys> for Tokens {
 }
 
 impl Verifier {
-    fn read(path: &Path) -> Result<Self, String> {
-        let text = fs::read_to_string(path).map_err(|error| format!("{}: {error}", path.display()))?;
-        let keys = parse_secrets(&text).map_err(|error| format!("{}: {error}", path.display()))?;
-        Ok(Self::new(keys))
-    }
-
     fn new(keys: TokenKeys) -> Self {
         let items = usize::try_from(TOKENS_BYTES_MAX / TOKEN_BYTES).unwrap_or(usize::MAX);
         Self { keys, verified: Cache::with_weighter(items, TOKENS_BYTES_MAX, ByBytes) }
@@ -83,9 +76,9 @@ impl Verifier {
 }
 
 /// Parses secrets, one per line in hexadecimal digits. The first one signs tokens.
-fn parse_secrets(text: &str) -> Result<TokenKeys, String> {
+fn parse_secrets(bytes: &[u8]) -> Result<TokenKeys, String> {
     let mut keys: Option<TokenKeys> = None;
-    for line in text.split_whitespace() {
+    for line in String::from_utf8_lossy(bytes).split_whitespace() {
         let secret = HEXLOWER_PERMISSIVE.decode(line.as_bytes()).map_err(|_| {
             format!(
                 "expected one secret per line, with at least {SECRET_BYTES_MIN} bytes in hexadecimal digits"

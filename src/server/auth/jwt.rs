@@ -10,9 +10,7 @@ use serde::Deserialize;
 use serde_json::Number;
 
 use super::{
-    Jwks, Scope, expired_credential, file,
-    file::fingerprint,
-    invalid_credential,
+    Jwks, Scope, expired_credential, fingerprint, invalid_credential,
     jwks::KeySet,
     jwks_client::JwksClient,
     principal::{Credential, Profiles, Subject},
@@ -56,7 +54,7 @@ pub(super) enum PublicKeys {
 impl PublicKeys {
     pub(super) fn start(jwks: &Jwks) -> Result<Self, String> {
         match jwks {
-            Jwks::File(path) => Ok(Self::File(file::watch(path, KeySet::parse)?)),
+            Jwks::File(path) => Ok(Self::File(Reloaded::from_file(path, KeySet::parse)?)),
             Jwks::Url { url, ca } => Ok(Self::Remote(JwksClient::start(url.clone(), ca.as_ref())?)),
         }
     }

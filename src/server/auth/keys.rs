@@ -19,9 +19,7 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 use super::{
-    Scope,
-    file::fingerprint,
-    invalid_credential,
+    Scope, fingerprint, invalid_credential,
     principal::{Credential, Profiles, Subject},
 };
 use crate::server::problems::Problem;

@@ -12,7 +12,6 @@
 //! Rejected: own logins and passwords, since operators with viewers have an issuer. Calling the
 //! issuer during a request. Letting the token choose the algorithm.
 
-mod file;
 mod jwks;
 mod jwks_client;
 mod jwt;
@@ -33,6 +32,8 @@ pub(super) use required_scope::{Purpose, RequiredScope};
 use std::{path::PathBuf, sync::Arc};
 
 use axum::http::{HeaderMap, HeaderValue, header};
+use data_encoding::HEXLOWER;
+use sha2::{Digest, Sha256};
 
 use self::{
     jwt::{PublicKeys, Rules, Secrets, TokenVerifier},
@@ -89,10 +90,10 @@ impl Auth {
         signatures::install();
         let (mut keys, mut secrets, mut public_keys, mut tokens) = (None, None, None, None);
         if let Some(path) = &options.keys_file {
-            keys = Some(file::watch(path, Keys::parse)?);
+            keys = Some(Reloaded::from_file(path, Keys::parse)?);
         }
         if let Some(path) = &options.jwt_secret_file {
-            secrets = Some(file::watch(path, Secrets::parse)?);
+            secrets = Some(Reloaded::from_file(path, Secrets::parse)?);
         }
         if let Some(jwks) = &options.jwks {
             public_keys = Some(PublicKeys::start(jwks)?);
@@ -135,6 +136,11 @@ impl Auth {
         };
         Ok(Principal::Authenticated(Arc::new(tokens.verify(credential, now)?)))
     }
+}
+
+/// Tells two versions of a file apart, without revealing it.
+fn fingerprint(content: &[u8]) -> String {
+    HEXLOWER.encode(&Sha256::digest(content.trim_ascii_end())[..4])
 }
 
 /// The error for a credential that is malformed, or that this node does not trust.
