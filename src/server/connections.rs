@@ -98,7 +98,6 @@ enum Client {
 /// State that an open connection shares with the server.
 #[derive(Debug)]
 pub(super) struct Activity {
-    started: Instant,
     last_ns: AtomicU64,
     is_lingering: AtomicBool,
     connections: Connections,
@@ -165,14 +164,11 @@ impl Connections {
         let own_count = table.clients.get(&client).map_or(0, BTreeMap::len);
         let address_max = (inner.max / ADDRESS_SHARE).max(1);
         if own_count >= address_max && !is_proxy && !peer.is_loopback() {
-            let quietest = table.quietest(Some(client));
-            table.close(quietest, "address", &inner.counts.over_address);
+            table.close_quietest(Some(client), "address", &inner.counts.over_address);
         } else if table.count >= inner.max {
-            let quietest = table.quietest(None);
-            table.close(quietest, "server", &inner.counts.over_server);
+            table.close_quietest(None, "server", &inner.counts.over_server);
         }
         let activity = Arc::new(Activity {
-            started: inner.started,
             last_ns: AtomicU64::default(),
             is_lingering: AtomicBool::default(),
             connections: self.clone(),
@@ -208,15 +204,17 @@ impl Table {
         quietest
     }
 
-    /// Closes a connection because of a limit.
-    fn close(&mut self, connection: Option<(Client, u64)>, limit: &str, counter: &Counter) {
-        let Some((client, id)) = connection else { return };
+    /// Closes the [quietest](Self::quietest) connection because of a limit.
+    fn close_quietest(&mut self, of: Option<Client>, limit: &str, counter: &Counter) {
+        let Some((client, id)) = self.quietest(of) else { return };
         if let Some(OpenConnection { task: Some(task), .. }) = self.remove(client, id) {
             task.abort();
         }
         counter.add(1);
         if self.log.is_due(LOG_INTERVAL) {
-            let (address, closed) = (client.address(), counter.total());
+            let address =
+                if let Client::Address(address) = client { Some(address.to_string()) } else { None };
+            let closed = counter.total();
             tracing::warn!(limit, address, closed, "connection limit reached: closing quiet connections");
         }
     }
@@ -229,15 +227,6 @@ impl Table {
         }
         self.count -= 1;
         Some(removed)
-    }
-}
-
-impl Client {
-    fn address(self) -> Option<String> {
-        match self {
-            Self::Address(address) => Some(address.to_string()),
-            Self::Proxied(_) => None,
-        }
     }
 }
 
@@ -273,7 +262,7 @@ impl Drop for ConnectionGuard {
 impl Activity {
     /// Records that the client sent or accepted data.
     pub(super) fn touch(&self) {
-        let since_start = u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX);
+        let since_start = u64::try_from(self.connections.0.started.elapsed().as_nanos()).unwrap_or(u64::MAX);
         self.last_ns.store(since_start, Relaxed);
     }
 

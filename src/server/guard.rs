@@ -222,8 +222,7 @@ pub(super) struct Route<'a> {
 impl<'a> Route<'a> {
     pub(super) fn new(method: &Method, pattern: Option<&'a MatchedPath>) -> Self {
         let Some(pattern) = pattern.map(MatchedPath::as_str) else {
-            let required_scope = RequiredScope::Public;
-            return Self { pattern: None, required_scope, purpose: required_scope.purpose(method, "") };
+            return Self { pattern: None, required_scope: RequiredScope::Public, purpose: Purpose::Operate };
         };
         let required_scope = RequiredScope::for_route(method, pattern);
         Self { pattern: Some(pattern), required_scope, purpose: required_scope.purpose(method, pattern) }

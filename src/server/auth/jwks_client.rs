@@ -5,7 +5,6 @@
 //! has to retry. Anyone can invent key ids, so fetches are at least [`REFRESH_INTERVAL_MIN`] apart.
 
 use std::{
-    fmt,
     path::PathBuf,
     sync::{
         Arc,
@@ -58,12 +57,6 @@ impl std::str::FromStr for JwksUrl {
     }
 }
 
-impl fmt::Display for JwksUrl {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
 /// The issuer's keys that were fetched last.
 #[derive(Debug)]
 pub(super) struct JwksClient {
@@ -97,7 +90,7 @@ impl JwksClient {
         let (sender, set) = watch::channel(None);
         let refresh =
             Arc::new(RefreshRequest { is_allowed: AtomicBool::new(true), requested: Notify::new() });
-        tokio::spawn(refresh_periodically(url, agent, sender, Arc::clone(&refresh)));
+        tokio::spawn(refresh_periodically(url.0, agent, sender, Arc::clone(&refresh)));
         Ok(Self { set, refresh })
     }
 
@@ -116,7 +109,7 @@ impl JwksClient {
 }
 
 async fn refresh_periodically(
-    url: JwksUrl,
+    url: Uri,
     agent: Agent,
     sender: watch::Sender<Option<Arc<KeySet>>>,
     refresh: Arc<RefreshRequest>,
@@ -152,9 +145,9 @@ async fn refresh_periodically(
 }
 
 /// Fetches and parses the key set.
-fn fetch(url: &JwksUrl, agent: &Agent) -> Result<KeySet, String> {
-    let response = agent.get(&url.0).header(header::ACCEPT, "application/json").call();
-    let mut response = response.map_err(|error| error.to_string())?;
+fn fetch(url: &Uri, agent: &Agent) -> Result<KeySet, String> {
+    let request = agent.get(url).header(header::ACCEPT, "application/json");
+    let mut response = request.call().map_err(|error| error.to_string())?;
     if response.status() != StatusCode::OK {
         return Err(format!("the response is {}", response.status()));
     }

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::Number;
 
 use super::{
-    Jwks, Scope, expired_credential, fingerprint, invalid_credential,
+    Jwks, Scope, fingerprint, invalid_credential,
     jwks::KeySet,
     jwks_client::JwksClient,
     principal::{Credential, Profiles, Subject},
@@ -182,7 +182,7 @@ impl Rules {
         let (now, leeway) = (now.as_ms() / 1_000, LEEWAY.as_secs());
         let expires = seconds(&claims.exp)?;
         if now >= expires.saturating_add(leeway) {
-            return Err(expired_credential());
+            return Err(invalid_credential("it has expired; get a new one from its issuer"));
         }
         if let Some(not_before) = &claims.nbf
             && seconds(not_before)? > now.saturating_add(leeway)
@@ -317,7 +317,7 @@ mod tests {
             assert!(verified(&rules, &valid).is_ok(), "{claim}: {value}");
         }
         good["exp"] = json!(NOW_S - leeway);
-        assert_eq!(verified(&rules, &good), Err(expired_credential()));
+        assert!(verified(&rules, &good).is_err_and(|problem| problem.to_string().contains("has expired")));
     }
 
     #[test]

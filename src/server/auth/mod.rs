@@ -150,11 +150,6 @@ fn invalid_credential(reason: &str) -> Problem {
     problem.with_header(header::WWW_AUTHENTICATE, challenge)
 }
 
-/// The error for a bearer token whose time is over.
-fn expired_credential() -> Problem {
-    invalid_credential("it has expired; get a new one from its issuer")
-}
-
 /// The credential after the scheme, which is case-insensitive (RFC 9110, 11.1).
 fn parse_bearer(value: &HeaderValue) -> Option<&str> {
     let (scheme, credential) = value.to_str().ok()?.split_once(' ')?;

@@ -22,7 +22,29 @@ pub(in crate::server) enum RequiredScope {
 impl RequiredScope {
     /// Looks up the requirement of a route.
     pub(in crate::server) fn for_route(method: &Method, pattern: &str) -> Self {
-        lookup(method, pattern)
+        if let Some(suffix) = pattern.strip_prefix("/v1/profiles/{profile}") {
+            return for_profile_route(method, suffix);
+        }
+        match pattern {
+            "/healthz"
+            | "/readyz"
+            | "/readyz/reads"
+            | "/sdk/playmark.js"
+            | "/sdk/playmark.d.ts"
+            | "/sdk/{version}/playmark.js"
+            | "/openapi.json"
+            | "/"
+            | "/console"
+            | "/console/{file}"
+            | "/problems/{name}" => Self::Public,
+            "/v1/sessions" | "/v1/heartbeats" | "/v1/sync" => Self::InHandler,
+            // The handler checks the profile of each row.
+            "/v1/import" => Self::Scope(&[Scope::Write]),
+            "/v1/changes" => Self::AllProfiles(&[Scope::Events]),
+            // Only the client that erased knows the dot, and it reveals nothing about a profile.
+            _ if pattern.starts_with("/v1/erasures/") => Self::Scope(&[Scope::Write]),
+            _ => Self::Scope(&[Scope::Admin]),
+        }
     }
 
     /// Classifies the requests of a route.
@@ -52,34 +74,7 @@ pub(in crate::server) enum Purpose {
     Operate,
 }
 
-fn lookup(method: &Method, pattern: &str) -> RequiredScope {
-    match pattern {
-        "/healthz"
-        | "/readyz"
-        | "/readyz/reads"
-        | "/sdk/playmark.js"
-        | "/sdk/playmark.d.ts"
-        | "/sdk/{version}/playmark.js"
-        | "/openapi.json"
-        | "/"
-        | "/console"
-        | "/console/{file}"
-        | "/problems/{name}" => RequiredScope::Public,
-        "/v1/sessions" | "/v1/heartbeats" | "/v1/sync" => RequiredScope::InHandler,
-        // The handler checks the profile of each row.
-        "/v1/import" => RequiredScope::Scope(&[Scope::Write]),
-        "/v1/changes" => RequiredScope::AllProfiles(&[Scope::Events]),
-        // Only the client that erased knows the dot, and it reveals nothing about a profile.
-        _ if pattern.starts_with("/v1/erasures/") => RequiredScope::Scope(&[Scope::Write]),
-        _ if pattern.starts_with("/v1/admin/") => RequiredScope::Scope(&[Scope::Admin]),
-        _ => match pattern.strip_prefix("/v1/profiles/").and_then(|rest| rest.strip_prefix('{')) {
-            Some(rest) => lookup_profile(method, rest.split_once('}').map_or("", |(_, suffix)| suffix)),
-            None => RequiredScope::Scope(&[Scope::Admin]),
-        },
-    }
-}
-
-fn lookup_profile(method: &Method, suffix: &str) -> RequiredScope {
+fn for_profile_route(method: &Method, suffix: &str) -> RequiredScope {
     let is_read = method == Method::GET || method == Method::HEAD;
     if suffix == "/resume-points:batchGet" || is_read && suffix.starts_with("/resume-points/") {
         RequiredScope::Profile(&[Scope::Play, Scope::Read])
@@ -107,7 +102,11 @@ mod tests {
             (Method::GET, "/v1/admin/status", Purpose::Operate),
             (Method::POST, "/v1/admin/backups", Purpose::Operate),
         ] {
-            assert_eq!(lookup(&method, pattern).purpose(&method, pattern), purpose, "{method} {pattern}");
+            assert_eq!(
+                RequiredScope::for_route(&method, pattern).purpose(&method, pattern),
+                purpose,
+                "{method} {pattern}"
+            );
         }
     }
 
@@ -115,7 +114,7 @@ mod tests {
     fn every_route_requires_the_minimum_scope() {
         use Scope::{Admin, Events, Play, Read, Write};
         let check = |method: Method, pattern: &str, expected| {
-            assert_eq!(lookup(&method, pattern), expected, "{method} {pattern}");
+            assert_eq!(RequiredScope::for_route(&method, pattern), expected, "{method} {pattern}");
         };
         check(Method::GET, "/healthz", RequiredScope::Public);
         check(Method::GET, "/sdk/playmark.js", RequiredScope::Public);
@@ -123,7 +122,9 @@ mod tests {
         check(Method::POST, "/v1/sync", RequiredScope::InHandler);
         check(Method::POST, "/v1/import", RequiredScope::Scope(&[Write]));
         check(Method::GET, "/v1/admin/status", RequiredScope::Scope(&[Admin]));
-        check(Method::GET, "/metrics", RequiredScope::Scope(&[Admin]));
+        for pattern in ["/metrics", "/v1/other", "/v2/sessions", "/v1/profiles", "/other"] {
+            check(Method::GET, pattern, RequiredScope::Scope(&[Admin]));
+        }
         check(Method::GET, "/v1/changes", RequiredScope::AllProfiles(&[Events]));
         check(Method::GET, "/v1/erasures/{dot}", RequiredScope::Scope(&[Write]));
         let resume = RequiredScope::Profile(&[Play, Read]);
@@ -138,12 +139,5 @@ mod tests {
         check(Method::GET, "/v1/profiles/{profile}/history", RequiredScope::Profile(&[Read]));
         check(Method::DELETE, "/v1/profiles/{profile}", RequiredScope::Profile(&[Write]));
         check(Method::GET, "/v1/profiles/{profile}/events", RequiredScope::Profile(&[Events]));
-    }
-
-    #[test]
-    fn unknown_routes_require_the_admin_scope() {
-        for pattern in ["/v1/other", "/v2/sessions", "/v1/profiles", "/other"] {
-            assert_eq!(lookup(&Method::GET, pattern), RequiredScope::Scope(&[Scope::Admin]), "{pattern}");
-        }
     }
 }
