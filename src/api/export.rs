@@ -299,17 +299,14 @@ impl RegisterView {
             session,
             stamp: register.stamp.into(),
             dot: register.dot.to_string(),
-            decoded: RegisterValue::new(slot, register),
+            decoded: RegisterValue::decode(slot, register).unwrap_or_else(|| RegisterValue::Value {
+                value_base64url: URL_SAFE_NO_PAD.encode(&register.value),
+            }),
         }
     }
 }
 
 impl RegisterValue {
-    fn new(slot: Slot, register: &Register) -> Self {
-        let value = URL_SAFE_NO_PAD.encode(&register.value);
-        Self::decode(slot, register).unwrap_or(Self::Value { value_base64url: value })
-    }
-
     /// Returns `None` if this version cannot decode the value.
     fn decode(slot: Slot, register: &Register) -> Option<Self> {
         let value = &register.value[..];

@@ -61,12 +61,7 @@ pub(crate) struct PageRequest {
     group: Option<String>,
     /// The requested time. `None` without limits.
     span: Option<RangeInclusive<u64>>,
-}
-
-/// What a list needs to know of each title.
-struct Summaries<S> {
-    summaries: Vec<S>,
-    /// Whether the profile has more titles than a list scans.
+    /// Whether the profile has more titles than a list scans. Known after the scan.
     is_partial: bool,
 }
 
@@ -138,7 +133,7 @@ struct WatchedItemView {
 )]
 pub(crate) async fn list_continue_watching(
     State(app): State<App>,
-    list: PageRequest,
+    mut list: PageRequest,
 ) -> Result<Response, Problem> {
     let grouping = match list.group.as_deref() {
         None => Grouping::Titles,
@@ -147,11 +142,7 @@ pub(crate) async fn list_continue_watching(
     };
     list.reject_span()?;
     let entries = list.summarize(&app, RowEntry::from_title).await?;
-    list.respond::<_, ContinueWatchingItemView>(
-        continue_watching(entries.summaries, grouping),
-        entries.is_partial,
-    )
-    .await
+    list.respond::<_, ContinueWatchingItemView>(continue_watching(entries, grouping)).await
 }
 
 #[utoipa::path(
@@ -163,11 +154,11 @@ pub(crate) async fn list_continue_watching(
     params(ProfileParams, PageQuery, IfNoneMatchHeader),
     responses((status = 200, description = "A page of the history.", body = PageView<'_, HistoryItemView>)),
 )]
-pub(crate) async fn list_history(State(app): State<App>, list: PageRequest) -> Result<Response, Problem> {
+pub(crate) async fn list_history(State(app): State<App>, mut list: PageRequest) -> Result<Response, Problem> {
     list.reject_group()?;
     list.reject_span()?;
     let items = list.summarize(&app, HistoryItem::from_title).await?;
-    list.respond::<_, HistoryItemView>(items.summaries, items.is_partial).await
+    list.respond::<_, HistoryItemView>(items).await
 }
 
 #[utoipa::path(
@@ -180,14 +171,14 @@ pub(crate) async fn list_history(State(app): State<App>, list: PageRequest) -> R
     params(ProfileParams, PageQuery, IfNoneMatchHeader),
     responses((status = 200, description = "A page of ends.", body = PageView<'_, WatchedItemView>)),
 )]
-pub(crate) async fn list_watched(State(app): State<App>, list: PageRequest) -> Result<Response, Problem> {
+pub(crate) async fn list_watched(State(app): State<App>, mut list: PageRequest) -> Result<Response, Problem> {
     list.reject_group()?;
     let titles = list.summarize(&app, |content, title| Some(EndItem::from_title(&content, title))).await?;
-    let mut ends = titles.summaries.concat();
+    let mut ends = titles.concat();
     if let Some(span) = &list.span {
         ends.retain(|end| span.contains(&end.stamp.time.as_ms()));
     }
-    list.respond::<_, WatchedItemView>(ends, titles.is_partial).await
+    list.respond::<_, WatchedItemView>(ends).await
 }
 
 impl FromRequestParts<App> for PageRequest {
@@ -196,10 +187,11 @@ impl FromRequestParts<App> for PageRequest {
     async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, Problem> {
         let profile = ProfileId::from_request_parts(parts, app).await?;
         let Query(PageQuery { limit, cursor, group, from_ms, to_ms }) = Query::try_from_uri(&parts.uri)?;
-        let (headers, limit_max) = (parts.headers.clone(), PAGE_MAX);
-        let mut request = Self { headers, profile, after: None, limit: PAGE_DEFAULT, group, span: None };
+        let (headers, after, span) = (parts.headers.clone(), None, None);
+        let mut request =
+            Self { headers, profile, after, limit: PAGE_DEFAULT, group, span, is_partial: false };
         if let Some(limit) = limit {
-            request.limit = parse_limit(&limit, limit_max)?;
+            request.limit = parse_limit(&limit, PAGE_MAX)?;
         }
         if let Some(cursor) = cursor {
             let after = PageCursor::parse(&cursor).map_err(|error| Problem::invalid("cursor", error))?;
@@ -225,30 +217,30 @@ impl PageRequest {
 
     /// Summarises the titles of the profile.
     async fn summarize<S>(
-        &self,
+        &mut self,
         app: &App,
         summarize: impl Fn(ContentId, &TitleState) -> Option<S>,
-    ) -> Result<Summaries<S>, Problem> {
+    ) -> Result<Vec<S>, Problem> {
         let state = app.node.profile_state(&self.profile)?;
         let mut scan = TitleScan::new(app, &self.profile, &state);
-        let (mut all, mut scanned) = (Summaries { summaries: Vec::new(), is_partial: false }, 0);
+        let (mut summaries, mut scanned) = (Vec::new(), 0);
         'scan: while let Some(titles) = scan.next().await? {
             for (id, title) in titles {
                 if scanned == TITLES_SCANNED_MAX {
-                    all.is_partial = true;
+                    self.is_partial = true;
                     break 'scan;
                 }
                 scanned += 1;
-                all.summaries.extend(summarize(id.content, &title));
+                summaries.extend(summarize(id.content, &title));
             }
         }
         // The caller combines them in a separate turn.
         turn().await;
-        Ok(all)
+        Ok(summaries)
     }
 
     /// Responds with a page of these items, or with 304 if the client has it.
-    async fn respond<T, V>(&self, items: Vec<T>, is_partial: bool) -> Result<Response, Problem>
+    async fn respond<T, V>(&self, items: Vec<T>) -> Result<Response, Problem>
     where
         T: PageItem,
         V: Serialize + for<'a> From<&'a T>,
@@ -264,7 +256,7 @@ impl PageRequest {
             profile: self.profile.name(),
             titles: page.items.iter().map(Into::into).collect(),
             cursor: page.next.as_ref().map(PageCursor::to_text),
-            partial: is_partial,
+            partial: self.is_partial,
         };
         Ok(etag::respond_conditionally(&self.headers, &view))
     }

@@ -90,18 +90,18 @@ pub(super) async fn build_results(
     let last_of_sessions = find_last_of_sessions(&admitted);
     for (index, item) in admitted.into_iter().enumerate() {
         turn_for_title(index).await;
-        let result = match item {
-            Ok(admitted) => {
-                let claims =
-                    if last_of_sessions.contains(&index) { admitted.claims.as_deref() } else { None };
-                match next_outcome(&mut outcomes, &admitted) {
-                    Ok(outcome) => build_result(app, &admitted, outcome, claims, now)?,
-                    Err(problem) => problem.into(),
-                }
+        let admitted = match item {
+            Ok(admitted) => admitted,
+            Err(problem) => {
+                results.push(problem.into());
+                continue;
             }
-            Err(problem) => problem.into(),
         };
-        results.push(result);
+        let claims = if last_of_sessions.contains(&index) { admitted.claims.as_deref() } else { None };
+        results.push(match next_outcome(&mut outcomes, &admitted) {
+            Ok(outcome) => build_result(app, &admitted, outcome, claims, now)?,
+            Err(problem) => problem.into(),
+        });
     }
     Ok(results)
 }

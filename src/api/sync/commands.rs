@@ -5,7 +5,7 @@ use crate::{
         command_execution::{check_not_expired, reserve},
         ingest::{self, ItemResult, ItemStatus},
         requests,
-        sync::MinDurability,
+        sync::DURABILITY_MIN,
     },
     crdt::{ProfileId, WriteResult},
     node::DurabilityLevel,
@@ -69,32 +69,41 @@ impl TryFrom<requests::Command> for SyncCommand {
     }
 }
 
-/// Executes the commands of a request.
-pub(super) struct CommandExecutor<'a> {
+/// Writes the heartbeats and commands of a request.
+pub(super) struct Uploader<'a> {
     pub(super) app: &'a App,
     pub(super) auth: &'a RequestAuth,
     pub(super) profile: &'a ProfileId,
+    /// The requested durability, or the lowest that a write has reached. So if no peer responds, only
+    /// the first write waits for one.
     pub(super) durability: DurabilityLevel,
-    pub(super) min_durability: &'a mut MinDurability,
+    pub(super) has_written: bool,
 }
 
-impl CommandExecutor<'_> {
+impl Uploader<'_> {
+    pub(super) async fn accept_heartbeats(
+        &mut self,
+        heartbeats: Vec<Result<Heartbeat, Problem>>,
+    ) -> Result<Vec<ItemResult>, Problem> {
+        let (results, achieved) =
+            ingest::accept_many(self.app, self.auth, heartbeats, self.durability, None).await?;
+        self.record(achieved);
+        Ok(results)
+    }
+
     /// Executes the commands in order. An invalid command does not affect the others.
     pub(super) async fn execute_all(
-        mut self,
+        &mut self,
         commands: Vec<Result<SyncCommand, Problem>>,
     ) -> Result<Vec<ItemResult>, Problem> {
         let mut results = Vec::with_capacity(commands.len());
         for (index, command) in (0..).zip(commands) {
-            // If no peer responds, only the first command waits for one.
-            self.durability = self.min_durability.0.unwrap_or(self.durability);
             let result = match command {
                 Ok(SyncCommand::Register(command)) => self.execute(index, &command).await,
                 Ok(SyncCommand::Position(heartbeat)) => self.set_position(*heartbeat).await,
                 Err(problem) => Err(problem),
             };
-            let result = ingest::isolate_error(result)?;
-            results.push(result.unwrap_or_else(ItemResult::from));
+            results.push(ingest::isolate_error(result)?.unwrap_or_else(ItemResult::from));
         }
         Ok(results)
     }
@@ -117,7 +126,7 @@ impl CommandExecutor<'_> {
         reserve(self.app, write, &current).await?;
         let written = self.app.node.write(writes, self.durability).await?;
         check_not_expired(&written)?;
-        self.min_durability.include(written.durability);
+        self.record(written.durability);
         let outcome = written.outcomes.last().expect("one for each write");
         let is_stored = outcome.result == WriteResult::Stored;
         let status = if is_stored { ItemStatus::Stored } else { ItemStatus::Acknowledged };
@@ -127,9 +136,14 @@ impl CommandExecutor<'_> {
     /// Writes the position in the same way as a heartbeat.
     async fn set_position(&mut self, mut heartbeat: Heartbeat) -> Result<ItemResult, Problem> {
         heartbeat.profile = Some(self.profile.clone());
-        let (mut results, achieved) =
-            ingest::accept_many(self.app, self.auth, vec![Ok(heartbeat)], self.durability, None).await?;
-        self.min_durability.include(achieved);
+        let mut results = self.accept_heartbeats(vec![Ok(heartbeat)]).await?;
         Ok(results.pop().expect("one for each heartbeat"))
+    }
+
+    /// Records the durability of a turn. Turns that wrote nothing do not count.
+    fn record(&mut self, achieved: DurabilityLevel) {
+        if achieved >= DURABILITY_MIN {
+            (self.durability, self.has_written) = (self.durability.min(achieved), true);
+        }
     }
 }

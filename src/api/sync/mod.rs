@@ -24,12 +24,12 @@ use serde_json::{Map, Value, value::RawValue};
 
 use self::{
     changes::{MissedChanges, Since},
-    commands::{CommandExecutor, SyncCommand},
+    commands::{SyncCommand, Uploader},
 };
 use crate::{
     api::{
         account::find_open_account,
-        ingest::{self, ItemResult},
+        ingest::ItemResult,
         params::{DurabilityQuery, write_headers},
         requests::{self, SYNC_COMMANDS_MAX, SYNC_SESSIONS_MAX},
     },
@@ -66,7 +66,7 @@ struct DerivedToken {
 
 /// The response. Each part lists its items in the order of the request.
 #[serde_with::skip_serializing_none]
-#[derive(Serialize, utoipa::ToSchema)]
+#[derive(Serialize, Default, utoipa::ToSchema)]
 struct SyncResult {
     /// The node's time. Send it as `last_server_time_ms` of later sessions.
     now_ms: u64,
@@ -119,34 +119,24 @@ pub(crate) async fn sync(
     profile = find_open_account(&app, profile)?;
 
     let now = app.node.now().wall;
-    let sessions = match sessions {
-        Some(sessions) => Some(derive_tokens(&app, &profile, sessions, now).await),
-        None => None,
-    };
-    let mut min_durability = MinDurability::default();
-    let heartbeats = match heartbeats {
-        Some(heartbeats) => {
-            let (results, achieved) = ingest::accept_many(&app, &auth, heartbeats, durability, None).await?;
-            min_durability.include(achieved);
-            Some(results)
-        }
-        None => None,
-    };
-    let commands = match commands {
-        Some(commands) => {
-            let (auth, profile, min_durability) = (&auth, &profile, &mut min_durability);
-            let executor = CommandExecutor { app: &app, auth, profile, durability, min_durability };
-            Some(executor.execute_all(commands).await?)
-        }
-        None => None,
-    };
+    let mut result = SyncResult { now_ms: now.as_ms(), ..SyncResult::default() };
+    if let Some(sessions) = sessions {
+        result.sessions = Some(derive_tokens(&app, &profile, sessions, now).await);
+    }
+    let mut uploader = Uploader { app: &app, auth: &auth, profile: &profile, durability, has_written: false };
+    if let Some(heartbeats) = heartbeats {
+        result.heartbeats = Some(uploader.accept_heartbeats(heartbeats).await?);
+    }
+    if let Some(commands) = commands {
+        result.commands = Some(uploader.execute_all(commands).await?);
+    }
     // Last, so that it includes the writes of this request.
-    let missed = match since {
-        Some(since) => Some(MissedChanges::read(&app, &profile, since).await?),
-        None => None,
-    };
-    let response = SyncResult { now_ms: now.as_ms(), sessions, heartbeats, commands, missed };
-    Ok((write_headers(None, min_durability.lowest()), Json(response)).into_response())
+    if let Some(since) = since {
+        result.missed = Some(MissedChanges::read(&app, &profile, since).await?);
+    }
+    // If there was nothing to write, an earlier request stored and acknowledged the data.
+    let achieved = if uploader.has_written { uploader.durability } else { DURABILITY_MIN };
+    Ok((write_headers(None, achieved), Json(result)).into_response())
 }
 
 /// Derives a token for each session of a profile.
@@ -171,32 +161,14 @@ fn derive_token(app: &App, profile: &ProfileId, offline: OfflineSession, now: Wa
     let anchor = offline.anchor(now);
     let OfflineSession { content, session, device, series, .. } = offline;
     let title = TitleId { profile: profile.clone(), content };
-    let claims = Claims::open_offline(title, session, device, Rights::ALL, anchor, now, &app.policy);
-    let claims = Claims { series, ..claims };
+    let opened = Claims::open_offline(title, session, device, Rights::ALL, anchor, now, &app.policy);
+    let claims = Claims { series, ..opened };
     DerivedToken {
         session: Some(session.to_string()),
         token: Some(app.sign(&claims)),
         anchor_ms: Some(claims.anchor.as_ms()),
         expires_ms: Some(claims.expires.as_ms()),
         problem: None,
-    }
-}
-
-/// The lowest durability of all writes in a request.
-#[derive(Default)]
-struct MinDurability(Option<DurabilityLevel>);
-
-impl MinDurability {
-    /// Adds the durability of a turn. Turns that wrote nothing do not count.
-    fn include(&mut self, achieved: DurabilityLevel) {
-        if achieved >= DURABILITY_MIN {
-            self.0 = Some(self.0.map_or(achieved, |lowest| lowest.min(achieved)));
-        }
-    }
-
-    /// If there was nothing to write, an earlier request stored and acknowledged the data.
-    fn lowest(self) -> DurabilityLevel {
-        self.0.unwrap_or(DURABILITY_MIN)
     }
 }
 
