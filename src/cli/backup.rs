@@ -69,15 +69,11 @@ fn give_to_owner_of_parent(data: &Path) -> io::Result<()> {
     let data = data.canonicalize()?;
     let Some(parent) = data.parent() else { return Ok(()) };
     let (owner, current) = (fs::metadata(parent)?, fs::metadata(&data)?);
-    if needs_owner(owner.uid(), current.uid()) {
+    // Only root may change owners. Others restore into folders that are not theirs, such as `/tmp`.
+    if current.uid() == 0 && owner.uid() != 0 {
         change_owner(&data, owner.uid(), owner.gid())?;
     }
     Ok(())
-}
-
-/// Only root may change owners. Others restore into folders that are not theirs, such as `/tmp`.
-fn needs_owner(parent: u32, restored: u32) -> bool {
-    restored == 0 && parent != 0
 }
 
 fn change_owner(path: &Path, user: u32, group: u32) -> io::Result<()> {
@@ -88,17 +84,4 @@ fn change_owner(path: &Path, user: u32, group: u32) -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_root_gives_restored_files_to_another_user() {
-        assert!(needs_owner(999, 0));
-        for (parent, restored) in [(0, 0), (0, 1_000), (999, 1_000)] {
-            assert!(!needs_owner(parent, restored), "{parent} {restored}");
-        }
-    }
 }

@@ -40,8 +40,8 @@ impl FromStr for Address {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         const EXPECTED: &str = "expected HOST:PORT or https://HOST:PORT";
-        let url = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
-        let url: Uri = url.parse().map_err(|_| EXPECTED)?;
+        let with_scheme = if text.contains("://") { text.to_owned() } else { format!("http://{text}") };
+        let url: Uri = with_scheme.parse().map_err(|_| EXPECTED)?;
         let is_complete = url.port_u16().is_some() || url.scheme_str() == Some("https");
         let is_http = matches!(url.scheme_str(), Some("http" | "https"));
         if is_http && is_complete && url.path() == "/" { Ok(Self(url)) } else { Err(EXPECTED) }
@@ -99,10 +99,7 @@ impl OneNode {
 impl Credentials {
     /// Creates clients with these credentials. Reads each file only once, because it can be a pipe.
     pub(super) fn clients(&self, http: &[Address]) -> Result<Vec<Client>, Failure> {
-        let key = match &self.key_file {
-            Some(path) => Some(read_key(path).map_err(Failure::Usage)?),
-            None => None,
-        };
+        let key = self.key_file.as_deref().map(read_key).transpose().map_err(Failure::Usage)?;
         let tls = if http.iter().any(Address::uses_tls) {
             tls::client(self.ca.as_deref()).map_err(|error| Failure::Usage(anyhow!("--ca: {error}")))?
         } else {
@@ -194,13 +191,10 @@ impl Client {
     }
 
     fn read<T: DeserializeOwned>(&self, response: Result<Response<Body>, ureq::Error>) -> anyhow::Result<T> {
-        read_response(response).with_context(|| format!("--http {}", self.address))
+        let body = read_body(response).with_context(|| format!("--http {}", self.address))?;
+        let hint = "unknown response: use a playmark binary of the same version as the node";
+        serde_json::from_slice(&body).context(hint).with_context(|| format!("--http {}", self.address))
     }
-}
-
-fn read_response<T: DeserializeOwned>(response: Result<Response<Body>, ureq::Error>) -> anyhow::Result<T> {
-    serde_json::from_slice(&read_body(response)?)
-        .context("unknown response: use a playmark binary of the same version as the node")
 }
 
 /// Reads a response. Returns the detail of an error document as an error.

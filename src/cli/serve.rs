@@ -335,12 +335,11 @@ type FilterHandle = reload::Handle<EnvFilter, Registry>;
 /// A service manager can stop reading. Then the log loses lines, and the node continues.
 fn start_log(log: &Log) -> anyhow::Result<(FilterHandle, WorkerGuard)> {
     let (filter, handle) = reload::Layer::new(parse_filter(log)?);
-    let writer = NonBlockingBuilder::default().buffered_lines_limit(LOG_LINES_MAX).thread_name("log");
-    let (writer, guard) = writer.finish(io::stderr());
-    let layer = fmt::layer().with_writer(writer);
+    let builder = NonBlockingBuilder::default().buffered_lines_limit(LOG_LINES_MAX).thread_name("log");
+    let (writer, guard) = builder.finish(io::stderr());
     let layer = match log.format {
-        LogFormat::Text => layer.with_ansi(false).boxed(),
-        LogFormat::Json => layer.json().boxed(),
+        LogFormat::Text => fmt::layer().with_writer(writer).with_ansi(false).boxed(),
+        LogFormat::Json => fmt::layer().with_writer(writer).json().boxed(),
     };
     tracing_subscriber::registry().with(filter).with(layer).init();
     Ok((handle, guard))

@@ -144,8 +144,8 @@ fn read_auth(reader: &mut Reader<'_>) -> auth::AuthOptions {
 fn read_jwks(reader: &mut Reader<'_>) -> Option<Jwks> {
     let file = reader.file("auth.jwks_file");
     let ca = reader.file("auth.jwks_ca_file");
-    let url = reader.string("auth.jwks_url");
-    let url: Option<JwksUrl> = url.and_then(|text| reader.parse("auth.jwks_url", &text));
+    let url: Option<JwksUrl> =
+        reader.string("auth.jwks_url").and_then(|text| reader.parse("auth.jwks_url", &text));
     if ca.is_some() && reader.value("auth.jwks_url").is_none() {
         reader.add_problem("auth.jwks_ca_file", "requires auth.jwks_url");
     }

@@ -140,8 +140,8 @@ impl Config {
         figment = figment
             .merge(Env::prefixed(ENV_PREFIX).split("__").ignore(&["config"]).filter_map(filter_variable));
         for (name, value) in flags {
-            let key = keys().into_iter().find(|key| key.replace('.', "_") == name);
-            let key = key.expect("each flag sets a key");
+            let key =
+                keys().into_iter().find(|key| key.replace('.', "_") == name).expect("each flag sets a key");
             if !matches!(value, Value::Empty(..) | Value::Bool(_, false)) {
                 figment = figment.merge(Serialized::default(key, value));
             }
