@@ -47,9 +47,7 @@ pub use crate::{
     replica::{AntiEntropyStats, GcOptions, GcState, Readiness, SOLO_TIMEOUT},
     transport::{NodeName, PeerState, PeerStatus, RemovalReceipt, RemoveError},
 };
-pub use backup::{
-    Backup, BackupError, BackupOptions, ERASURES_EXTENSION, Manifest, RestoreMode, list_backups, restore,
-};
+pub use backup::{Backup, BackupOptions, ERASURES_EXTENSION, Manifest, RestoreMode, list_backups, restore};
 pub use changes::{
     CHANGED_TITLES_MAX, CURSOR_CHARS_MAX, CURSOR_ORIGINS_MAX, ChangeCursor, ChangedTitle, CursorPosition,
     RECENT_HASHES_MAX, Subscription, TAIL_ENTRIES_MAX, TAIL_LINGER,

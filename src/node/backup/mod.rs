@@ -18,6 +18,7 @@ mod erasure_log;
 mod retention;
 
 use std::{
+    fmt::Display,
     fs::{self, File},
     io::{self, Write as _},
     path::{Path, PathBuf},
@@ -28,6 +29,7 @@ use std::{
     time::Duration,
 };
 
+use anyhow::anyhow;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -42,7 +44,7 @@ use crate::{
     crdt::{ReplicaId, WallTime},
     playback,
     replica::{GcOptions, Linger, Replica, ReplicaOptions, StartMode},
-    store::{CommitMode, RocksOptions, RocksReader, RocksStore, StoreError},
+    store::{CommitMode, RocksOptions, RocksReader, RocksStore},
     transport::NodeName,
 };
 
@@ -106,22 +108,6 @@ pub enum RestoreMode {
     LastCopy,
 }
 
-/// A backup or a restore has failed.
-#[derive(Debug, thiserror::Error)]
-pub enum BackupError {
-    /// A file or directory cannot be used.
-    #[error("{path}: {error}", path = path.display())]
-    File {
-        /// Its path.
-        path: PathBuf,
-        /// The reason.
-        error: String,
-    },
-    /// The store could not be copied or opened.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-}
-
 impl Backup {
     /// Names a backup of a node. [`Backup::create`] creates it.
     pub(super) fn new(options: &BackupOptions, node: &NodeName, replica: ReplicaId, now: WallTime) -> Self {
@@ -162,11 +148,10 @@ impl Backup {
         {
             tracing::warn!(%error, "cannot remove old backups");
         }
-        let result = made.map_err(|error| error.to_string());
-        *self.result.lock() = Some(result);
+        *self.result.lock() = Some(made.map_err(|error| error.to_string()));
     }
 
-    fn write(&self, partial: &Path, reader: RocksReader) -> Result<(), BackupError> {
+    fn write(&self, partial: &Path, reader: RocksReader) -> anyhow::Result<()> {
         fs::create_dir_all(partial).map_err(file_error(partial))?;
         let store = partial.join(STORE);
         reader.checkpoint(&store)?;
@@ -196,13 +181,13 @@ impl Backup {
 /// of bytes.
 ///
 /// # Errors
-/// See [`BackupError`]. The data directory is not created then.
+/// A file cannot be used, or the store cannot be opened. The data directory is not created then.
 pub fn restore(
     from: &Path,
     data: &Path,
     mode: RestoreMode,
     mut on_progress: impl FnMut(u64, u64),
-) -> Result<Manifest, BackupError> {
+) -> anyhow::Result<Manifest> {
     let manifest = read_manifest(from)?;
     let is_new = !data.exists();
     fs::create_dir_all(data).map_err(file_error(data))?;
@@ -231,7 +216,7 @@ fn restore_into(
     manifest: &Manifest,
     mode: RestoreMode,
     on_progress: &mut dyn FnMut(u64, u64),
-) -> Result<(), BackupError> {
+) -> anyhow::Result<()> {
     let copy = partial.join(STORE);
     // Fails if another restore has just begun.
     fs::create_dir(partial).map_err(file_error(partial))?;
@@ -258,7 +243,7 @@ fn restore_into(
 }
 
 /// Returns the paths in a directory, sorted by name.
-fn list_directory(directory: &Path) -> Result<Vec<PathBuf>, BackupError> {
+fn list_directory(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(directory).map_err(file_error(directory))? {
         paths.push(entry.map_err(file_error(directory))?.path());
@@ -268,7 +253,7 @@ fn list_directory(directory: &Path) -> Result<Vec<PathBuf>, BackupError> {
 }
 
 /// Applies logged erasures. Those that the backup already contains change nothing.
-fn apply_erasures(mut store: RocksStore, logs: &[PathBuf]) -> Result<(), BackupError> {
+fn apply_erasures(mut store: RocksStore, logs: &[PathBuf]) -> anyhow::Result<()> {
     let now = Clock::start().now();
     // An incarnation without peers. It does not change whether the store has caught up.
     let options = ReplicaOptions {
@@ -286,8 +271,7 @@ fn apply_erasures(mut store: RocksStore, logs: &[PathBuf]) -> Result<(), BackupE
     for log in logs {
         for tombstones in erasure_log::read(log).map_err(file_error(log))?.chunks(COMMIT_ERASURES_MAX) {
             for playback::Write { key, stamp, value } in tombstones {
-                let written = replica.write(key, *stamp, Arc::clone(value), now);
-                written.map_err(|error| StoreError::Io(error.to_string()))?;
+                replica.write(key, *stamp, Arc::clone(value), now)?;
             }
             replica.commit(CommitMode::Buffered, now)?;
         }
@@ -295,7 +279,7 @@ fn apply_erasures(mut store: RocksStore, logs: &[PathBuf]) -> Result<(), BackupE
     Ok(replica.sync()?)
 }
 
-fn read_manifest(from: &Path) -> Result<Manifest, BackupError> {
+fn read_manifest(from: &Path) -> anyhow::Result<Manifest> {
     let path = from.join(MANIFEST);
     let text = fs::read(&path).map_err(file_error(&path))?;
     let manifest: Manifest = serde_json::from_slice(&text).map_err(file_error(&path))?;
@@ -332,9 +316,8 @@ fn hash_file(path: &Path) -> io::Result<String> {
     Ok(format!("{:x}", hash.finalize()))
 }
 
-fn file_error<E: ToString>(path: &Path) -> impl Fn(E) -> BackupError + use<E> {
-    let path = path.to_owned();
-    move |error| BackupError::File { path: path.clone(), error: error.to_string() }
+fn file_error<E: Display>(path: &Path) -> impl Fn(E) -> anyhow::Error {
+    move |error| anyhow!("{}: {error}", path.display())
 }
 
 #[cfg(test)]
