@@ -31,8 +31,7 @@ impl RocksReader {
         // Otherwise, one unreadable table keeps RocksDB from opening the others.
         database.set_paranoid_checks(false);
         database.set_wal_recovery_mode(DBRecoveryMode::SkipAnyCorruptedRecord);
-        let open = || DB::open_cf_descriptors(&database, directory, options::family_descriptors(options));
-        let mut opened = open();
+        let mut opened = DB::open_cf_descriptors(&database, directory, options::family_descriptors(options));
         let needs_repair = match &opened {
             Ok(db) => Family::ALL.iter().any(|family| has_unreadable_table(db, *family)),
             Err(error) => error.kind() == ErrorKind::Corruption,
@@ -40,7 +39,8 @@ impl RocksReader {
         if needs_repair {
             // The repair needs exclusive access.
             drop(opened);
-            opened = DB::repair(&database, directory).and_then(|()| open());
+            DB::repair(&database, directory).map_err(|error| directory::open_error(directory, error))?;
+            opened = DB::open_cf_descriptors(&database, directory, options::family_descriptors(options));
         }
         Ok(Self::new(opened.map_err(|error| directory::open_error(directory, error))?, database))
     }
@@ -53,20 +53,12 @@ impl RocksReader {
     /// Fails if the device fails or this build does not know a format.
     pub fn readable(&self, shard: u16) -> Result<(BTreeMap<Key, Register>, bool), StoreError> {
         let mut registers = BTreeMap::new();
-        let mut visit = |key: &[u8], value: &[u8]| {
+        let is_complete = visit_from_both_ends(|| self.iter_shards(shard..shard + 1), &mut |key, value| {
             let key = keys::decode_register_key(key)?;
             let register = self.check_register(&key, values::decode_register(value)?);
             registers.extend(register.map(|register| (key, register)));
             Ok(())
-        };
-        let mut iterator = self.iter_shards(shard..shard + 1);
-        iterator.seek_to_first();
-        let is_complete = visit_until_corrupt(iterator, DBRawIterator::next, &mut visit)?;
-        if !is_complete {
-            let mut iterator = self.iter_shards(shard..shard + 1);
-            iterator.seek_to_last();
-            visit_until_corrupt(iterator, DBRawIterator::prev, &mut visit)?;
-        }
+        })?;
         Ok((registers, is_complete))
     }
 
@@ -76,7 +68,7 @@ impl RocksReader {
     /// As for [`readable`](Self::readable).
     pub fn readable_journal(&self) -> Result<BTreeMap<Key, Register>, StoreError> {
         let mut registers = BTreeMap::<Key, Register>::new();
-        let mut visit = |_: &[u8], record: &[u8]| {
+        visit_from_both_ends(|| self.iter_family(Family::Journal), &mut |_, record| {
             for (key, register) in decode_record(record)?.registers.iter() {
                 let Some(register) = register else { continue };
                 match registers.get_mut(&key) {
@@ -85,15 +77,7 @@ impl RocksReader {
                 }
             }
             Ok(())
-        };
-        let iterate = || self.db().raw_iterator_cf_opt(self.family(Family::Journal), ReadOptions::default());
-        let mut iterator = iterate();
-        iterator.seek_to_first();
-        if !visit_until_corrupt(iterator, DBRawIterator::next, &mut visit)? {
-            let mut iterator = iterate();
-            iterator.seek_to_last();
-            visit_until_corrupt(iterator, DBRawIterator::prev, &mut visit)?;
-        }
+        })?;
         Ok(registers)
     }
 
@@ -103,14 +87,17 @@ impl RocksReader {
     /// As for [`readable`](Self::readable).
     pub fn readable_metadata(&self) -> Result<BTreeMap<String, Vec<u8>>, StoreError> {
         let mut metadata = BTreeMap::new();
-        let mut iterator =
-            self.db().raw_iterator_cf_opt(self.family(Family::Metadata), ReadOptions::default());
+        let mut iterator = self.iter_family(Family::Metadata);
         iterator.seek_to_first();
         visit_until_corrupt(iterator, DBRawIterator::next, &mut |name, value| {
             metadata.insert(String::from_utf8_lossy(name).into_owned(), values::decode_metadata(value)?);
             Ok(())
         })?;
         Ok(metadata)
+    }
+
+    fn iter_family(&self, family: Family) -> DBRawIterator<'_> {
+        self.db().raw_iterator_cf(self.family(family))
     }
 }
 
@@ -129,6 +116,22 @@ fn has_unreadable_table(db: &DB, family: Family) -> bool {
 
 /// Receives the key and the value of an entry.
 type Visit<'a> = dyn FnMut(&[u8], &[u8]) -> Result<(), StoreError> + 'a;
+
+/// Visits entries from both ends to the next damaged block. Returns whether all entries were intact.
+fn visit_from_both_ends<'a>(
+    iterate: impl Fn() -> DBRawIterator<'a>,
+    visit: &mut Visit<'_>,
+) -> Result<bool, StoreError> {
+    let mut forward = iterate();
+    forward.seek_to_first();
+    if visit_until_corrupt(forward, DBRawIterator::next, visit)? {
+        return Ok(true);
+    }
+    let mut backward = iterate();
+    backward.seek_to_last();
+    visit_until_corrupt(backward, DBRawIterator::prev, visit)?;
+    Ok(false)
+}
 
 /// Visits entries up to the first damaged block, and skips damaged entries. Returns whether there
 /// were none.
