@@ -4,7 +4,7 @@
 use axum::{
     Json,
     extract::{Path, Query, State, rejection::PathRejection, rejection::QueryRejection},
-    http::{HeaderValue, StatusCode, header},
+    http::{StatusCode, header},
     response::{IntoResponse, Response},
 };
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use crate::{
         schemas,
         title_scan::TitleScan,
     },
-    crdt::{Dot, ProfileId, TitleId},
+    crdt::{Dot, ProfileId, ReplicaId, TitleId},
     node::{DurabilityLevel, NodeName, ReplicationStatus},
     playback::{DeletionScope, ProfileState, Series, Write, close_account, members, slot::TOMBSTONE},
     server::{App, Problem},
@@ -63,6 +63,13 @@ struct ReplicaProgress {
     replica: Option<String>,
     is_local: bool,
     confirmed: bool,
+}
+
+impl ReplicaProgress {
+    fn new(node: &NodeName, replica: Option<ReplicaId>, confirmed: bool) -> Self {
+        let (name, region) = (node.name().to_owned(), node.region().to_string());
+        Self { name, region, replica: replica.map(|id| id.to_string()), is_local: false, confirmed }
+    }
 }
 
 #[utoipa::path(
@@ -235,8 +242,7 @@ async fn write_tombstones(
 
 fn respond(dot: Dot, achieved: DurabilityLevel) -> Response {
     let erasure = dot.to_string();
-    let location = HeaderValue::from_str(&format!("/v1/erasures/{erasure}")).expect("digits and a colon");
-    let location = [(header::LOCATION, location)];
+    let location = [(header::LOCATION, format!("/v1/erasures/{erasure}"))];
     let headers = write_headers(Some(dot), achieved);
     (StatusCode::ACCEPTED, headers, location, Json(Erasure { erasure })).into_response()
 }
@@ -264,18 +270,11 @@ pub(crate) async fn get_erasure(
         let detail = "this node has not received the write; retry later, or ask the node that accepted it";
         return Err(Problem::NOT_FOUND.because(detail));
     }
-    let progress = |name: &NodeName, replica: Option<String>, is_local, confirmed| ReplicaProgress {
-        name: name.name().to_owned(),
-        region: name.region().to_string(),
-        replica,
-        is_local,
-        confirmed,
-    };
-    let mut replicas = vec![progress(node.name(), Some(node.replica().to_string()), true, is_synced)];
-    replicas.extend(peers.iter().map(|(peer, confirmed)| {
-        let replica = peer.replica.map(|(replica, _)| replica.to_string());
-        progress(&peer.name, replica, false, *confirmed)
-    }));
+    let mut replicas = vec![ReplicaProgress::new(node.name(), Some(node.replica()), is_synced)];
+    replicas[0].is_local = true;
+    for (peer, has_synced) in peers {
+        replicas.push(ReplicaProgress::new(&peer.name, peer.replica.map(|(replica, _)| replica), has_synced));
+    }
     let complete = replicas.iter().all(|replica| replica.confirmed);
     Ok(Json(ErasureProgress { erasure: dot.to_string(), complete, replicas }))
 }

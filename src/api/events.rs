@@ -78,18 +78,24 @@ pub(crate) async fn follow_profile(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let Query(EventsQuery { exclude_session, cursor }) = query?;
-    let session = exclude_session.as_deref().map(SessionId::parse).transpose();
-    let session = session.map_err(|error| Problem::invalid("exclude_session", error))?;
-    let last_event_id = headers.get(LAST_EVENT_ID);
-    let cursor = last_event_id.map(|value| value.to_str().unwrap_or_default().to_owned()).or(cursor);
+    let session = match exclude_session {
+        Some(text) => {
+            Some(SessionId::parse(&text).map_err(|error| Problem::invalid("exclude_session", error))?)
+        }
+        None => None,
+    };
+    let text = match headers.get(LAST_EVENT_ID) {
+        Some(value) => value.to_str().unwrap_or_default(),
+        None => cursor.as_deref().unwrap_or_default(),
+    };
     // Browsers send an empty id if they have received none.
-    let cursor = cursor.filter(|text| !text.is_empty()).map(|text| parse_cursor(&text)).transpose()?;
+    let cursor = if text.is_empty() { None } else { Some(Box::new(parse_cursor(text)?)) };
     if !app.node.is_ready() {
         return Err(WriteError::ShuttingDown.into());
     }
     let permit = app.streams.acquire()?;
     let subscription = app.node.subscribe(profile.clone(), session);
-    let state = StreamState::Opening(cursor.map(Box::new));
+    let state = StreamState::Opening(cursor);
     let events = EventStream {
         app,
         profile,
@@ -236,16 +242,13 @@ impl EventStream {
             self.write_keep_alive(piece);
             return Ok(());
         }
-        let due = self
-            .subscription
-            .changed_titles()
-            .iter()
-            .map(|content| self.sent_events.due(content.as_str()))
-            .min();
-        let pause = due.unwrap_or(self.keep_alive_at).min(self.keep_alive_at).saturating_sub(now);
+        let mut wake_at = self.keep_alive_at;
+        for content in self.subscription.changed_titles() {
+            wake_at = wake_at.min(self.sent_events.due(content.as_str()));
+        }
         tokio::select! {
             () = self.subscription.changed() => {}
-            () = sleep(pause) => {}
+            () = sleep(wake_at.saturating_sub(now)) => {}
         }
         Ok(())
     }

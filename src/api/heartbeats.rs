@@ -1,7 +1,5 @@
 //! `POST /v1/heartbeats`: accepts one heartbeat, or many.
 
-use std::collections::BTreeSet;
-
 use axum::{
     Json,
     extract::{Request, State},
@@ -67,9 +65,7 @@ pub(crate) async fn send_heartbeats(
             })
         }
         Heartbeats::Many(heartbeats) => {
-            let ignored: Vec<_> =
-                heartbeats.iter().flatten().flat_map(|item| &item.ignored).copied().collect();
-            let ignored = name_ignored(&ignored);
+            let ignored = name_ignored(heartbeats.iter().flatten().flat_map(|item| &item.ignored));
             let (results, achieved) =
                 ingest::accept_many(&app, &auth, heartbeats, durability, Some(reservation)).await?;
             Ok((response_headers(&app, None, achieved, ignored), Json(HeartbeatResults { results }))
@@ -79,11 +75,13 @@ pub(crate) async fn send_heartbeats(
 }
 
 /// Names the members that were ignored because their values have no meaning.
-fn name_ignored(members: &[&'static str]) -> Option<HeaderValue> {
-    if members.is_empty() {
+fn name_ignored<'a>(members: impl IntoIterator<Item = &'a &'static str>) -> Option<HeaderValue> {
+    let mut names: Vec<_> = members.into_iter().copied().collect();
+    if names.is_empty() {
         return None;
     }
-    let names: Vec<_> = BTreeSet::from_iter(members).into_iter().copied().collect();
+    names.sort_unstable();
+    names.dedup();
     Some(HeaderValue::from_str(&names.join(", ")).expect("names of members are ASCII"))
 }
 

@@ -64,8 +64,8 @@ pub(crate) async fn import_rows(
         return Err(body::unsupported_media_type("application/x-ndjson"));
     }
     let bytes = body::read_bytes(body).await?;
-    let lines = (1..).zip(bytes.split(|&byte| byte == b'\n'));
-    let lines: Vec<_> = lines.filter(|(_, line)| !line.trim_ascii().is_empty()).collect();
+    let mut lines: Vec<_> = (1..).zip(bytes.split(|&byte| byte == b'\n')).collect();
+    lines.retain(|(_, line)| !line.trim_ascii().is_empty());
     body::check_count("rows", lines.len(), IMPORT_ROWS_MAX)?;
     let reservation = app.node.reserve(lines.len())?;
     let (now, mut quota) = (app.node.now().wall, TitleQuota::default());

@@ -108,16 +108,17 @@ async fn find_changes(
     sent_events: &SentEvents,
 ) -> Result<Option<Vec<(Timestamp, u64, ResumeView)>>, ReadError> {
     // A device without data cannot miss an erasure.
-    let known = Some(received).filter(|received| **received != VersionVector::default());
+    let known = if *received == VersionVector::default() { None } else { Some(received) };
     turn().await;
     let Some(titles) = titles_to_scan(app, profile, known)? else { return Ok(None) };
     let (mut changed, mut bytes) = (Vec::new(), 0);
     for (number, title) in titles.iter().enumerate() {
         turn_for_title(number).await;
         let title = TitleSnapshot::read(app, title)?;
-        let dots = title.title.registers.iter().map(|(_, register)| register.dot);
-        let first = dots.filter(|dot| !received.covers(*dot)).map(|dot| dot.version).min();
-        if let Some(first) = first.filter(|_| !sent_events.was_sent(title.event_hash)) {
+        let new = title.title.registers.iter().filter(|(_, register)| !received.covers(register.dot));
+        if let Some(first) = new.map(|(_, register)| register.dot.version).min()
+            && !sent_events.was_sent(title.event_hash)
+        {
             bytes += title.bytes;
             if bytes > CHANGES_BYTES_MAX {
                 return Ok(None);
