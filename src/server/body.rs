@@ -49,10 +49,12 @@ impl<T: json::Request, S: Sync> FromRequest<S> for JsonBody<T> {
 
 /// Reads a whole body. If it takes long to parse, waits for its [`turn`].
 pub(crate) async fn read_bytes(body: Body) -> Result<Bytes, Problem> {
-    let bytes = with_timeout(BODY_TIMEOUT, body::to_bytes(body, BODY_BYTES_MAX)).await;
-    let too_slow =
-        || Problem::BODY_TOO_SLOW.because(format!("the body did not arrive within {BODY_TIMEOUT:?}"));
-    let bytes = bytes.ok_or_else(too_slow)?.map_err(|error| {
+    let Some(read) = with_timeout(BODY_TIMEOUT, body::to_bytes(body, BODY_BYTES_MAX)).await else {
+        return Err(
+            Problem::BODY_TOO_SLOW.because(format!("the body did not arrive within {BODY_TIMEOUT:?}"))
+        );
+    };
+    let bytes = read.map_err(|error| {
         if error.source().is_some_and(<dyn Error>::is::<LengthLimitError>) {
             let detail =
                 format!("the body has more than {BODY_BYTES_MAX} bytes; split it into several requests");

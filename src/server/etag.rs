@@ -42,12 +42,15 @@ fn hash(content: &[u8]) -> HeaderValue {
 
 /// Compares weakly, as `If-None-Match` does (RFC 9110, 13.1.2).
 pub(crate) fn matches_if_none_match(headers: &HeaderMap, etag: &HeaderValue) -> bool {
-    let values = headers.get_all(header::IF_NONE_MATCH).iter().filter_map(|value| value.to_str().ok());
-    values
-        .flat_map(|value| value.split(','))
-        .map(str::trim)
-        .map(|tag| tag.trim_start_matches("W/"))
-        .any(|tag| tag == "*" || tag.as_bytes() == etag)
+    for value in headers.get_all(header::IF_NONE_MATCH) {
+        for item in value.to_str().unwrap_or_default().split(',') {
+            let tag = item.trim().trim_start_matches("W/");
+            if tag == "*" || tag.as_bytes() == etag {
+                return true;
+            }
+        }
+    }
+    false
 }
 
 /// Responds with a file of this build. Browsers revalidate it, so upgrades take effect.

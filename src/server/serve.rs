@@ -15,7 +15,7 @@ use http_body_util::BodyExt;
 use hyper::{
     body::Incoming,
     server::conn::{http1, http2},
-    service::service_fn,
+    service::{Service as _, service_fn},
 };
 use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
@@ -145,15 +145,16 @@ impl Service {
             .max_headers(HEADERS_MAX);
         let mut proxied_http1 = http1.clone();
         proxied_http1.header_read_timeout(PROXY_HEAD_TIMEOUT);
-        let bytes = |max: usize| u32::try_from(max).expect("bounds are small");
+        let [head_bytes, body_bytes] =
+            [HEAD_BYTES_MAX, BODY_BYTES_MAX].map(|max| u32::try_from(max).expect("bounds are small"));
         let mut http2 = http2::Builder::new(TokioExecutor::new());
         http2
             .timer(TokioTimer::new())
             .keep_alive_interval(HEAD_TIMEOUT)
-            .max_header_list_size(bytes(HEAD_BYTES_MAX))
+            .max_header_list_size(head_bytes)
             .max_concurrent_streams(REQUESTS_CONCURRENT_MAX)
-            .initial_stream_window_size(bytes(BODY_BYTES_MAX))
-            .initial_connection_window_size(bytes(BODY_BYTES_MAX))
+            .initial_stream_window_size(body_bytes)
+            .initial_connection_window_size(body_bytes)
             .max_send_buf_size(BODY_BYTES_MAX);
         Self { router, tls, http1, proxied_http1, http2 }
     }
@@ -170,26 +171,25 @@ impl Service {
         let http1 = if guard.is_proxied() { &self.proxied_http1 } else { &self.http1 };
         // Registers the socket with the runtime of this worker.
         let stream = Socket::new(TcpStream::from_std(stream)?, Arc::clone(activity));
-        let handler = |request| route_request(self.router.clone(), request, peer, Arc::clone(activity));
+        let handler =
+            service_fn(|request| route_request(self.router.clone(), request, peer, Arc::clone(activity)));
         let Some(tls) = &self.tls else {
-            return Ok(watcher
-                .watch(http1.serve_connection(TokioIo::new(stream), service_fn(handler)))
-                .await?);
+            return Ok(watcher.watch(http1.serve_connection(TokioIo::new(stream), handler)).await?);
         };
-        let stream = tls.accept(stream).await?;
-        if is_http2(&stream) {
-            let stream = read_preface(stream).await?;
+        let encrypted = tls.accept(stream).await?;
+        if is_http2(&encrypted) {
+            let stream = read_preface(encrypted).await?;
             let unsent = Unsent::default();
-            let handler = service_fn(|request| {
-                let (response, unsent) = (handler(request), unsent.clone());
+            let tracked = service_fn(|request| {
+                let (response, unsent) = (handler.call(request), unsent.clone());
                 async move { Ok::<_, Infallible>(response.await?.map(|body| unsent.track(body))) }
             });
             tokio::select! {
-                result = watcher.watch(self.http2.serve_connection(TokioIo::new(stream), handler)) => result?,
+                result = watcher.watch(self.http2.serve_connection(TokioIo::new(stream), tracked)) => result?,
                 () = unsent.stalled(ACCEPT_TIMEOUT) => activity.record_stall(),
             }
         } else {
-            watcher.watch(http1.serve_connection(TokioIo::new(stream), service_fn(handler))).await?;
+            watcher.watch(http1.serve_connection(TokioIo::new(encrypted), handler)).await?;
         }
         Ok(())
     }
@@ -231,10 +231,9 @@ async fn route_request(
     peer: Peer,
     activity: Arc<Activity>,
 ) -> Result<axum::response::Response, Infallible> {
-    use tower_service::Service;
     let (mut request, unread) = Unread::split_request(request);
     request.extensions_mut().insert(peer);
-    let mut response = router.call(request).await?;
+    let mut response = tower_service::Service::call(&mut router, request).await?;
     if let Some(length) = response.body().size_hint().exact()
         && length > PIECE_BYTES as u64
     {

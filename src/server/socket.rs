@@ -116,8 +116,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Socket<S> {
         }
         let timer = this.timer.get_or_insert_with(|| Box::pin(sleep(LINGER_TIMEOUT)));
         while timer.as_mut().poll(context).is_pending() {
-            let mut discarded = [0; DISCARD_BUFFER_BYTES];
-            let mut discarded = ReadBuf::new(&mut discarded);
+            let mut buffer = [0; DISCARD_BUFFER_BYTES];
+            let mut discarded = ReadBuf::new(&mut buffer);
             match Pin::new(&mut this.inner).poll_read(context, &mut discarded) {
                 // Unread data means that the client is still sending.
                 Poll::Ready(Ok(())) if !discarded.filled().is_empty() => this.activity.linger(),

@@ -87,10 +87,12 @@ impl HttpBody for Tracked {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         self.waiting = None;
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        let polled = ready!(Pin::new(&mut self.body).poll_frame(context));
         self.waiting = Some(self.unsent.add());
-        let sent = |data| Bytes::from_owner(Sent { data, _piece: self.unsent.add() });
-        Poll::Ready(frame.map(|frame| frame.map(|frame| frame.map_data(sent))))
+        let Some(Ok(frame)) = polled else { return Poll::Ready(polled) };
+        Poll::Ready(Some(Ok(
+            frame.map_data(|data| Bytes::from_owner(Sent { data, _piece: self.unsent.add() }))
+        )))
     }
 
     fn is_end_stream(&self) -> bool {

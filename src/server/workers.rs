@@ -44,8 +44,8 @@ impl Workers {
 
     /// Runs `serve` on the worker with the fewest connections. The handle closes the connection.
     pub(super) fn spawn<F: Future<Output = ()> + Send + 'static>(&self, serve: F) -> AbortHandle {
-        let worker = self.0.iter().min_by_key(|worker| Arc::strong_count(&worker.connection_refs));
-        let worker = worker.expect("there is one for each core");
+        let least_busy = self.0.iter().min_by_key(|worker| Arc::strong_count(&worker.connection_refs));
+        let worker = least_busy.expect("there is one for each core");
         let connection_ref = Arc::clone(&worker.connection_refs);
         let task = worker.runtime.spawn(async move {
             serve.await;

@@ -72,8 +72,10 @@ impl RequestAuth {
                     return Ok(());
                 }
                 // An invalid profile id is denied to all.
-                let profile = profile.and_then(|id| ProfileId::parse_normalized(id).ok());
-                self.require_profile(required, &profile.ok_or_else(profile_not_allowed)?).map(|_| ())
+                let Ok(profile) = ProfileId::parse_normalized(profile.unwrap_or_default()) else {
+                    return Err(profile_not_allowed());
+                };
+                self.require_profile(required, &profile).map(|_| ())
             }
         }
     }
@@ -93,8 +95,8 @@ fn insufficient_scope(required: &[Scope]) -> Problem {
     let names: Vec<_> = required.iter().map(|scope| scope.as_str()).collect();
     let detail = format!("the credential does not allow this; it needs the scope {}", names.join(" or "));
     let scope = names.first().copied().unwrap_or_default();
-    let challenge = format!("Bearer realm=\"playmark\", error=\"insufficient_scope\", scope=\"{scope}\"");
-    let challenge = HeaderValue::from_str(&challenge).expect("scopes are ASCII");
+    let text = format!("Bearer realm=\"playmark\", error=\"insufficient_scope\", scope=\"{scope}\"");
+    let challenge = HeaderValue::from_str(&text).expect("scopes are ASCII");
     let problem = Problem::FORBIDDEN.because(detail).with("scopes", names);
     problem.with_header(header::WWW_AUTHENTICATE, challenge)
 }

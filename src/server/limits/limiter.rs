@@ -50,17 +50,14 @@ impl<K: Clone + Eq + Hash, C: Clock> Limiter<K, C> {
     fn exceeded(&self, wait: Duration) -> Problem {
         let (policy, quota) = (self.policy, self.quota);
         let wait_s = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
-        let value =
-            |text: String| HeaderValue::from_str(&text).expect("names of policies and numbers are ASCII");
+        let [limit, remaining] = [format!("q={quota};w=1"), format!("r=0;t={wait_s}")]
+            .map(|text| HeaderValue::try_from(format!("\"{policy}\";{text}")).expect("all of it is ASCII"));
         Problem::TOO_MANY_REQUESTS
             .because(format!("more than {quota} requests in 1s (\"{policy}\"); wait {wait:?}"))
             .with("policy", policy)
             .with_header(header::RETRY_AFTER, wait_s.into())
-            .with_header(
-                HeaderName::from_static("ratelimit-policy"),
-                value(format!("\"{policy}\";q={quota};w=1")),
-            )
-            .with_header(HeaderName::from_static("ratelimit"), value(format!("\"{policy}\";r=0;t={wait_s}")))
+            .with_header(HeaderName::from_static("ratelimit-policy"), limit)
+            .with_header(HeaderName::from_static("ratelimit"), remaining)
     }
 
     fn shrink(&self, now: C::Instant) {

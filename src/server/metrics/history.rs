@@ -51,25 +51,25 @@ impl MetricsHistory {
     }
 
     /// Adds a sample every few seconds. Never returns.
+    #[expect(clippy::cast_precision_loss, reason = "rates are shown with few digits")]
     pub(in crate::server) async fn record(&self, node: &Handle, latency: &RequestLatency) {
-        #[expect(clippy::cast_precision_loss, reason = "rates are shown with few digits")]
-        let rate = |count: u64, duration: Duration| count as f64 / duration.as_secs_f64();
         let (mut started, mut previous) = (Instant::now(), latency.counts());
         loop {
             sleep(SAMPLE_INTERVAL).await;
-            let lag = node.status().await.ok();
-            let lag = lag.map(|status| {
-                let origins = status.origins.iter().map(|origin| origin.lag);
-                origins.chain(status.region_lags.into_values()).max()
-            });
+            let mut lag_ms = None;
+            if let Ok(status) = node.status().await {
+                let lags =
+                    status.origins.iter().map(|origin| origin.lag).chain(status.region_lags.into_values());
+                lag_ms = Some(to_ms(lags.max().unwrap_or_default()));
+            }
             let (now, counts) = (Instant::now(), latency.counts());
-            let (new, duration) = (counts.since(&previous), now - started);
+            let (new, seconds) = (counts.since(&previous), (now - started).as_secs_f64());
             self.add(MetricsSample {
                 at_ms: node.now().wall.as_ms(),
-                requests_per_s: rate(new.total(), duration),
-                errors_per_s: rate(new.errors, duration),
+                requests_per_s: new.total() as f64 / seconds,
+                errors_per_s: new.errors as f64 / seconds,
                 p99_ms: new.quantile_ms(0.99),
-                lag_ms: lag.map(|lag| to_ms(lag.unwrap_or_default())),
+                lag_ms,
             });
             (started, previous) = (now, counts);
         }

@@ -37,9 +37,9 @@ impl RequestLatency {
             Purpose::Write => &self.writes,
             Purpose::Operate => return,
         };
-        let class = CLASSES.iter().position(|class| status.as_u16() / 100 == *class);
-        let Some(histogram) = class.map(|class| &histograms[class]) else { return };
-        histogram.record(duration);
+        if let Some(class) = CLASSES.iter().position(|class| status.as_u16() / 100 == *class) {
+            histograms[class].record(duration);
+        }
     }
 
     /// Adds up all histograms since the start.

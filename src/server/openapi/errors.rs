@@ -31,32 +31,30 @@ pub(super) fn add_errors(
     pattern: &str,
     responses: &mut BTreeMap<String, RefOr<Response>>,
 ) {
-    let mut names: Vec<_> =
-        implied_problems(operation, method, pattern).into_iter().map(str::to_owned).collect();
-    let declared = operation.extensions.take().and_then(|mut item| item.remove(PROBLEMS_EXTENSION));
-    names.extend(declared.into_iter().flat_map(|names| {
-        serde_json::from_value::<Vec<String>>(names).expect("handlers declare a list of names")
-    }));
-    for name in &names {
-        assert!(Type::find(name).is_some(), "there is no error type {name}");
+    let mut declared = Vec::<String>::new();
+    if let Some(names) = operation.extensions.take().unwrap_or_default().remove(PROBLEMS_EXTENSION) {
+        declared = serde_json::from_value(names).expect("handlers declare a list of names");
+    }
+    let mut names = implied_problems(operation, method, pattern);
+    for name in &declared {
+        names.push(Type::find(name).unwrap_or_else(|| panic!("there is no error type {name}")).name);
     }
     let mut by_status = BTreeMap::<u16, Vec<&'static Type>>::new();
-    for kind in types::ALL.iter().filter(|kind| names.iter().any(|name| name == kind.name)) {
+    for kind in types::ALL.iter().filter(|kind| names.contains(&kind.name)) {
         by_status.entry(kind.status).or_default().push(kind);
     }
-    let mut add = |status: String, name: String, response: Response| {
-        operation.responses.responses.insert(status, Ref::from_response_name(&name).into());
-        responses.insert(name, response.into());
-    };
-    let too_large = format!(
+    let description = format!(
         "Path, query and headers exceed {HEAD_BYTES_MAX} bytes, or there are over {HEADERS_MAX} headers. \
          The response has no body."
     );
-    let too_large = ResponseBuilder::new().description(too_large).build();
-    add(HEADERS_TOO_LARGE.into(), HEADERS_TOO_LARGE.into(), too_large);
+    let own = &mut operation.responses.responses;
+    own.insert(HEADERS_TOO_LARGE.into(), Ref::from_response_name(HEADERS_TOO_LARGE).into());
+    responses.insert(HEADERS_TOO_LARGE.into(), Response::new(description).into());
     for (status, kinds) in by_status {
         let names: Vec<_> = kinds.iter().map(|kind| kind.name).collect();
-        add(status.to_string(), format!("{status}.{}", names.join(".")), response(status, &kinds));
+        let name = format!("{status}.{}", names.join("."));
+        own.insert(status.to_string(), Ref::from_response_name(&name).into());
+        responses.insert(name, response(status, &kinds).into());
     }
 }
 

@@ -63,12 +63,12 @@ fn refer_to_items(components: &mut Components) {
 
 /// Operations have the names of their handlers.
 fn to_camel_case(name: &str) -> String {
-    let words = name.split('_').enumerate();
-    let words = words.map(|(index, word)| match word.split_at_checked(1) {
-        Some((first, rest)) if index > 0 => first.to_ascii_uppercase() + rest,
-        _ => word.to_owned(),
-    });
-    words.collect()
+    let mut words = name.split('_');
+    let mut camel_case = words.next().unwrap_or_default().to_owned();
+    for word in words {
+        camel_case += &(word[..1].to_ascii_uppercase() + &word[1..]);
+    }
+    camel_case
 }
 
 /// Adds the tag and the response 304 to operations with `If-None-Match`.
@@ -125,6 +125,6 @@ fn security(required_scope: RequiredScope) -> Option<Vec<SecurityRequirement>> {
         | RequiredScope::Profile(scopes)
         | RequiredScope::AllProfiles(scopes) => scopes,
     };
-    let scopes = scopes.iter().map(|scope| scope.as_str());
-    Some(vec![SecurityRequirement::new("credential", scopes), SecurityRequirement::default()])
+    let names = scopes.iter().map(|scope| scope.as_str());
+    Some(vec![SecurityRequirement::new("credential", names), SecurityRequirement::default()])
 }
