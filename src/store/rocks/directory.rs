@@ -22,41 +22,37 @@ const CURRENT_FILE: &str = "CURRENT";
 
 /// Creates the directory if it does not exist, and checks that it contains a store of this format.
 pub(super) fn create_or_check(directory: &Path) -> Result<(), StoreError> {
-    let failed = |error: io::Error| {
-        if is_transient(&error) { io_error(directory, &error) } else { cannot_open(directory, &error) }
-    };
+    match read_or_write_format(directory) {
+        Ok(Some(format)) => check_format(directory, &format),
+        Ok(None) => Err(cannot_open(directory, &"the directory has a database that is not a playmark store")),
+        Err(error) if is_transient(&error) => Err(io_error(directory, &error)),
+        Err(error) => Err(cannot_open(directory, &error)),
+    }
+}
+
+/// Returns `None` if the directory has a database without a format.
+fn read_or_write_format(directory: &Path) -> io::Result<Option<String>> {
     // `Path::exists` and `create_dir_all` take a disk that fails for a missing one.
-    if !fs::exists(directory).map_err(failed)? {
-        fs::create_dir_all(directory).map_err(failed)?;
+    if !fs::exists(directory)? {
+        fs::create_dir_all(directory)?;
     }
     let path = directory.join(FORMAT_FILE);
-    if !fs::exists(&path).map_err(failed)? {
-        if fs::exists(directory.join(CURRENT_FILE)).map_err(failed)? {
-            return Err(cannot_open(directory, &"the directory has a database that is not a playmark store"));
+    if !fs::exists(&path)? {
+        if fs::exists(directory.join(CURRENT_FILE))? {
+            return Ok(None);
         }
-        write_format(directory).map_err(failed)?;
+        write_format(directory)?;
     }
-    check_format(directory, &fs::read_to_string(&path).map_err(failed)?)
+    fs::read_to_string(&path).map(Some)
 }
 
 /// Returns whether a file system error can be temporary, such as a full disk. The others last
 /// until an operator changes a path or a permission.
 pub fn is_transient(error: &io::Error) -> bool {
-    use io::ErrorKind::{
-        AlreadyExists, InvalidData, InvalidFilename, InvalidInput, IsADirectory, NotADirectory, NotFound,
-        PermissionDenied,
-    };
-    let permanent = [
-        AlreadyExists,
-        InvalidData,
-        InvalidFilename,
-        InvalidInput,
-        IsADirectory,
-        NotADirectory,
-        NotFound,
-        PermissionDenied,
-    ];
-    !permanent.contains(&error.kind())
+    use io::ErrorKind as Kind;
+    let wrong_path = [Kind::AlreadyExists, Kind::IsADirectory, Kind::NotADirectory, Kind::NotFound];
+    let invalid = [Kind::InvalidData, Kind::InvalidFilename, Kind::InvalidInput, Kind::PermissionDenied];
+    !wrong_path.contains(&error.kind()) && !invalid.contains(&error.kind())
 }
 
 /// Checks that a store still exists. A missing disk leaves an empty directory. A new store there
@@ -85,11 +81,14 @@ fn check_format(directory: &Path, format: &str) -> Result<(), StoreError> {
 /// the event log says so. RocksDB starts a new event log at each opening.
 pub(super) fn find_wal_damage(directory: &Path) -> Option<String> {
     let events = fs::read_to_string(directory.join("LOG")).ok()?;
-    // A power cut ends the log within a record. That is no damage.
-    let is_truncated =
-        |line: &&str| ["truncated ", "trailing data"].iter().any(|pattern| line.contains(pattern));
-    let dropped = events.lines().find(|line| line.contains(".log: dropping ") && !is_truncated(line))?;
-    Some(dropped.rsplit('/').next().unwrap_or(dropped).to_owned())
+    for line in events.lines() {
+        // A power cut ends the log within a record. That is no damage.
+        let is_truncated = line.contains("truncated ") || line.contains("trailing data");
+        if line.contains(".log: dropping ") && !is_truncated {
+            return line.rsplit('/').next().map(str::to_owned);
+        }
+    }
+    None
 }
 
 /// Writes the `FORMAT` file of a checkpoint.
@@ -99,14 +98,12 @@ pub(super) fn finish_checkpoint(directory: &Path) -> Result<(), StoreError> {
 
 /// Converts RocksDB's error for a directory that it did not open.
 pub(super) fn open_error(directory: &Path, error: rocksdb::Error) -> StoreError {
+    let text = error.as_ref();
     // RocksDB has no error kind for a lock that another process holds.
-    let is_locked = ["lock hold by current process", "While lock file: "]
-        .iter()
-        .any(|pattern| error.as_ref().contains(pattern));
+    let is_locked = text.contains("lock hold by current process") || text.contains("While lock file: ");
     // RocksDB blames the options if it cannot read its list of files.
-    let is_unreadable = ["Direct I/O is not supported", "options incompatible with filesystem"]
-        .iter()
-        .any(|pattern| error.as_ref().contains(pattern));
+    let is_unreadable =
+        text.contains("Direct I/O is not supported") || text.contains("options incompatible with filesystem");
     if is_locked {
         io_error(directory, &"another process has it open; stop that process, or wait until it ends")
     } else if is_unreadable {

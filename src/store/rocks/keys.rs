@@ -106,9 +106,8 @@ pub(super) fn after_change(origin: Origin, version: Timestamp) -> Vec<u8> {
 
 /// Decodes the version in a key of `changes`.
 pub(super) fn decode_change_version(bytes: &[u8]) -> Result<Timestamp, StoreError> {
-    let version = bytes.split_first_chunk::<16>().and_then(|(_, version)| version.try_into().ok());
-    let version = version.ok_or_else(|| cannot_decode("a change key", bytes))?;
-    Ok(Timestamp::from_u64(u64::from_be_bytes(version)))
+    let version = bytes.get(16..).unwrap_or_default().try_into();
+    Ok(Timestamp::from_u64(u64::from_be_bytes(version.map_err(|_| cannot_decode("a change key", bytes))?)))
 }
 
 /// Decodes a key of `vector`.

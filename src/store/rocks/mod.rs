@@ -35,7 +35,7 @@ use std::path::Path;
 use rocksdb::{WriteBatch, WriteOptions};
 
 use crate::{
-    crdt::{Origin, Timestamp, VersionVector},
+    crdt::VersionVector,
     store::{Batch, CommitMode, Read, Store, StoreError, recover},
 };
 use reader::Family;
@@ -117,9 +117,10 @@ impl RocksStore {
                 None => written.delete_cf(changes, encoded_key),
             }
         }
-        let is_newer = |&(&origin, &version): &(&Origin, &Timestamp)| version > self.vector.get(origin);
-        for (&origin, &version) in batch.vector.iter().filter(is_newer) {
-            written.put_cf(vector, origin.as_bytes(), values::encode_version(version));
+        for (&origin, &version) in &batch.vector {
+            if version > self.vector.get(origin) {
+                written.put_cf(vector, origin.as_bytes(), values::encode_version(version));
+            }
         }
         for (name, metadata) in &batch.metadata {
             written.put_cf(metadata_family, name, values::encode_metadata(metadata));

@@ -116,15 +116,16 @@ fn background_env() -> Env {
 /// Options of the column families.
 pub(super) fn family_descriptors(options: RocksOptions) -> Vec<ColumnFamilyDescriptor> {
     let cache = Cache::new_lru_cache(options.block_cache_bytes);
-    let describe =
-        |family| ColumnFamilyDescriptor::new(Family::name(family), self::family(family, options, &cache));
-    let mut families: Vec<_> = Family::ALL.map(describe).into();
+    let mut families = Vec::new();
+    for family in Family::ALL {
+        families.push(ColumnFamilyDescriptor::new(family.name(), family_options(family, options, &cache)));
+    }
     // RocksDB requires this family. It stays empty.
     families.push(ColumnFamilyDescriptor::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME, Options::default()));
     families
 }
 
-fn family(family: Family, options: RocksOptions, cache: &Cache) -> Options {
+fn family_options(family: Family, options: RocksOptions, cache: &Cache) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
     // Indexes and filters grow with the data. In the cache, their size is limited.

@@ -82,12 +82,11 @@ impl RocksReader {
 
     /// Size of all tables and memtables in bytes, or `None` if RocksDB does not know it.
     pub fn size_bytes(&self) -> Option<u64> {
-        let property =
-            |family: Family, name| self.db().property_int_value_cf(self.family(family), name).ok().flatten();
         let mut bytes = 0;
         for family in Family::ALL {
-            bytes += property(family, properties::TOTAL_SST_FILES_SIZE)?;
-            bytes += property(family, properties::CUR_SIZE_ALL_MEM_TABLES)?;
+            for name in [properties::TOTAL_SST_FILES_SIZE, properties::CUR_SIZE_ALL_MEM_TABLES] {
+                bytes += self.db().property_int_value_cf(self.family(family), name).ok()??;
+            }
         }
         Some(bytes)
     }
@@ -185,8 +184,9 @@ impl RocksReader {
     ) -> Result<(), StoreError> {
         let (mut current, mut prefix) = (None::<TitleRegisters>, Vec::new());
         while let Some((bytes, value)) = iterator.item() {
-            let same_title_slot = keys::decode_slot(&prefix, bytes).filter(|_| current.is_some());
-            let slot = if let Some(slot) = same_title_slot {
+            let slot = if current.is_some()
+                && let Some(slot) = keys::decode_slot(&prefix, bytes)
+            {
                 slot
             } else {
                 let Key { title, slot } = keys::decode_register_key(bytes)?;
@@ -328,7 +328,9 @@ impl Read for RocksReader {
         let mut iterator = self.db().raw_iterator_cf_opt(self.family(Family::Journal), options);
         iterator.seek_to_last();
         let mut records = Vec::new();
-        while let Some((key, record)) = iterator.item().filter(|_| records.len() < limit) {
+        while records.len() < limit
+            && let Some((key, record)) = iterator.item()
+        {
             records.push((keys::decode_record_number(key)?, record.to_vec()));
             iterator.prev();
         }

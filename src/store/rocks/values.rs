@@ -48,10 +48,10 @@ pub(super) fn encode_version(version: Timestamp) -> Vec<u8> {
 pub(super) fn decode_version(bytes: &[u8]) -> Result<Timestamp, StoreError> {
     const KIND: &str = "a vector entry";
     let body = strip_format_byte(VERSION_FORMAT, bytes, KIND)?;
-    let body = body
-        .try_into()
-        .map_err(|_| cannot_decode(KIND, &DecodeError::Body(format!("{} bytes instead of 8", body.len()))))?;
-    Ok(Timestamp::from_u64(u64::from_be_bytes(body)))
+    let Ok(number) = body.try_into() else {
+        return Err(cannot_decode(KIND, &DecodeError::Body(format!("{} bytes instead of 8", body.len()))));
+    };
+    Ok(Timestamp::from_u64(u64::from_be_bytes(number)))
 }
 
 pub(super) fn encode_metadata(value: &[u8]) -> Vec<u8> {
