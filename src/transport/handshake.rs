@@ -47,10 +47,8 @@ pub(super) async fn handshake(
     dialled: Option<&NodeName>,
 ) -> Result<Established, HandshakeError> {
     let mut name = dialled.cloned();
-    match establish(shared, connecting, dialled, &mut name).await {
-        Ok(established) => Ok(established),
-        Err(reason) => Err(HandshakeError { reason, name }),
-    }
+    let result = establish(shared, connecting, dialled, &mut name).await;
+    result.map_err(|reason| HandshakeError { reason, name })
 }
 
 /// Sets `name` as soon as it is proven.

@@ -229,8 +229,7 @@ impl Peers {
             }
             entries.retain(|name, _| !is_removed(&members, name));
             for (name, address) in addresses {
-                let entry = entries.entry(name).or_insert_with_key(|name| Entry::new(name, None));
-                entry.status.address = address;
+                entries.entry(name).or_insert_with_key(Entry::new).status.address = address;
             }
         });
     }

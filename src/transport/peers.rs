@@ -232,8 +232,9 @@ impl Peers {
     /// Removes a link after its `Down`.
     pub(super) fn unregister(&self, name: &NodeName, id: LinkId) {
         self.modify(|entries| {
-            let entry = entries.get_mut(name);
-            entry.and_then(|entry| entry.active_link.take_if(|active_link| active_link.link.id() == id))
+            if let Some(entry) = entries.get_mut(name) {
+                entry.active_link.take_if(|active_link| active_link.link.id() == id);
+            }
         });
     }
 
@@ -347,10 +348,10 @@ fn is_up(entries: &Entries, name: &NodeName) -> bool {
 }
 
 impl Entry {
-    pub(super) fn new(name: &NodeName, address: Option<String>) -> Self {
+    pub(super) fn new(name: &NodeName) -> Self {
         let status = PeerStatus {
             name: name.clone(),
-            address,
+            address: None,
             replica: None,
             state: PeerState::Down,
             since: Instant::now(),
@@ -432,7 +433,7 @@ fn get_or_insert<'a>(entries: &'a mut Entries, name: &NodeName) -> &'a mut Entry
     if !entries.contains_key(name) {
         make_room(entries);
     }
-    entries.entry(name.clone()).or_insert_with(|| Entry::new(name, None))
+    entries.entry(name.clone()).or_insert_with(|| Entry::new(name))
 }
 
 /// Removes the oldest entry without address and link, if there are [`UNCONFIGURED_PEERS_MAX`].
