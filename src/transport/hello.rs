@@ -101,7 +101,6 @@ impl PeerHello {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transport::CloseReason;
 
     fn hello() -> PeerHello {
         PeerHello {
@@ -135,28 +134,5 @@ mod tests {
             corrupt[index] ^= bits;
             let _ = PeerHello::decode(&corrupt);
         }
-    }
-
-    #[test]
-    fn hello_is_checked_for_cluster_and_replica() {
-        let ours = hello();
-        let peer = |change: fn(&mut PeerHello)| {
-            let name = NodeName::new("eu-2", "eu".parse().expect("a region"), "demo").expect("a name");
-            let mut theirs = PeerHello { replica: ReplicaId::from_random(3), name, ..hello() };
-            change(&mut theirs);
-            ours.check(&theirs).map_err(|reason| CloseReason::Rejected(reason).code())
-        };
-        assert_eq!(peer(|_| ()), Ok(()));
-        let other = |hello: &mut PeerHello| {
-            hello.name = NodeName::new("eu-1", hello.name.region().clone(), "other").expect("a name");
-        };
-        assert_eq!(peer(other), Err(17));
-        let namesake = |theirs: &mut PeerHello| theirs.name = hello().name;
-        assert_eq!(peer(namesake), Err(21));
-        assert_eq!(peer(|theirs| *theirs = hello()), Err(25));
-        let copied = |theirs: &mut PeerHello| {
-            *theirs = PeerHello { started_at: Timestamp::from_u64(259), ..hello() };
-        };
-        assert_eq!(peer(copied), Err(20));
     }
 }

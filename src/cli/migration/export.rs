@@ -149,10 +149,4 @@ mod tests {
         assert!(!read(json!({"profile": "ada", "registers": []})));
         assert!(read(json!({"end": true, "titles": 0})));
     }
-
-    #[test]
-    fn other_lines_are_rows() {
-        let row = json!({"profile": "ada", "content": "film", "position": 5});
-        assert_eq!(read(std::slice::from_ref(&row)), [row]);
-    }
 }

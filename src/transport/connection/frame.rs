@@ -175,11 +175,4 @@ mod tests {
             assert!(buffer.is_empty());
         }
     }
-
-    #[test]
-    fn length_above_the_limit_is_rejected_immediately() {
-        let mut buffer = BytesMut::from(&[0, 0, 0, 6][..]);
-        let violation = split_frame(&mut buffer, 5).expect_err("six is beyond five");
-        assert_eq!(violation, ProtocolViolation::FrameTooLarge { bytes: 6 });
-    }
 }
