@@ -106,49 +106,34 @@ mod tests {
     use super::*;
     use crate::server::auth::{Credential, Profiles, Subject};
 
-    fn authenticated(scopes: &[Scope], profiles: Profiles) -> Principal {
-        let (subject, scopes) = (Subject::Token("ada".into()), scopes.iter().copied().collect());
+    fn authenticated(scope: Scope, profile: &str) -> Principal {
+        let (subject, scopes) = (Subject::Token("ada".into()), [scope].into());
+        let profiles = Profiles::parse([profile]).expect("an id");
         Principal::Authenticated(Arc::new(Credential { subject, scopes, profiles }))
     }
 
     #[test]
     fn authorization_needs_the_scope_and_the_profile() {
-        use Scope::{Events, Play, Read};
-        let ada = || Profiles::parse(["ada"]).expect("an id");
-        let play_or_read: &'static [Scope] = &[Play, Read];
-        let check =
-            |principal: Result<Principal, Problem>, required_scope, profile: Option<&str>, expected| {
-                let request_auth = RequestAuth::new(principal, required_scope);
-                assert_eq!(request_auth.authorize(profile).is_ok(), expected, "{request_auth:?} {profile:?}");
-            };
-        check(Ok(authenticated(&[Read], ada())), RequiredScope::Profile(play_or_read), Some("ada"), true);
-        check(Ok(authenticated(&[Events], ada())), RequiredScope::Profile(play_or_read), Some("ada"), false);
-        check(Ok(authenticated(&[Read], ada())), RequiredScope::Profile(play_or_read), Some("eve"), false);
-        check(
-            Ok(authenticated(&[Read], Profiles::All)),
-            RequiredScope::Profile(play_or_read),
-            Some("eve"),
-            true,
-        );
-        check(
-            Ok(authenticated(&[Read], Profiles::All)),
-            RequiredScope::Profile(play_or_read),
-            Some(""),
-            false,
-        );
-        check(Ok(authenticated(&[Read], Profiles::All)), RequiredScope::Profile(play_or_read), None, false);
-        check(Ok(authenticated(&[Events], ada())), RequiredScope::AllProfiles(&[Events]), None, false);
-        check(Ok(authenticated(&[Events], Profiles::All)), RequiredScope::AllProfiles(&[Events]), None, true);
-        check(
-            Ok(authenticated(&[Events], Profiles::All)),
-            RequiredScope::Scope(&[Scope::Admin]),
-            None,
-            false,
-        );
-        let missing = || Err(Problem::UNAUTHENTICATED);
-        check(missing(), RequiredScope::Profile(play_or_read), Some("ada"), false);
-        check(missing(), RequiredScope::InHandler, None, true);
-        check(missing(), RequiredScope::Public, None, true);
-        check(Ok(Principal::Anonymous), RequiredScope::Profile(play_or_read), Some("anyone"), true);
+        use RequiredScope::{AllProfiles, InHandler, Profile, Public};
+        use Scope::{Admin, Events, Play, Read};
+        let (play_or_read, missing) = (Profile(&[Play, Read]), Err(Problem::UNAUTHENTICATED));
+        for (principal, required_scope, profile, expected) in [
+            (Ok(authenticated(Read, "ada")), play_or_read, Some("ada"), true),
+            (Ok(authenticated(Events, "ada")), play_or_read, Some("ada"), false),
+            (Ok(authenticated(Read, "ada")), play_or_read, Some("eve"), false),
+            (Ok(authenticated(Read, "*")), play_or_read, Some("eve"), true),
+            (Ok(authenticated(Read, "*")), play_or_read, Some(""), false),
+            (Ok(authenticated(Read, "*")), play_or_read, None, false),
+            (Ok(authenticated(Events, "ada")), AllProfiles(&[Events]), None, false),
+            (Ok(authenticated(Events, "*")), AllProfiles(&[Events]), None, true),
+            (Ok(authenticated(Events, "*")), RequiredScope::Scope(&[Admin]), None, false),
+            (missing.clone(), play_or_read, Some("ada"), false),
+            (missing.clone(), InHandler, None, true),
+            (missing.clone(), Public, None, true),
+            (Ok(Principal::Anonymous), play_or_read, Some("anyone"), true),
+        ] {
+            let request_auth = RequestAuth::new(principal, required_scope);
+            assert_eq!(request_auth.authorize(profile).is_ok(), expected, "{request_auth:?} {profile:?}");
+        }
     }
 }

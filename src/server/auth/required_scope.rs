@@ -92,52 +92,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_are_classified_by_method_and_route() {
-        for (method, pattern, purpose) in [
-            (Method::POST, "/v1/heartbeats", Purpose::Write),
-            (Method::POST, "/v1/sessions", Purpose::Write),
-            (Method::DELETE, "/v1/profiles/{profile}", Purpose::Write),
-            (Method::POST, "/v1/profiles/{profile}/resume-points:batchGet", Purpose::Read),
-            (Method::GET, "/v1/profiles/{profile}/history", Purpose::Read),
-            (Method::GET, "/v1/admin/status", Purpose::Operate),
-            (Method::POST, "/v1/admin/backups", Purpose::Operate),
-        ] {
-            assert_eq!(
-                RequiredScope::for_route(&method, pattern).purpose(&method, pattern),
-                purpose,
-                "{method} {pattern}"
-            );
-        }
-    }
-
-    #[test]
-    fn every_route_requires_the_minimum_scope() {
+    fn every_route_has_a_purpose_and_requires_the_minimum_scope() {
+        use Purpose::{Operate, Read as Reads, Write as Writes};
+        use RequiredScope::{AllProfiles, InHandler, Profile, Public, Scope as Only};
         use Scope::{Admin, Events, Play, Read, Write};
-        let check = |method: Method, pattern: &str, expected| {
-            assert_eq!(RequiredScope::for_route(&method, pattern), expected, "{method} {pattern}");
-        };
-        check(Method::GET, "/healthz", RequiredScope::Public);
-        check(Method::GET, "/sdk/playmark.js", RequiredScope::Public);
-        check(Method::POST, "/v1/heartbeats", RequiredScope::InHandler);
-        check(Method::POST, "/v1/sync", RequiredScope::InHandler);
-        check(Method::POST, "/v1/import", RequiredScope::Scope(&[Write]));
-        check(Method::GET, "/v1/admin/status", RequiredScope::Scope(&[Admin]));
-        for pattern in ["/metrics", "/v1/other", "/v2/sessions", "/v1/profiles", "/other"] {
-            check(Method::GET, pattern, RequiredScope::Scope(&[Admin]));
+        for (route, required_scope, purpose) in [
+            ("GET /healthz", Public, Operate),
+            ("GET /sdk/playmark.js", Public, Operate),
+            ("POST /v1/heartbeats", InHandler, Writes),
+            ("POST /v1/sessions", InHandler, Writes),
+            ("POST /v1/sync", InHandler, Writes),
+            ("POST /v1/import", Only(&[Write]), Writes),
+            ("GET /v1/changes", AllProfiles(&[Events]), Reads),
+            ("GET /v1/erasures/{dot}", Only(&[Write]), Reads),
+            ("GET /v1/profiles/{profile}/resume-points/{*content}", Profile(&[Play, Read]), Reads),
+            ("HEAD /v1/profiles/{profile}/resume-points/{*content}", Profile(&[Play, Read]), Reads),
+            ("POST /v1/profiles/{profile}/resume-points:batchGet", Profile(&[Play, Read]), Reads),
+            ("PUT /v1/profiles/{profile}/resume-points/{*content}", Profile(&[Write]), Writes),
+            ("GET /v1/profiles/{profile}/history", Profile(&[Read]), Reads),
+            ("DELETE /v1/profiles/{profile}", Profile(&[Write]), Writes),
+            ("GET /v1/profiles/{profile}/events", Profile(&[Events]), Reads),
+            ("GET /v1/admin/status", Only(&[Admin]), Operate),
+            ("POST /v1/admin/backups", Only(&[Admin]), Operate),
+            ("GET /metrics", Only(&[Admin]), Operate),
+            // Unknown routes.
+            ("GET /v1/profiles", Only(&[Admin]), Operate),
+            ("GET /v2/sessions", Only(&[Admin]), Operate),
+        ] {
+            let (name, pattern) = route.split_once(' ').expect("a method and a pattern");
+            let method = name.parse().expect("a method");
+            let found = RequiredScope::for_route(&method, pattern);
+            assert_eq!((found, found.purpose(&method, pattern)), (required_scope, purpose), "{route}");
         }
-        check(Method::GET, "/v1/changes", RequiredScope::AllProfiles(&[Events]));
-        check(Method::GET, "/v1/erasures/{dot}", RequiredScope::Scope(&[Write]));
-        let resume = RequiredScope::Profile(&[Play, Read]);
-        check(Method::GET, "/v1/profiles/{profile}/resume-points/{*content}", resume);
-        check(Method::HEAD, "/v1/profiles/{profile}/resume-points/{*content}", resume);
-        check(Method::POST, "/v1/profiles/{profile}/resume-points:batchGet", resume);
-        check(
-            Method::PUT,
-            "/v1/profiles/{profile}/resume-points/{*content}",
-            RequiredScope::Profile(&[Write]),
-        );
-        check(Method::GET, "/v1/profiles/{profile}/history", RequiredScope::Profile(&[Read]));
-        check(Method::DELETE, "/v1/profiles/{profile}", RequiredScope::Profile(&[Write]));
-        check(Method::GET, "/v1/profiles/{profile}/events", RequiredScope::Profile(&[Events]));
     }
 }
