@@ -10,7 +10,7 @@ use axum::{
     http::header,
     response::{IntoResponse, Response},
 };
-use metrics::{counter, describe_counter, describe_gauge, gauge, with_local_recorder};
+use metrics::with_local_recorder;
 use metrics_exporter_prometheus::PrometheusBuilder;
 
 use crate::{
@@ -152,57 +152,52 @@ metrics! {
 pub(crate) async fn get_metrics(State(app): State<App>) -> Result<Response, Problem> {
     let responses = app.metrics.responses.counts();
     let source = Source { app: &app, status: collect_status(&app).await?, responses };
-    // A new recorder for each response, so that former peers disappear.
     let recorder = PrometheusBuilder::new().build_recorder();
     with_local_recorder(&recorder, || {
-        for metric in METRICS {
-            metric.record(&source);
-        }
         let process = metrics_process::Collector::default();
         process.describe();
         process.collect();
     });
     let mut text = recorder.handle().render();
+    for metric in METRICS {
+        metric.write(&source, &mut text);
+    }
     write_histograms(&app, &mut text);
     Ok(([(header::CONTENT_TYPE, TEXT)], text).into_response())
 }
 
 fn write_histograms(app: &App, text: &mut String) {
     let name = "playmark_request_duration_seconds";
-    describe_histogram(text, name, "time from a player's request to the start of the response");
+    describe(text, name, "histogram", "time from a player's request to the start of the response");
     app.metrics.latency.write(name, text);
     let Counters { commits, syncs, .. } = app.node.counters();
     for (name, meaning, histogram) in [
         ("playmark_commit_duration_seconds", "time of a commit, which has all queued writes", commits),
         ("playmark_sync_duration_seconds", "time of a sync to the disk", syncs),
     ] {
-        describe_histogram(text, name, meaning);
+        describe(text, name, "histogram", meaning);
         histogram.write(name, text, "");
     }
 }
 
-fn describe_histogram(text: &mut String, name: &str, meaning: &str) {
-    let _ = writeln!(text, "# HELP {name} {meaning}\n# TYPE {name} histogram");
+fn describe(text: &mut String, name: &str, kind: &str, meaning: &str) {
+    let _ = writeln!(text, "# HELP {name} {meaning}\n# TYPE {name} {kind}");
 }
 
 impl Metric {
-    fn record(&self, source: &Source<'_>) {
+    /// Writes the samples, if there are any. The recorder would round counters of seconds down.
+    fn write(&self, source: &Source<'_>, text: &mut String) {
         let Self { name, kind, labels, meaning, read } = *self;
-        let is_counter = kind == "counter";
-        if is_counter {
-            describe_counter!(name, meaning);
-        } else {
-            describe_gauge!(name, meaning);
+        let samples = read(source);
+        if !samples.is_empty() {
+            describe(text, name, kind, meaning);
         }
-        for (values, value) in read(source) {
+        for (values, value) in samples {
+            // Values are ASCII without control characters, which Rust quotes as Prometheus does.
             let pairs: Vec<_> =
-                labels.split(", ").zip(values).map(|(label, text)| (label, text.to_owned())).collect();
-            if is_counter {
-                #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it counts")]
-                counter!(name, &pairs).absolute(value as u64);
-            } else {
-                gauge!(name, &pairs).set(value);
-            }
+                labels.split(", ").zip(values).map(|(label, value)| format!("{label}={value:?}")).collect();
+            let braces = if pairs.is_empty() { String::new() } else { format!("{{{}}}", pairs.join(",")) };
+            let _ = writeln!(text, "{name}{braces} {value}");
         }
     }
 }

@@ -42,6 +42,8 @@ async fn metrics_are_in_the_prometheus_text_format() {
     for label in ["node_name=\"node\"", "node_region=\"local\"", "node_cluster=\"local\""] {
         assert!(info.contains(label) && info.ends_with(" 1"), "{label}: {info}");
     }
+    let busy = text.lines().find_map(|line| line.strip_prefix("playmark_driver_busy_seconds_total "));
+    assert!(busy.expect("there is one").contains('.'), "it counts fractions of a second: {busy:?}");
     let prefixes = ["#", "playmark_", "process_"];
     let is_expected = |line: &str| line.is_empty() || prefixes.iter().any(|prefix| line.starts_with(prefix));
     assert!(text.lines().all(is_expected), "{text}");
