@@ -28,7 +28,7 @@ use crate::{
 /// Maximum number of titles that a list scans, in the order of their ids: one a day for 27 years.
 ///
 /// If a profile has more, the list says that it is partial. Exports have no such limit.
-pub const TITLES_SCANNED_MAX: usize = 10_000;
+const TITLES_SCANNED_MAX: usize = 10_000;
 
 /// Number of items to sort into a page in one turn: about 0.1 ms of work.
 const TURN_ITEMS: usize = 512;

@@ -36,7 +36,6 @@ mod views;
 pub use crate::turns::TURN_TITLES;
 pub use export::EXPORT_PIECE_BYTES;
 pub use import::{IMPORT_ROWS_MAX, ImportResult, RejectedRow};
-pub use lists::TITLES_SCANNED_MAX;
 pub use requests::{BATCH_TITLES_MAX, SYNC_COMMANDS_MAX, SYNC_SESSIONS_MAX};
 pub use schemas::CHANGES_MAX;
-pub use title_event::{EVENT_INTERVAL_MIN, RECONNECT_TITLES_MAX};
+pub use title_event::RECONNECT_TITLES_MAX;

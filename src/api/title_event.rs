@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Minimum time between two events of a title: the interval of heartbeats.
-pub const EVENT_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const EVENT_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// Maximum number of titles that a reconnection scans for changes. For larger profiles, reading
 /// everything again costs both sides less.

@@ -49,8 +49,8 @@ pub use crate::{
 };
 pub use backup::{Backup, BackupOptions, ERASURES_EXTENSION, Manifest, RestoreMode, list_backups, restore};
 pub use changes::{
-    CHANGED_TITLES_MAX, CURSOR_CHARS_MAX, CURSOR_ORIGINS_MAX, ChangeCursor, ChangedTitle, CursorPosition,
-    RECENT_HASHES_MAX, Subscription, TAIL_ENTRIES_MAX, TAIL_LINGER,
+    CURSOR_CHARS_MAX, CURSOR_ORIGINS_MAX, ChangeCursor, ChangedTitle, CursorPosition, RECENT_HASHES_MAX,
+    Subscription, TAIL_ENTRIES_MAX,
 };
 pub use clock::Clock;
 pub use driver::{

@@ -8,7 +8,7 @@ use tower_http::cors::{AllowOrigin, CorsLayer};
 use crate::server::request_log::REQUEST_ID;
 
 /// Time for which browsers may cache a preflight response: most allow no more.
-pub const PREFLIGHT_LIFETIME: Duration = Duration::from_hours(2);
+const PREFLIGHT_LIFETIME: Duration = Duration::from_hours(2);
 
 /// Parses an origin in the form that browsers send. Nothing else would ever match.
 fn parse_origin(text: &str) -> Option<HeaderValue> {

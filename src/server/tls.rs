@@ -22,7 +22,7 @@ use ureq::tls::{RootCerts, TlsConfig};
 use crate::{crdt::WallTime, file_watch::Reloaded, pem, turns::turn};
 
 /// Timeout of a handshake: three round trips to the other side of the world, and a slow television.
-pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The ALPN id of HTTP/2 (RFC 9113, 3.1).
 const HTTP2: &[u8] = b"h2";

@@ -32,16 +32,16 @@ use crate::{
 const DAY: Duration = Duration::from_hours(24);
 
 /// Validity of a CA: longer than the machines that it is made for.
-pub const CA_VALIDITY: Duration = DAY.saturating_mul(10 * 365);
+const CA_VALIDITY: Duration = DAY.saturating_mul(10 * 365);
 
 /// Validity of a node's certificate: one year, so that operators keep practising the renewal.
-pub const NODE_VALIDITY: Duration = DAY.saturating_mul(365);
+const NODE_VALIDITY: Duration = DAY.saturating_mul(365);
 
 /// Certificates are valid from this long before their creation, for peers whose clocks are behind.
-pub const CLOCK_ALLOWANCE: Duration = DAY;
+const CLOCK_ALLOWANCE: Duration = DAY;
 
 /// Length in bytes of the secret that signs session tokens: the output length of its hash.
-pub const SECRET_BYTES: usize = 32;
+const SECRET_BYTES: usize = 32;
 
 /// Number of random bytes that distinguish CAs of clusters with the same name.
 const CA_ID_BYTES: usize = 4;

@@ -29,7 +29,7 @@ use super::{
 pub const DISCOVERY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Maximum number of addresses that are dialled per name: more nodes than one region has.
-pub const RESOLVED_MAX: usize = 64;
+const RESOLVED_MAX: usize = 64;
 
 /// Dials the nodes at `address` until they have links, and again after those end. Runs until it is
 /// dropped.

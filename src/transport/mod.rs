@@ -91,13 +91,13 @@ pub use connection::{
     CloseReason, FRAME_BYTES_MAX, FrameDecoder, LinkRejection, ProtocolViolation, REASON_BYTES_MAX,
 };
 pub use dial::DIALS_MAX;
-pub use discovery::{DISCOVERY_INTERVAL, RESOLVED_MAX};
+pub use discovery::DISCOVERY_INTERVAL;
 pub use endpoint::{CLOSE_TIMEOUT, HANDSHAKES_MAX, Transport, TransportError};
 pub use handshake::HELLO_TIMEOUT;
 pub use hello::{HELLO_BYTES_MAX, PeerHello};
 pub use link::{Link, LinkEvent, LinkId, Priority, QUEUE_FRAMES_MAX, SendError};
 pub use members::{RemovalReceipt, RemoveError};
-pub use name::{LABEL_BYTES_MAX, NameError, NodeName};
+pub use name::{NameError, NodeName};
 pub use options::{ADDRESS_BYTES_MAX, Advertise, PeerAddress, TlsPaths, TransportOptions, is_address};
 pub use peers::{LINKS_MAX, PeerState, PeerStatus, UNCONFIGURED_PEERS_MAX};
 pub use tls::{ALPN, check_identity};

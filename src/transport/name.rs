@@ -7,7 +7,7 @@ use rustls_pki_types::ServerName;
 use crate::crdt::Region;
 
 /// Maximum length of a label in bytes (RFC 1035, 2.3.4).
-pub const LABEL_BYTES_MAX: usize = 63;
+const LABEL_BYTES_MAX: usize = 63;
 
 /// The full name of a node: its own name, its region and its cluster.
 ///

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Maximum playback rate, forwards or backwards. Faster than any jog wheel.
-pub const RATE_MAX: f64 = 1_000.0;
+const RATE_MAX: f64 = 1_000.0;
 
 /// Creates a type for each kind of value, with its schema, a function that reads it, and a description.
 macro_rules! members {

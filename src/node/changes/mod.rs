@@ -6,6 +6,6 @@ mod tail;
 
 pub use cursor::{CURSOR_CHARS_MAX, CURSOR_ORIGINS_MAX, ChangeCursor, CursorPosition, RECENT_HASHES_MAX};
 pub(super) use subscribers::Subscribers;
-pub use subscribers::{CHANGED_TITLES_MAX, ChangedTitle, Subscription};
+pub use subscribers::{ChangedTitle, Subscription};
+pub use tail::TAIL_ENTRIES_MAX;
 pub(super) use tail::follow_changes;
-pub use tail::{TAIL_ENTRIES_MAX, TAIL_LINGER};

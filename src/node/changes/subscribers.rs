@@ -20,7 +20,7 @@ use crate::{
 /// the same time.
 ///
 /// Beyond it, the list is dropped, and the subscriber scans for changes since its cursor.
-pub const CHANGED_TITLES_MAX: usize = 64;
+const CHANGED_TITLES_MAX: usize = 64;
 
 /// All subscribers at this node. They outlive incarnations. The caller limits their number.
 #[derive(Debug, Default)]

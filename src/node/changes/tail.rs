@@ -54,7 +54,7 @@ pub const TAIL_ENTRIES_MAX: usize = 256;
 
 /// How long changes are collected before a round. Viewers do not notice it, and at a thousand turns
 /// a second it saves most rounds.
-pub const TAIL_LINGER: Duration = Duration::from_millis(10);
+const TAIL_LINGER: Duration = Duration::from_millis(10);
 
 /// Pause after a failed read.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -19,7 +19,7 @@ use super::{
 use crate::{crdt::WallTime, file_watch::Reloaded, server::problems::Problem};
 
 /// Tolerated difference between the clocks of the issuer and the node.
-pub const LEEWAY: Duration = Duration::from_secs(30);
+const LEEWAY: Duration = Duration::from_secs(30);
 
 /// Minimum length of the secret: that of the hash (RFC 7518, 3.2).
 const JWT_SECRET_BYTES_MIN: usize = 32;

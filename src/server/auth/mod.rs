@@ -22,7 +22,6 @@ mod required_scope;
 mod signatures;
 
 pub use jwks_client::JwksUrl;
-pub use jwt::LEEWAY;
 pub use keys::NewKey;
 pub use principal::{Credential, Principal, Profiles, Scope, Subject};
 

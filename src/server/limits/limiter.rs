@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use crate::server::problems::Problem;
 
 /// Maximum burst, in seconds of quota. Covers a page load, or a phone that reconnects.
-pub const BURST: u32 = 6;
+const BURST: u32 = 6;
 
 /// Interval at which idle keys are removed. A key is idle after a burst at most, and takes 100 bytes.
 const SHRINK_INTERVAL: Duration = Duration::from_secs(5);

@@ -13,8 +13,6 @@
 
 mod limiter;
 
-pub use limiter::BURST;
-
 use governor::clock::MonotonicClock;
 
 use self::limiter::Limiter;
