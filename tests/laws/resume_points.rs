@@ -52,7 +52,6 @@ fn each_session_is_explained() {
         (6, Verdict::Erased),
     ];
     assert_eq!(verdicts(&title), expected);
-    assert_eq!(title.resume().unreadable, 1);
     let profile = ProfileState { tombstone: Some(stamp_ms(1_000, 9)), ..ProfileState::default() };
     let erased = TitleState { profile, ..title };
     assert_eq!(erased.resume(), ResumePoint::default());

@@ -65,8 +65,6 @@ pub struct ResumePoint {
     pub next: Option<ContentId>,
     /// The latest stamp of the title, without tombstones.
     pub latest: Option<Stamp>,
-    /// Number of registers that this build cannot decode. They are ignored.
-    pub unreadable: usize,
 }
 
 impl ResumePoint {
@@ -108,7 +106,8 @@ struct Title {
     point: ResumePoint,
 }
 
-/// Finds where to resume a title among its registers. Ignores those at or below a tombstone.
+/// Finds where to resume a title among its registers. Ignores those at or below a tombstone, and
+/// those that this build cannot decode.
 pub fn resume(registers: &[(Slot, Register)], profile_tombstone: Option<Stamp>) -> ResumePoint {
     let stamps: Vec<_> = registers.iter().map(|(slot, register)| (*slot, register.stamp)).collect();
     let tombstone = latest_tombstone(&stamps, profile_tombstone);
@@ -129,13 +128,12 @@ impl Title {
         let point = &mut self.point;
         point.latest = point.latest.max(Some(stamp));
         match kind {
-            SlotKind::Start | SlotKind::Session | SlotKind::Clip => match Sample::decode(value) {
-                Ok(sample) => {
+            SlotKind::Start | SlotKind::Session | SlotKind::Clip => {
+                if let Ok(sample) = Sample::decode(value) {
                     let counts = kind != SlotKind::Start;
                     self.positions.push(SessionPosition { session, stamp, dot, sample, counts, state: None });
                 }
-                Err(_) => point.unreadable += 1,
-            },
+            }
             SlotKind::Completed => {
                 if let Ok(end) = Completion::decode(value) {
                     self.ends.push((mark, end));
