@@ -17,8 +17,8 @@ pub struct RocksOptions {
     pub block_cache_bytes: usize,
     /// Total size of the write buffers at which the oldest are flushed.
     ///
-    /// With more, a register that changes every second is written to fewer files. With less, memory
-    /// use is lower. If the device is too slow, writes stall before four times this size is in use.
+    /// With more, RocksDB writes fewer and larger files. With less, memory use is lower.
+    /// If the device is too slow, writes stall before four times this size is in use.
     pub write_buffer_bytes: usize,
     /// Size of the write-ahead log at which the column families with its oldest records are
     /// flushed.
@@ -46,13 +46,12 @@ const BACKGROUND_JOBS: i32 = 2;
 /// Maximum number of open files: half of the usual limit of 1,024 per process.
 const OPEN_FILES_MAX: i32 = 512;
 
-/// Write buffers of a family that are flushed together. A register that changes every second is in
-/// both, but only once in the file.
-const WRITE_BUFFERS_MERGED: i32 = 2;
-
-/// Write buffers of a family: one to fill, two to flush, and a spare one so that a slow device does
+/// Write buffers of a family: one to fill, one to flush, and two spare ones so that a slow device does
 /// not stall writes immediately.
-const WRITE_BUFFERS: i32 = WRITE_BUFFERS_MERGED + 2;
+///
+/// Each is flushed alone. If RocksDB waits for a second one to merge them, it can lose a checkpoint's
+/// request for a flush, and the backup of a quiet node never ends.
+const WRITE_BUFFERS: i32 = 4;
 
 /// Each family's buffer is this fraction of the total, so that one family alone never reaches it.
 const WRITE_BUFFER_DIVISOR: usize = 3;
@@ -149,7 +148,6 @@ fn family_options(family: Family, options: RocksOptions, cache: &Cache) -> Optio
     family_options.set_compression_type(DBCompressionType::Lz4);
     family_options.set_write_buffer_size(options.write_buffer_bytes / WRITE_BUFFER_DIVISOR);
     family_options.set_max_write_buffer_number(WRITE_BUFFERS);
-    family_options.set_min_write_buffer_number_to_merge(WRITE_BUFFERS_MERGED);
     match family {
         Family::Registers => {
             // Reads check the filter first: for a register by its key, for a title by its prefix.

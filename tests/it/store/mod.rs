@@ -1,5 +1,6 @@
 //! The RocksDB store: conformance, crashes, corruption and locking.
 
+mod checkpoints;
 mod child;
 mod compaction;
 mod conformance;
