@@ -90,12 +90,16 @@ pub(crate) type NodeStore = CachedStore<Disk>;
 
 impl Disk {
     /// Opens the disk as a node does when it starts.
-    pub(crate) fn open(&self) -> Result<NodeStore, Violation> {
+    pub(crate) fn open(&self) -> NodeStore {
         let mut disk = self.clone();
         recover(&mut disk).expect("memory can be read");
+        CachedStore::new(disk, CACHE_BYTES).expect("memory can be read")
+    }
+
+    /// Checks that the tables of a disk that was just opened have the whole state.
+    pub(crate) fn check_recovery(&self) -> Result<(), Violation> {
         let DiskImage { tables, store, .. } = &*self.image();
-        recovery::check(tables, store)?;
-        Ok(CachedStore::new(disk, CACHE_BYTES).expect("memory can be read"))
+        recovery::check(tables, store)
     }
 
     pub(crate) fn image(&self) -> Ref<'_, DiskImage> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use playmark_core::{
-    crdt::{Dot, Key, Stamp, TitleId},
+    crdt::{Key, Stamp, TitleId},
     driver::DurabilityLevel,
     playback::{Claims, Heartbeat, SessionId},
 };
@@ -23,6 +23,8 @@ pub(crate) enum Request {
 
 #[derive(Clone, Debug)]
 pub(crate) struct WriteRequest {
+    /// Differs between all attempts.
+    pub(crate) number: u64,
     pub(crate) key: Key,
     pub(crate) stamp: Stamp,
     pub(crate) value: Arc<[u8]>,
@@ -54,14 +56,21 @@ pub(crate) struct HeartbeatRequest {
 pub(crate) type PlayerId = usize;
 
 /// A node's response.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Response {
-    /// The write is stored, or a greater one is.
-    Stored,
+    /// The write with this number is stored, or a greater one is.
+    Stored(u64),
     /// A session was opened or renewed.
-    Opened { player: PlayerId, claims: Box<Claims>, requested_at: SimTime, opened_at: SimTime },
-    /// A sample was accepted. The node has this dot for its session.
-    Acknowledged(PlayerId, usize, Option<Dot>),
+    Opened {
+        player: PlayerId,
+        claims: Box<Claims>,
+        /// The stamp of the resume point.
+        shown: Option<Stamp>,
+        requested_at: SimTime,
+        opened_at: SimTime,
+    },
+    /// A sample was accepted.
+    Acknowledged(PlayerId, usize),
     /// A sample was rejected.
     Rejected(PlayerId, usize),
 }

@@ -78,7 +78,7 @@ pub fn run(scenario: Scenario) -> RunReport {
         let mut rng = ChaCha8Rng::seed_from_u64(scenario.seed);
         let mut profile = Profile::draw(&mut rng, scenario.kind);
         if scenario.check_mode == CheckMode::Clients {
-            profile = profile.for_clients(scenario.kind, &mut rng);
+            profile = profile.for_clients(&mut rng);
         }
         let mut trace = Trace::new(scenario.trace_mode);
         trace.record(crate::time::SimTime::default(), &[], &[], || format!("{profile:?}"));

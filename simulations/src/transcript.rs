@@ -225,8 +225,13 @@ impl ScriptRunner {
         let id = SessionId::from_bytes([session; 16]);
         let stamp = Stamp { time: WallTime::from_ms(ms), counter: 1, writer: *id.as_bytes() };
         let key = title.key(slot::session(id));
-        let write =
-            WriteRequest { key, stamp, value: Arc::from(value), durability: DurabilityLevel::Process };
+        let write = WriteRequest {
+            number: 0,
+            key,
+            stamp,
+            value: Arc::from(value),
+            durability: DurabilityLevel::Process,
+        };
         self.enqueue(index, Input::Request(Request::Write(write)));
     }
 

@@ -96,7 +96,7 @@ impl Writers {
         } else {
             DurabilityLevel::Process
         };
-        let request = WriteRequest { key, stamp, value, durability };
+        let request = WriteRequest { number: 0, key, stamp, value, durability };
         if self.sent.len() < REPEATABLE_MAX {
             self.sent.push(request.clone());
         } else {
@@ -117,7 +117,7 @@ impl Writers {
         let session = rng.random_range(0..self.load.sessions);
         let mut id = [0; 16];
         id[..4].copy_from_slice(&(session * 0x0101_0101).to_be_bytes());
-        title.key(Slot { kind: pick(rng, &[1, 2, 2, 2, 3, 4]), id })
+        title.key(Slot { kind: pick(rng, self.load.kinds).number(), id })
     }
 }
 

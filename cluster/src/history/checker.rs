@@ -11,16 +11,13 @@
 //! node that has lost its disk since (**a node that lacks data does not serve**).
 //!
 //! A request without an answer may have had an effect or not, so it explains positions but forbids
-//! none. The order of two sessions is open if they were active within [`DATE_ERROR_MS`].
+//! none. The order of two sessions is open if they were active within [`Report::error_ms`], unless one
+//! of them resumed where the other one was.
 
 use std::{collections::BTreeMap, fmt};
 
 use super::{Action, Answer, Includes, Operation, Report};
 use crate::convergence::Title;
-
-/// Maximum error between the dates of two sessions. A node dates a session when it issues the token,
-/// up to 2.5 s after the request, and clocks of accepted nodes may differ by 2 s.
-const DATE_ERROR_MS: u64 = 5_000;
 
 /// Earlier positions do not replace others, unless the viewer chose them.
 const COUNTS_FROM_MS: u64 = 90_000;
@@ -74,7 +71,7 @@ pub enum Problem {
 #[derive(Default)]
 struct TitleHistory<'a> {
     reports: BTreeMap<(&'a str, u32), Sent<'a>>,
-    erasures: Vec<(&'a Operation, Answer)>,
+    erasures: Vec<Erasure<'a>>,
     reads: Vec<Read<'a>>,
 }
 
@@ -82,9 +79,18 @@ struct TitleHistory<'a> {
 struct Sent<'a> {
     report: &'a Report,
     first: &'a Operation,
-    /// Dots of the acknowledgements. Empty if there was none.
-    dots: Vec<Option<&'a str>>,
+    /// Dots that nodes have named. Also those of a disk that was lost, which its peers may have.
+    dots: Vec<&'a str>,
+    is_acknowledged: bool,
     is_everywhere: bool,
+}
+
+/// An erasure, and the earliest and latest date that it can have.
+struct Erasure<'a> {
+    operation: &'a Operation,
+    answer: Answer,
+    earliest_ms: u64,
+    latest_ms: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -106,9 +112,9 @@ pub fn check(history: &[Operation]) -> Verdict {
                 let title = titles.entry(title).or_default();
                 title.add_report(operation, report, answer.unless_lost(is_lost), dot.as_deref());
             }
-            Action::Erase { title, answer } => {
+            Action::Erase { title, up_to_ms, answer } => {
                 let title = titles.entry(title).or_default();
-                title.erasures.push((operation, answer.unless_lost(is_lost)));
+                title.add_erasure(operation, *up_to_ms, answer.unless_lost(is_lost));
             }
             Action::Read { title, position_ms, includes } => {
                 let read = Read { operation, position_ms: *position_ms, includes };
@@ -166,15 +172,26 @@ impl<'a> TitleHistory<'a> {
             report,
             first: operation,
             dots: Vec::new(),
+            is_acknowledged: false,
             is_everywhere: false,
         });
         if operation.start_ms < sent.first.start_ms {
             sent.first = operation;
         }
         sent.is_everywhere |= answer == Answer::Everywhere;
-        if matches!(answer, Answer::Ok | Answer::Everywhere) {
-            sent.dots.push(dot);
-        }
+        sent.is_acknowledged |= matches!(answer, Answer::Ok | Answer::Everywhere);
+        sent.dots.extend(dot);
+    }
+
+    fn add_erasure(&mut self, operation: &'a Operation, up_to_ms: Option<u64>, answer: Answer) {
+        let (earliest_ms, latest_ms) = match (answer, up_to_ms) {
+            (Answer::Failed, _) => return,
+            (_, Some(up_to_ms)) => (up_to_ms, up_to_ms),
+            (Answer::Ok | Answer::Everywhere, None) => (operation.start_ms, operation.end_ms),
+            // A node that was paused executes it later, and erases what the viewer did meanwhile.
+            (Answer::Unknown, None) => (operation.start_ms, u64::MAX),
+        };
+        self.erasures.push(Erasure { operation, answer, earliest_ms, latest_ms });
     }
 
     /// Returns what is wrong with an answer, or `None` if a report explains it.
@@ -183,7 +200,7 @@ impl<'a> TitleHistory<'a> {
             return Some(problem);
         }
         let Some(position_ms) = read.position_ms else {
-            let lost = self.required(read).next()?;
+            let lost = self.included(read).find(|sent| !self.may_be_erased(sent.report))?;
             return Some(Problem::Outdated(lost.report.clone()));
         };
         let mut problem = Problem::Phantom;
@@ -195,7 +212,7 @@ impl<'a> TitleHistory<'a> {
                 problem = Problem::Erased;
                 continue;
             }
-            match self.required(read).find(|required| required.report.wins_over(sent.report)) {
+            match self.included(read).find(|later| self.replaces(later.report, sent.report)) {
                 Some(later) => problem = Problem::Outdated(later.report.clone()),
                 None => return None,
             }
@@ -210,47 +227,48 @@ impl<'a> TitleHistory<'a> {
         is_different.then_some(Problem::Disagreement(first.position_ms))
     }
 
-    /// The reports that an answer had to include, unless the viewer may have erased them.
-    fn required(&self, read: Read<'a>) -> impl Iterator<Item = &Sent<'a>> {
+    /// The reports that an answer had to include.
+    fn included(&self, read: Read<'a>) -> impl Iterator<Item = &Sent<'a>> {
         self.reports.values().filter(move |sent| {
             let is_included = match read.includes {
                 Includes::PreviousHistory => sent.is_everywhere,
-                Includes::Write(dot) => sent.is_everywhere || sent.dots.contains(&Some(dot.as_str())),
-                Includes::Everything => !sent.dots.is_empty(),
+                Includes::Write(dot) => sent.is_everywhere || sent.dots.contains(&dot.as_str()),
+                Includes::Everything => sent.is_acknowledged,
             };
-            is_included && sent.report.must_be_stored() && !self.may_be_erased(sent.report)
+            is_included && sent.report.must_be_stored()
         })
+    }
+
+    /// Whether a node that has the first report cannot return the second. What erases a report also erases
+    /// all earlier ones.
+    fn replaces(&self, report: &Report, other: &Report) -> bool {
+        report.wins_over(other) && (report.is_later(other) || !self.may_be_erased(report))
     }
 
     fn is_erased(&self, report: &Report) -> bool {
-        self.erasures
-            .iter()
-            .any(|(erasure, answer)| *answer == Answer::Ok && report.at_ms + DATE_ERROR_MS < erasure.start_ms)
+        let latest_ms = report.at_ms + report.error_ms;
+        self.erasures.iter().any(|erasure| erasure.answer == Answer::Ok && latest_ms < erasure.earliest_ms)
     }
 
     fn may_be_erased(&self, report: &Report) -> bool {
-        self.erasures.iter().any(|(erasure, answer)| match answer {
-            Answer::Ok | Answer::Everywhere => report.at_ms <= erasure.end_ms + DATE_ERROR_MS,
-            // A node that was paused executes it later, and erases what the viewer did meanwhile.
-            Answer::Unknown => true,
-            Answer::Failed => false,
-        })
+        let earliest_ms = report.at_ms.saturating_sub(report.error_ms);
+        self.erasures.iter().any(|erasure| earliest_ms <= erasure.latest_ms)
     }
 
     fn last_erasure(&self) -> Option<Operation> {
-        let erasures = self.erasures.iter().filter(|(_, answer)| *answer == Answer::Ok);
-        erasures.max_by_key(|(erasure, _)| erasure.start_ms).map(|(erasure, _)| (*erasure).clone())
+        let erasures = self.erasures.iter().filter(|erasure| erasure.answer == Answer::Ok);
+        erasures.max_by_key(|erasure| erasure.earliest_ms).map(|erasure| erasure.operation.clone())
     }
 
     /// The report that explains the final position.
     fn last_report(&self) -> Option<Operation> {
         let last = self.reads.iter().rfind(|read| *read.includes == Includes::Everything)?;
         let reports = self.reports.values().filter(|sent| Some(sent.report.position_ms) == last.position_ms);
-        let sent = reports.max_by_key(|sent| (!sent.dots.is_empty(), sent.report.at_ms, sent.report.seq))?;
+        let sent = reports.max_by_key(|sent| (sent.is_acknowledged, sent.report.at_ms, sent.report.seq))?;
         let mut operation = sent.first.clone();
         if let Action::Report { answer, dot, .. } = &mut operation.action {
             *answer = Answer::Everywhere;
-            *dot = sent.dots.iter().flatten().next_back().map(|&dot| dot.to_owned());
+            *dot = sent.dots.last().map(|&dot| dot.to_owned());
         }
         Some(operation)
     }
@@ -280,7 +298,12 @@ impl Report {
         if self.counts() != other.counts() {
             return self.counts();
         }
-        self.at_ms > other.at_ms + DATE_ERROR_MS
+        let has_seen = self.shown.as_ref().is_some_and(|(id, seq)| *id == other.session && *seq >= other.seq);
+        has_seen || self.is_later(other)
+    }
+
+    fn is_later(&self, other: &Self) -> bool {
+        self.at_ms > other.at_ms + self.error_ms.max(other.error_ms)
     }
 }
 
@@ -324,6 +347,8 @@ mod tests {
             session: session.to_owned(),
             seq,
             at_ms: at_s * 1_000,
+            error_ms: 5_000,
+            shown: None,
             position_ms: position_s * 1_000,
             played_ms: 10_000,
             deliberate: false,
@@ -333,7 +358,7 @@ mod tests {
     }
 
     fn erase(at_s: u64, answer: Answer) -> Operation {
-        operation("eu", at_s, Action::Erase { title: title(), answer })
+        operation("eu", at_s, Action::Erase { title: title(), up_to_ms: None, answer })
     }
 
     fn read(region: &str, at_s: u64, seconds: Option<u64>, includes: Includes) -> Operation {
@@ -415,6 +440,30 @@ mod tests {
         assert_eq!(problem_of(history.clone(), None), None);
         assert_eq!(problem_of(history, Some(120)), None);
         assert!(is_outdated(problem_of(reports.to_vec(), None).as_ref()));
+    }
+
+    #[test]
+    fn erasure_up_to_a_date_keeps_later_reports_whatever_its_answer() {
+        let erasure = Action::Erase { title: title(), up_to_ms: Some(50_000), answer: Answer::Unknown };
+        let history = vec![report("b", 1, 200, 120, Answer::Ok), operation("eu", 300, erasure)];
+        assert!(is_outdated(problem_of(history, None).as_ref()));
+    }
+
+    #[test]
+    fn erasure_does_not_bring_back_an_earlier_position() {
+        let reports = [report("a", 1, 10, 100, Answer::Ok), report("b", 1, 30, 120, Answer::Ok)];
+        let history = [&reports[..], &[erase(50, Answer::Unknown)]].concat();
+        assert!(is_outdated(problem_of(history, Some(100)).as_ref()));
+    }
+
+    #[test]
+    fn session_wins_over_the_report_at_which_it_resumed() {
+        let mut resumed = report("b", 1, 11, 700, Answer::Ok);
+        if let Action::Report { report, .. } = &mut resumed.action {
+            report.shown = Some(("a".to_owned(), 9));
+        }
+        let history = vec![report("a", 9, 10, 500, Answer::Ok), resumed];
+        assert!(is_outdated(problem_of(history, Some(500)).as_ref()));
     }
 
     #[test]

@@ -70,7 +70,11 @@ impl SharedState {
         film: Film,
         response: &Result<(), ApiError>,
     ) {
-        self.record(region, sent_at, Action::Erase { title: film.title(), answer: Answer::of(response) });
+        self.record(
+            region,
+            sent_at,
+            Action::Erase { title: film.title(), up_to_ms: None, answer: Answer::of(response) },
+        );
     }
 
     fn record(&self, region: usize, sent_at: Instant, action: Action) {

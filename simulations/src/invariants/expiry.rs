@@ -13,17 +13,15 @@ use crate::{model, node::Node};
 /// Clocks that are ahead by less than this count as correct.
 pub(crate) const CLOCK_TOLERANCE_MS: u64 = 1_000;
 
-/// Checks a node's GC horizon. `ahead_for` is the time since a clock was first ahead.
-pub(crate) fn check(
-    node: &Node,
-    GcOptions { retention, .. }: GcOptions,
-    now: WallTime,
-    ahead_for: Duration,
-) -> Result<(), Violation> {
-    let horizon = node.disk.image().horizon();
-    let latest = retention.map_or(WallTime::default(), |retention| {
-        now.plus_ms(millis(ahead_for) + CLOCK_TOLERANCE_MS).minus_ms(millis(retention))
-    });
+/// The time before which data may have expired. `ahead_for` is the time since a clock was first ahead.
+pub(crate) fn horizon_max(gc: GcOptions, now: WallTime, ahead_for: Duration) -> WallTime {
+    let Some(retention) = gc.retention else { return WallTime::default() };
+    now.plus_ms(millis(ahead_for) + CLOCK_TOLERANCE_MS).minus_ms(millis(retention))
+}
+
+/// Checks a node's GC horizon against [`horizon_max`].
+pub(crate) fn check(node: &Node, gc: GcOptions, now: WallTime, ahead_for: Duration) -> Result<(), Violation> {
+    let (horizon, latest) = (node.disk.image().horizon(), horizon_max(gc, now, ahead_for));
     if horizon <= latest {
         return Ok(());
     }

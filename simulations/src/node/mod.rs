@@ -10,7 +10,7 @@ use std::{
 
 use playmark_core::{
     crdt::{Monotonic, Now, Origin, Region, ReplicaId, Timestamp},
-    driver::Driver,
+    driver::{Driver, WriteResponse},
     playback::{retain, slot::TOMBSTONE},
     replica::{ClockCheck, GcOptions, Linger, Replica, ReplicaOptions, RetainRule, StartMode},
     store::{FailedCommit, Read},
@@ -153,6 +153,8 @@ pub(crate) struct Frame {
 pub(crate) struct TurnOutcome {
     pub(crate) frames: Vec<Frame>,
     pub(crate) responses: Vec<Response>,
+    /// The acknowledgements among them with their details, if clients record a history.
+    pub(crate) receipts: Vec<(Response, WriteResponse)>,
     pub(crate) closed: Vec<(ReplicaId, Connection)>,
     pub(crate) has_committed: bool,
     /// Whether the process has ended, by a crash or a failure of its store.
@@ -216,7 +218,9 @@ impl Node {
         let start_state = StartState { start_mode, was_caught_up, has_served: self.has_served };
         let now = Now { wall: self.clock.read(at), mono: Monotonic::default() };
         let vector = self.disk.image().vector();
-        let mut replica = Replica::open(options, self.disk.open()?, now).expect("memory can be read");
+        let store = self.disk.open();
+        self.check_mode.judge(self.disk.check_recovery())?;
+        let mut replica = Replica::open(options, store, now).expect("memory can be read");
         let earlier = self.origins.iter().find(|(origin, _)| *origin == replica.origin());
         let floor = earlier.map(|(_, last_version)| *last_version).unwrap_or_default();
         let mut version_bounds = VersionBounds::new(floor, vector.get(replica.origin()), now.wall);

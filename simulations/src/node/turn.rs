@@ -160,9 +160,9 @@ impl TurnHost<'_> {
                 Input::Request(Request::Heartbeat(request)) => {
                     requests.writes.extend(self.admit_heartbeat(&request));
                 }
-                Input::Request(Request::Write(ClientWrite { key, stamp, value, durability })) => {
+                Input::Request(Request::Write(ClientWrite { number, key, stamp, value, durability })) => {
                     let writes = vec![playback::Write { key, stamp, value }];
-                    requests.writes.push(self.to_write_request(writes, durability, Response::Stored));
+                    requests.writes.push(self.to_write_request(writes, durability, Response::Stored(number)));
                 }
                 Input::LinkUp { .. } | Input::LinkDown { .. } | Input::Frame { .. } => {
                     self.state.events.push_back(input);
@@ -180,7 +180,7 @@ impl TurnHost<'_> {
         };
         let durability =
             if accepted.requires_sync { DurabilityLevel::Synced } else { DurabilityLevel::Process };
-        Some(self.to_write_request(accepted.writes, durability, Response::Acknowledged(player, sample, None)))
+        Some(self.to_write_request(accepted.writes, durability, Response::Acknowledged(player, sample)))
     }
 
     fn to_write_request(
@@ -203,6 +203,13 @@ impl TurnHost<'_> {
             self.check(|host| causality::check(&claims, &host.disk.image()));
             self.state.outcome.responses.push(Response::Opened {
                 player: request.player,
+                shown: self
+                    .disk
+                    .image()
+                    .title_state(&claims.title)
+                    .resume()
+                    .position
+                    .map(|shown| shown.stamp),
                 claims: Box::new(claims),
                 requested_at: request.requested_at,
                 opened_at: self.at,
@@ -367,12 +374,12 @@ impl Host for TurnHost<'_> {
         self.record_commit();
     }
 
-    fn respond(&mut self, mut reply: Reply, response: WriteResponse) {
+    fn respond(&mut self, reply: Reply, response: WriteResponse) {
         if self.state.has_crashed || reply.requested_at < self.clients_since {
             return;
         }
         if response.rejected_before().is_some() {
-            if let Response::Acknowledged(player, sample, _) = reply.response {
+            if let Response::Acknowledged(player, sample) = reply.response {
                 self.state.outcome.responses.push(Response::Rejected(player, sample));
             }
             return;
@@ -380,9 +387,8 @@ impl Host for TurnHost<'_> {
         for record in reply.records {
             self.check(|host| host.acknowledgements.add(response.durability, record, &host.disk.image()));
         }
-        if let Response::Acknowledged(_, _, dot) = &mut reply.response {
-            // The last write is the position.
-            *dot = response.outcomes.last().and_then(|outcome| outcome.current);
+        if self.check_mode == CheckMode::Clients {
+            self.state.outcome.receipts.push((reply.response.clone(), response));
         }
         self.state.outcome.responses.push(reply.response);
     }

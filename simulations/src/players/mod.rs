@@ -14,8 +14,7 @@ use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 
 pub(crate) use self::oracle::ExpectedResumePoint;
-use self::session::SessionState;
-pub(crate) use self::session::{DeliveryState, PlayerSample, PlayerSession};
+use self::session::{DeliveryState, PlayerSample, PlayerSession, SessionState};
 use crate::{
     network::chance,
     profile::pick,
@@ -111,9 +110,19 @@ impl Players {
         self.sessions_left.keys()
     }
 
-    /// All samples, with their sessions.
-    pub(crate) fn samples(&self) -> impl Iterator<Item = (&PlayerSession, &PlayerSample)> {
-        self.sessions.iter().flat_map(|session| session.samples.iter().map(move |sample| (session, sample)))
+    /// All sessions, by player.
+    pub(crate) fn sessions(&self) -> &[PlayerSession] {
+        &self.sessions
+    }
+
+    /// Time that all requests for tokens of a title took. Each can move later dates ahead, and by 1 ms more.
+    pub(crate) fn opening_ms(&self, title: &TitleId) -> u64 {
+        let tokens = self.sessions_of(title).flat_map(|session| &session.tokens);
+        tokens.map(|token| token.delay_ms + 2).sum()
+    }
+
+    fn sessions_of(&self, title: &TitleId) -> impl Iterator<Item = &PlayerSession> {
+        self.sessions.iter().filter(move |session| session.title == *title)
     }
 
     /// Whether all sessions have ended, and every sample was acknowledged or given up.
@@ -295,18 +304,22 @@ impl Players {
         rng: &mut ChaCha8Rng,
     ) -> Vec<PlayerAction> {
         match response {
-            Response::Stored => Vec::new(),
-            Response::Opened { player, claims, requested_at, opened_at } => {
+            Response::Stored(_) => Vec::new(),
+            Response::Opened { player, claims, shown, requested_at, opened_at } => {
                 let is_first = self.sessions[player].add_token(
                     claims,
                     requested_at,
                     opened_at,
                     pick(rng, &[20_000, 600_000]),
                 );
-                is_first.then_some(PlayerAction::Wake { at, player }).into_iter().collect()
+                if !is_first {
+                    return Vec::new();
+                }
+                self.sessions[player].shown = shown;
+                vec![PlayerAction::Wake { at, player }]
             }
-            Response::Acknowledged(player, sample, dot) => {
-                self.sessions[player].mark_acknowledged(sample, dot);
+            Response::Acknowledged(player, sample) => {
+                self.sessions[player].mark_acknowledged(sample);
                 Vec::new()
             }
             Response::Rejected(player, sample) => {

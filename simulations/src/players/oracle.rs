@@ -56,10 +56,6 @@ impl Players {
         self.sessions_of(title).filter_map(greatest).any(|sample| !sample.is_synced())
     }
 
-    fn sessions_of(&self, title: &TitleId) -> impl Iterator<Item = &PlayerSession> {
-        self.sessions.iter().filter(move |session| session.title == *title)
-    }
-
     fn expected_resume_point(
         &self,
         title: &TitleId,

@@ -2,7 +2,7 @@
 
 use bugs::{Bug, planted};
 use playmark_core::{
-    crdt::{Dot, Stamp, TitleId, WallTime},
+    crdt::{Stamp, TitleId, WallTime},
     playback::{Claims, Event, Heartbeat, SessionId},
 };
 use rand::Rng;
@@ -40,7 +40,9 @@ pub(crate) struct PlayerSession {
     pub(crate) id: SessionId,
     pub(super) state: SessionState,
     pub(super) tokens: Vec<PlayerToken>,
-    pub(super) samples: Vec<PlayerSample>,
+    pub(crate) samples: Vec<PlayerSample>,
+    /// The stamp of the resume point when the session was opened.
+    pub(crate) shown: Option<Stamp>,
     sample_count: u32,
     position_ms: u64,
     played_ms: u64,
@@ -63,15 +65,13 @@ pub(crate) struct PlayerSample {
     deliberate: bool,
     /// When the viewer really acted.
     pub(crate) moved_at: SimTime,
-    pub(crate) delivery: DeliveryState,
-    /// The dot that an acknowledgement named.
-    pub(crate) dot: Option<Dot>,
+    pub(super) delivery: DeliveryState,
     rejections: u32,
 }
 
 /// Delivery state of a sample.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum DeliveryState {
+pub(super) enum DeliveryState {
     Unsent,
     Sent,
     Acknowledged,
@@ -105,6 +105,7 @@ impl PlayerSession {
             state: SessionState::WaitingForToken,
             tokens: Vec::new(),
             samples: Vec::new(),
+            shown: None,
             sample_count,
             position_ms: 0,
             played_ms: 0,
@@ -223,7 +224,6 @@ impl PlayerSession {
             deliberate,
             moved_at,
             delivery: DeliveryState::Unsent,
-            dot: None,
             rejections: 0,
         });
     }
@@ -268,8 +268,8 @@ impl PlayerSession {
         ((*token.claims).clone(), heartbeat)
     }
 
-    pub(super) fn mark_acknowledged(&mut self, sample: usize, dot: Option<Dot>) {
-        (self.samples[sample].delivery, self.samples[sample].dot) = (DeliveryState::Acknowledged, dot);
+    pub(super) fn mark_acknowledged(&mut self, sample: usize) {
+        self.samples[sample].delivery = DeliveryState::Acknowledged;
     }
 
     pub(super) fn mark_rejected(&mut self, sample: usize, rejections_max: u32) {

@@ -14,6 +14,8 @@ use crate::{invariants::Violation, ledger::WriteRecord, model};
 pub(crate) enum Disaster {
     /// The machine is lost. An empty one with another ID takes its place.
     MachineLoss,
+    /// The same, in a power cut of all machines.
+    Blackout,
     /// Its disk is restored from a backup.
     DiskRestore,
     /// It runs on, but is unreachable for most of the fault phase.
@@ -55,9 +57,15 @@ impl World {
             self.isolate_node(index);
             return Ok(());
         }
-        if disaster == Disaster::MachineLoss {
-            self.record_survivors(index);
+        for other in 0..self.nodes.len() {
+            if disaster == Disaster::Blackout && self.nodes[other].incarnation.is_some() {
+                self.stop_incarnation(other, true)?;
+            }
         }
+        if let Disaster::MachineLoss | Disaster::Blackout = disaster {
+            self.clients.record_replacement(index, &self.nodes);
+        }
+        self.clients.void_receipts(index, DurabilityLevel::Replicated);
         self.has_had_disaster = true;
         self.nodes[index].incarnation = None;
         self.break_links(index);
@@ -72,7 +80,7 @@ impl World {
                 }
                 self.continue_restored(index);
             }
-            Disaster::MachineLoss => {
+            Disaster::MachineLoss | Disaster::Blackout => {
                 let id = ReplicaId::from_random(self.random.names.random());
                 let replicated: Vec<_> = self.nodes[index].acknowledgements.replicated().cloned().collect();
                 self.nodes[index].replace(id);

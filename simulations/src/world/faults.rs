@@ -144,11 +144,6 @@ impl World {
     }
 
     pub(super) fn handle_response(&mut self, response: Response) {
-        if let Response::Acknowledged(player, ..) = &response
-            && self.check_mode == CheckMode::Clients
-        {
-            self.read_reported(&self.players.title(*player).clone());
-        }
         let actions = self.players.handle_response(response, self.now, &mut self.random.players);
         self.schedule_actions(actions);
     }
@@ -161,8 +156,9 @@ impl World {
         let index = self.random.load.random_range(0..self.nodes.len());
         for mut request in burst {
             self.stats.requests += 1;
+            request.number = self.stats.requests;
             if self.check_mode == CheckMode::Clients {
-                self.add_position(&mut request);
+                self.record_write(&mut request);
             }
             let key = model::describe_key(&request.key);
             let stamp = request.stamp;

@@ -129,7 +129,7 @@ impl World {
     pub(super) fn check_progress(&mut self) -> Result<(), Violation> {
         let since = self.now.since(self.healed_at);
         if self.check_mode == CheckMode::Clients {
-            self.let_clients_check(since > self.convergence_timeout);
+            self.let_clients_check(since);
             return Ok(());
         }
         match self.phase {

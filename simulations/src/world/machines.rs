@@ -5,6 +5,7 @@ use std::time::Duration;
 use bugs::{Bug, planted};
 use playmark_core::{
     crdt::{Origin, ReplicaId},
+    driver::DurabilityLevel,
     replica::StartMode,
     store::FailedCommit,
 };
@@ -40,6 +41,7 @@ impl World {
             self.profile.sync_interval,
             self.now,
         )?;
+        self.clients.read_again(index);
         self.trace_event(&[1, index as u64], || format!("n{index} starts as {origin:?}"));
         self.schedule_turn(index, self.now);
         Ok(())
@@ -127,23 +129,26 @@ impl World {
             format!("n{index} turns: {responses} responses, {frames} frames")
         });
         self.check_readiness(index, outcome.has_committed)?;
-        let ahead_for = self.ahead_for(index);
-        let expired = expiry::check(&self.nodes[index], self.profile.gc, self.correct_time(), ahead_for);
+        let now = self.correct_time();
+        if self.nodes[index].clock.read(self.now) > now.plus_ms(expiry::CLOCK_TOLERANCE_MS) {
+            self.ahead_since.get_or_insert(now);
+        }
+        let expired = expiry::check(&self.nodes[index], self.profile.gc, now, self.ahead_for());
         self.check_mode.judge(expired)?;
         if self.profile.has_constant_clock_offsets() {
             let agreement = clock_agreement::check(&self.nodes[index], &self.nodes, self.now);
             self.check_mode.judge(agreement)?;
         }
         self.apply_outcome(index, outcome)?;
+        if self.check_mode == CheckMode::Clients {
+            self.read_named(index);
+        }
         self.check_mode.judge(self.check_against_peers(index))
     }
 
     /// Time for which a clock may have been ahead, as GC sees it. A skip counts in full.
-    fn ahead_for(&mut self, index: usize) -> Duration {
+    pub(super) fn ahead_for(&self) -> Duration {
         let now = self.correct_time();
-        if self.nodes[index].clock.read(self.now) > now.plus_ms(expiry::CLOCK_TOLERANCE_MS) {
-            self.ahead_since.get_or_insert(now);
-        }
         self.ahead_since.map_or(Duration::ZERO, |since| SKIP_MAX + Duration::from_millis(now.ms_since(since)))
     }
 
@@ -179,6 +184,9 @@ impl World {
         if outcome.has_sent_data {
             self.traffic = TrafficAtRest::new(self.now);
         }
+        for (response, written) in outcome.receipts {
+            self.record_receipt(index, response, &written);
+        }
         for response in outcome.responses {
             if let Some(after) = self.players.response_delay(&mut self.random.players) {
                 self.schedule_after_us(after, WorldEvent::Response(response));
@@ -209,6 +217,7 @@ impl World {
             let unsynced = node.disk.image().store().unsynced();
             let keep = self.random.faults.random_range(0..=unsynced);
             let lost = node.cut_power(keep, &self.ledger)?;
+            self.clients.void_receipts(index, DurabilityLevel::Synced);
             self.trace_event(&[3, index as u64, lost as u64], || {
                 format!("n{index} loses power and {lost} batches")
             });

@@ -4,10 +4,13 @@
 //! rare combinations (swarm testing, Groce et al. 2012). Nine worlds in ten also target a
 //! combination that is too rare by chance.
 
+mod clients;
+
 use std::{fmt, time::Duration};
 
 use playmark_core::{
     crdt::{Region, VALUE_BYTES_MAX},
+    playback::SlotKind::{self, Completed, Session, Start, Watched},
     replica::{ANTI_ENTROPY_INTERVAL_MAX, AVOID_TIMEOUT, GcOptions, Linger, REISSUE_AFTER},
 };
 use rand::Rng;
@@ -159,6 +162,8 @@ pub(crate) struct WriterLoad {
     /// Number of profiles.
     pub(crate) profiles: u32,
     pub(crate) sessions: u32,
+    /// Kinds of slots, each as often as it is written.
+    pub(crate) kinds: &'static [SlotKind],
     /// Maximum number of simultaneous writes.
     pub(crate) burst: u32,
     pub(crate) value_bytes_max: usize,
@@ -208,20 +213,6 @@ impl Profile {
                 Some(pick(rng, &[Disaster::MachineRestore, Disaster::MachineRestoreWithClock]));
         }
         profile
-    }
-
-    /// The same faults for clients who watch, and with right clocks: the checker of histories knows no others.
-    pub(crate) fn for_clients(mut self, kind: WorldKind, rng: &mut ChaCha8Rng) -> Self {
-        (self.skew_ms, self.drift_ppm, self.clock_fault, self.clock_jump_interval_ms) = (0, 0, None, 0);
-        (self.heals_core_first, self.gc.retention, self.stall_interval_ms) = (false, None, 0);
-        if self.behaviour.viewers == 0 {
-            self.behaviour = behaviour(rng, kind);
-        }
-        if self.disaster == Some(Disaster::MachineLoss) {
-            // Otherwise it is open what the new machine must have before it serves.
-            (self.power_cut_percent, self.initial_cluster_state) = (0, InitialClusterState::New);
-        }
-        self
     }
 
     /// Whether no clock jumps, and no process stalls while its peers report their time.
@@ -472,6 +463,7 @@ fn draw_load(rng: &mut ChaCha8Rng, kind: WorldKind) -> WriterLoad {
         titles: pick(rng, &[1, 2, 8, 60]),
         profiles: 1,
         sessions: pick(rng, &[1, 4, 12, 40]),
+        kinds: &[Start, Session, Session, Session, Completed, Watched],
         burst: pick(rng, &[1, 1, 4, 40]),
         value_bytes_max: pick(rng, &[8, 8, 80, 500]),
         retry_percent: pick_or_default(rng, &[10, 40]),
