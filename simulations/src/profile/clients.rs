@@ -1,10 +1,12 @@
 //! Worlds in which clients record a history.
 
+use std::time::Duration;
+
 use playmark_core::playback::SlotKind::{Session, Start};
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 
-use super::{Mesh, Profile, pick};
+use super::{InitialClusterState, Mesh, Profile, pick};
 use crate::{players::ViewerBehaviour, world::Disaster};
 
 impl Profile {
@@ -21,10 +23,10 @@ impl Profile {
         }
         // Clients see only the winner of a title. If it has no other register, they see every lost write.
         let load = &mut self.load;
-        match rng.random_range(0..3) {
-            0 => load.kinds = &[Start],
-            1 => (load.kinds, load.titles, load.sessions) = (&[Session], load.titles * 4, 1),
-            _ if self.disaster == Some(Disaster::MachineLoss) => self.target_new_relay(rng),
+        match rng.random_range(0..7) {
+            0 | 1 => load.kinds = &[Start],
+            2 | 3 => (load.kinds, load.titles, load.sessions) = (&[Session], load.titles * 4, 1),
+            4 if self.skip_interval_ms == 0 => self.target_new_relay(rng),
             _ => {}
         }
         self
@@ -32,12 +34,14 @@ impl Profile {
 
     /// Targets a new machine that changes its donors, and is the only source of nodes that lag.
     fn target_new_relay(&mut self, rng: &mut ChaCha8Rng) {
-        (self.nodes, self.mesh, self.faults_ms) = (pick(rng, &[4, 5]), Mesh::Star, 6_000);
-        (self.cut_interval_ms, self.cut_duration_ms, self.detected_percent) = (300, 500, 100);
-        (self.crash_interval_ms, self.behaviour) = (0, ViewerBehaviour::default());
-        self.initial_cluster_state = super::InitialClusterState::New;
+        (self.nodes, self.mesh, self.faults_ms) = (pick(rng, &[4, 5]), Mesh::Star, 12_000);
+        (self.disaster, self.initial_cluster_state) = (Some(Disaster::MachineLoss), InitialClusterState::New);
+        (self.cut_interval_ms, self.cut_duration_ms) = (pick(rng, &[300, 600]), pick(rng, &[500, 2_000]));
+        (self.quality.latency, self.quality.loss_percent) = (Duration::from_millis(150), 0);
+        (self.crash_interval_ms, self.failed_commits_per_10k, self.corrupt_parts_per_mille) = (0, 0, 0);
+        (self.detected_percent, self.behaviour) = (100, ViewerBehaviour::default());
         let load = &mut self.load;
         (load.kinds, load.titles, load.sessions) = (&[Session], pick(rng, &[8, 30]), 1);
-        (load.writes, load.burst, load.value_bytes_max, load.disorder_ms) = (600, 4, 8, 0);
+        (load.writes, load.burst, load.value_bytes_max, load.disorder_ms) = (300, 4, 8, 0);
     }
 }
