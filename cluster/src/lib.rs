@@ -7,7 +7,6 @@
 //!
 //! Rejected: reading a replica's state to see whether it has converged. A correct internal state
 //! could hide a wrong answer.
-#![cfg(feature = "processes")]
 
 pub mod api;
 mod board;
