@@ -1,5 +1,4 @@
 //! Viewers, their heartbeats and a replica in memory, to measure the pure core.
-#![allow(dead_code, reason = "each bench uses a part of it")]
 
 use playmark_core::{
     crdt::{Now, Origin, ReplicaId, TitleId, WallTime},
@@ -33,16 +32,6 @@ pub(crate) fn writes(claims: &Claims, heartbeat: &Heartbeat) -> Vec<Write> {
     let state = TitleState::default();
     let accepted = accept(heartbeat, Sender::Signed(claims), &state, NOW.wall, &Policy::default());
     accepted.expect("it is in order").writes
-}
-
-/// The heartbeats of a turn, each of another viewer.
-pub(crate) fn turn() -> Vec<Write> {
-    let heartbeat = Heartbeat::from_json(HEARTBEAT).expect("it is one");
-    let viewer = |number| {
-        let title = TitleId::parse(&format!("viewer {number}"), "metropolis").expect("both are ids");
-        writes(&claims(title, 1), &heartbeat)
-    };
-    (0..TURN).flat_map(viewer).collect()
 }
 
 pub(crate) fn replica(number: u8) -> Replica<MemoryStore> {
