@@ -2,10 +2,9 @@
 
 use std::{fs, path::Path};
 
-use anyhow::{Context, Result, ensure};
-use tokio::process::Command;
+use anyhow::{Context, Result};
 
-use super::{LocalCluster, node::Node};
+use super::{LocalCluster, node::Node, run_playmark};
 
 impl LocalCluster {
     /// Makes a backup of a running node, and deletes its earlier one.
@@ -13,7 +12,7 @@ impl LocalCluster {
         let node = self.find_single_node(name)?;
         let earlier = last_backup(&node)?;
         let admin = node.spec().admin.to_string();
-        self.run_binary(&["backup", "--http", &admin]).await?;
+        run_playmark(&self.binary, &["backup", "--http", &admin]).await?;
         earlier.map_or(Ok(()), |earlier| fs::remove_dir_all(&earlier).context(earlier))
     }
 
@@ -30,17 +29,10 @@ impl LocalCluster {
         node.kill().await;
         node.wipe()?;
         self.install_without_init(&node)?;
-        let data = node.data_dir();
-        let data = data.to_str().context("the state directory's path is not UTF-8")?;
-        self.run_binary(&["restore", "--from", &backup, "--data-dir", data]).await?;
+        let data_dir = node.data_dir();
+        let data = data_dir.to_str().context("the state directory's path is not UTF-8")?;
+        run_playmark(&self.binary, &["restore", "--from", &backup, "--data-dir", data]).await?;
         fs::remove_dir_all(&backup).context(backup)
-    }
-
-    async fn run_binary(&self, arguments: &[&str]) -> Result<()> {
-        let output = Command::new(&self.binary).args(arguments).kill_on_drop(true).output().await?;
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "playmark {}: {}", arguments.join(" "), stderr.trim());
-        Ok(())
     }
 }
 

@@ -45,12 +45,13 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use tokio::{
+    process::Command,
     task::JoinSet,
     time::{Instant, sleep},
 };
 
 use self::{
-    config::{Certificates, Config, NodeSpec},
+    config::{Certificates, NodeSpec},
     node::Node,
     ports::Ports,
     watchdog::Watchdog,
@@ -114,6 +115,15 @@ pub fn binary() -> Result<PathBuf> {
     )
 }
 
+/// Runs a command of `playmark` that must succeed.
+async fn run_playmark(binary: &Path, arguments: &[&str]) -> Result<()> {
+    let result = Command::new(binary).args(arguments).kill_on_drop(true).output().await;
+    let output = result.with_context(|| binary.display().to_string())?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "playmark {}: {}", arguments.join(" "), stderr.trim());
+    Ok(())
+}
+
 impl LocalCluster {
     /// Starts all nodes on free ports, in a temporary directory that is removed on drop.
     pub async fn start_temporary(mut topology: Topology) -> Result<Self> {
@@ -171,23 +181,6 @@ impl LocalCluster {
         self.write_config(&node, listen, 0)?;
         self.nodes.write().expect(NOT_POISONED).insert(spec.name.clone(), node);
         Ok(())
-    }
-
-    fn write_config(
-        &self,
-        node: &Node,
-        listen: &BTreeMap<NodeName, SocketAddr>,
-        clock_offset_ms: i64,
-    ) -> Result<()> {
-        let spec = node.spec();
-        let others = listen.iter().filter(|(name, _)| **name != spec.name);
-        let peer_address = |(name, listen): (&NodeName, &SocketAddr)| {
-            (name.clone(), self.wan.address(&spec.name, name).unwrap_or(*listen))
-        };
-        let peers = others.map(peer_address).collect();
-        let config =
-            Config::new(spec, &self.topology.cluster, &self.certificates, &peers, &self.allowed_origins);
-        config.with_clock_offset(clock_offset_ms).write(&node.config_file())
     }
 
     fn all_nodes(&self) -> Vec<Arc<Node>> {
