@@ -39,23 +39,19 @@ impl Board {
 
     /// Queries all nodes and returns the board's lines. Rates count from the previous call.
     pub(crate) async fn update(&mut self, cluster: &LocalCluster, viewers: &Viewers) -> Vec<String> {
-        let responses = cluster.statuses().await.into_iter();
-        let statuses: BTreeMap<_, _> =
-            responses.filter_map(|(name, status)| Some((name, status.ok()?))).collect();
-        for (name, status) in &statuses {
-            let newest_ms = newest_write_ms(status, &status.origin).unwrap_or_default();
+        let mut statuses = BTreeMap::new();
+        for (name, response) in cluster.statuses().await {
+            let Ok(status) = response else { continue };
+            let newest_ms = newest_write_ms(&status, &status.origin).unwrap_or_default();
             self.last_write.insert(name.clone(), LatestWrite { origin: status.origin.clone(), newest_ms });
+            statuses.entry(name.region().clone()).or_insert_with(Vec::new).push(status);
         }
         let elapsed = self.updated_at.elapsed();
         self.updated_at = Instant::now();
         let states = cluster.nodes();
         let mut lines = vec![HEADING.to_owned()];
         for (region, stats) in viewers.take_region_stats() {
-            let region_statuses: Vec<_> = statuses
-                .iter()
-                .filter(|(name, _)| *name.region() == region)
-                .map(|(_, status)| status)
-                .collect();
+            let region_statuses = statuses.remove(&region).unwrap_or_default();
             let detail =
                 format_down(&region, &states).unwrap_or_else(|| self.format_lag(&region, &region_statuses));
             lines.push(format_line(&region, &stats, elapsed, &region_statuses, &detail));
@@ -67,15 +63,17 @@ impl Board {
 
     /// Errors that viewers received, per region.
     pub(crate) fn error_messages(&self) -> Vec<String> {
-        let region_lines = |(region, error_messages): (&RegionName, &BTreeMap<String, u64>)| {
-            let line = |(message, count): (&String, &u64)| format!("{region}: {count} times {message}");
-            error_messages.iter().map(line).collect::<Vec<_>>()
-        };
-        self.error_messages.iter().flat_map(region_lines).collect()
+        let mut lines = Vec::new();
+        for (region, messages) in &self.error_messages {
+            for (message, count) in messages {
+                lines.push(format!("{region}: {count} times {message}"));
+            }
+        }
+        lines
     }
 
     /// Lag of a region behind each other region: the lag of its most outdated node.
-    fn format_lag(&self, region: &RegionName, region_statuses: &[&NodeStatus]) -> String {
+    fn format_lag(&self, region: &RegionName, region_statuses: &[NodeStatus]) -> String {
         let mut worst: BTreeMap<&RegionName, Lag> = BTreeMap::new();
         for (name, last_write) in self.last_write.iter().filter(|(name, _)| name.region() != region) {
             for status in region_statuses {
@@ -87,11 +85,14 @@ impl Board {
                 *worst = lag.max(*worst);
             }
         }
-        let formatted = |(region, lag): (&RegionName, Lag)| match lag {
-            Lag::Ms(ms) => format!("{region} {ms} ms"),
-            Lag::NothingReceived => format!("{region} nothing received"),
-        };
-        worst.into_iter().map(formatted).collect::<Vec<_>>().join("  ")
+        let mut lags = Vec::new();
+        for (region, lag) in worst {
+            lags.push(match lag {
+                Lag::Ms(ms) => format!("{region} {ms} ms"),
+                Lag::NothingReceived => format!("{region} nothing received"),
+            });
+        }
+        lags.join("  ")
     }
 }
 
@@ -112,7 +113,7 @@ fn format_line(
     region: &RegionName,
     stats: &RegionStats,
     elapsed: Duration,
-    region_statuses: &[&NodeStatus],
+    region_statuses: &[NodeStatus],
     detail: &str,
 ) -> String {
     #[expect(clippy::cast_precision_loss, reason = "a rate that is shown with one digit")]
@@ -125,12 +126,14 @@ fn format_line(
 
 /// Lists the nodes of a region that are down or paused.
 fn format_down(region: &RegionName, states: &[(NodeName, ProcessState)]) -> Option<String> {
-    let down = |(name, state): &(NodeName, ProcessState)| match state {
-        ProcessState::Down { reason } if name.region() == region => Some(format!("{name} {reason}")),
-        ProcessState::Paused { .. } if name.region() == region => Some(format!("{name} is paused")),
-        ProcessState::Down { .. } | ProcessState::Paused { .. } | ProcessState::Running { .. } => None,
-    };
-    let down: Vec<_> = states.iter().filter_map(down).collect();
+    let mut down = Vec::new();
+    for (name, state) in states.iter().filter(|(name, _)| name.region() == region) {
+        match state {
+            ProcessState::Down { reason } => down.push(format!("{name} {reason}")),
+            ProcessState::Paused { .. } => down.push(format!("{name} is paused")),
+            ProcessState::Running { .. } => {}
+        }
+    }
     (!down.is_empty()).then(|| down.join(", "))
 }
 

@@ -142,18 +142,17 @@ pub enum Command {
 impl Command {
     /// Formats the command as it is typed after `cluster/`.
     pub fn command_line(&self) -> String {
-        let flag = |one_way: &bool| if *one_way { " --one-way" } else { "" };
         match self {
-            Self::Cut { from, to, one_way } => format!("cut {from} {to}{}", flag(one_way)),
+            Self::Cut { from, to, one_way } => format!("cut {from} {to}{}", one_way_flag(*one_way)),
             Self::Heal { from: Some(from), to: Some(to) } => format!("heal {from} {to}"),
             Self::Heal { .. } => "heal".into(),
             Self::Slow { from, to, delay_ms, rate_mbit, one_way } => {
                 let delay = delay_ms.map_or_else(String::new, |ms| format!(" --delay-ms {ms}"));
                 let rate = rate_mbit.map_or_else(String::new, |rate| format!(" --rate-mbit {rate}"));
-                format!("slow {from} {to}{delay}{rate}{}", flag(one_way))
+                format!("slow {from} {to}{delay}{rate}{}", one_way_flag(*one_way))
             }
             Self::Loss { from, to, percent, one_way } => {
-                format!("loss {from} {to} {percent}{}", flag(one_way))
+                format!("loss {from} {to} {percent}{}", one_way_flag(*one_way))
             }
             Self::Pause { name } => format!("pause {name}"),
             Self::Wipe { name } => format!("wipe {name}"),
@@ -168,6 +167,10 @@ impl Command {
             Self::Check => "check".into(),
         }
     }
+}
+
+fn one_way_flag(one_way: bool) -> &'static str {
+    if one_way { " --one-way" } else { "" }
 }
 
 /// Outcome of a command.
@@ -292,8 +295,8 @@ async fn handle_connection(stream: UnixStream, executor: &impl Execute) -> Resul
     write_line(&mut written?, &ResponseLine::Outcome(outcome)).await
 }
 
-async fn write_line(stream: &mut (impl AsyncWriteExt + Unpin), response: &ResponseLine) -> Result<()> {
-    let mut line = serde_json::to_vec(response)?;
+async fn write_line(stream: &mut (impl AsyncWriteExt + Unpin), message: &impl Serialize) -> Result<()> {
+    let mut line = serde_json::to_vec(message)?;
     line.push(b'\n');
     Ok(stream.write_all(&line).await?)
 }
@@ -308,9 +311,7 @@ pub async fn send_command(dir: &Path, command: &Command) -> Result<ExitCode> {
         eprintln!("no cluster is running in {}: start one with cluster/up", dir.display());
         return Ok(ExitCode::from(NO_CLUSTER_EXIT_CODE));
     };
-    let mut line = serde_json::to_vec(command)?;
-    line.push(b'\n');
-    stream.write_all(&line).await?;
+    write_line(&mut stream, command).await?;
     let mut lines = BufReader::new(stream).lines();
     while let Some(line) = lines.next_line().await? {
         match serde_json::from_str(&line)? {

@@ -12,7 +12,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{local::LocalCluster, topology::NodeName};
+use crate::{api::NodeStatus, local::LocalCluster, topology::NodeName};
 
 /// Poll interval of the version vectors. People do not notice it, and a poll takes far less.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -86,25 +86,26 @@ impl VersionVector {
 
     async fn merge_nodes(cluster: &LocalCluster, is_included: impl Fn(&NodeName) -> bool) -> Self {
         let mut all = Self::default();
-        for (_, status) in cluster.statuses().await.into_iter().filter(|(node, _)| is_included(node)) {
-            let stored = status.iter().flat_map(|status| &status.vector);
-            all.observe(stored.map(|stored| (stored.origin.as_str(), stored.version)));
+        for (node, response) in cluster.statuses().await {
+            if let Ok(status) = response
+                && is_included(&node)
+            {
+                all.observe(&status);
+            }
         }
         all
     }
 
-    fn observe<'a>(&mut self, stored: impl Iterator<Item = (&'a str, u64)>) {
-        for (origin, version) in stored {
-            let highest = self.0.entry(origin.to_owned()).or_default();
-            *highest = version.max(*highest);
+    fn observe(&mut self, status: &NodeStatus) {
+        for stored in &status.vector {
+            let highest = self.0.entry(stored.origin.clone()).or_default();
+            *highest = stored.version.max(*highest);
         }
     }
 
     /// Number of origins on which `other` is behind this vector.
     fn missing_in(&self, other: &Self) -> usize {
-        let lagging =
-            |(origin, version): &(&String, &u64)| other.0.get(*origin).is_none_or(|stored| stored < version);
-        self.0.iter().filter(lagging).count()
+        self.0.iter().filter(|&(origin, version)| other.0.get(origin) < Some(version)).count()
     }
 }
 
@@ -153,7 +154,7 @@ async fn lagging_nodes(cluster: &LocalCluster, target: &VersionVector) -> BTreeM
     for (node, status) in cluster.statuses().await {
         let mut covered = VersionVector::default();
         if let Ok(status) = status {
-            covered.observe(status.vector.iter().map(|stored| (stored.origin.as_str(), stored.version)));
+            covered.observe(&status);
         }
         let missing = target.missing_in(&covered);
         if missing > 0 {

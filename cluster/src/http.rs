@@ -62,8 +62,8 @@ impl HttpClient {
                 if error.is_connect() { "cannot connect".to_owned() } else { connection_lost(&error) }
             })?;
             let (parts, body) = response.into_parts();
-            let body = Limited::new(body, BODY_BYTES_MAX).collect().await;
-            let body = body.map_err(|error| connection_lost(&*error))?;
+            let collected = Limited::new(body, BODY_BYTES_MAX).collect().await;
+            let body = collected.map_err(|error| connection_lost(&*error))?;
             Ok(Response::from_parts(parts, body.to_bytes()))
         };
         timeout(RESPONSE_TIMEOUT, exchange).await.unwrap_or_else(|_| Err("no response in time".to_owned()))

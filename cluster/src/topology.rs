@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fmt, fs, path::Path, time::Duration};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 
 /// The built-in topologies, by name.
@@ -166,29 +166,25 @@ impl Topology {
 
     /// All nodes, grouped by region.
     pub fn nodes(&self) -> Vec<NodeName> {
-        let in_region = |region: &Region| {
-            let name = region.name.clone();
-            (1..=region.nodes).map(move |number| NodeName { region: name.clone(), number })
-        };
-        self.regions.iter().flat_map(in_region).collect()
+        let mut nodes = Vec::new();
+        for region in &self.regions {
+            nodes.extend((1..=region.nodes).map(|number| NodeName::new(&region.name, number)));
+        }
+        nodes
     }
 
     /// Returns the region with this name.
     pub fn region(&self, name: &str) -> Result<&Region> {
-        let names = || self.regions.iter().map(|region| region.name.as_str()).collect::<Vec<_>>().join(", ");
-        self.regions
-            .iter()
-            .find(|region| region.name.as_str() == name)
-            .with_context(|| format!("no region is named {name}; the regions are {}", names()))
+        if let Some(region) = self.regions.iter().find(|region| region.name.as_str() == name) {
+            return Ok(region);
+        }
+        let names: Vec<_> = self.regions.iter().map(|region| region.name.as_str()).collect();
+        bail!("no region is named {name}; the regions are {}", names.join(", "))
     }
 
     /// Returns the last entry that applies to a direction.
     pub fn line(&self, direction: &Direction) -> Option<&LineSpec> {
-        let applies = |line: &&LineSpec| {
-            (line.from == direction.from && line.to == direction.to)
-                || (!line.one_way && line.from == direction.to && line.to == direction.from)
-        };
-        self.lines.iter().rfind(applies)
+        self.lines.iter().rfind(|line| line.applies_to(direction))
     }
 
     /// All directions between two different regions.
@@ -204,17 +200,20 @@ impl Topology {
 
     /// The regions in the order in which a player at `home` tries them: `home`, then by delay.
     pub fn nearest(&self, home: &RegionName) -> Vec<RegionName> {
-        let delay = |to: &RegionName| {
-            let line = self.line(&Direction { from: home.clone(), to: to.clone() });
-            line.map_or(Duration::ZERO, LineSpec::delay)
-        };
         let mut names: Vec<_> = self.regions.iter().map(|region| region.name.clone()).collect();
-        names.sort_by_key(|name| (name != home, delay(name)));
+        names.sort_by_key(|name| {
+            let line = self.line(&Direction { from: home.clone(), to: name.clone() });
+            (name != home, line.map_or(Duration::ZERO, LineSpec::delay))
+        });
         names
     }
 }
 
 impl LineSpec {
+    fn applies_to(&self, Direction { from, to }: &Direction) -> bool {
+        (self.from == *from && self.to == *to) || (!self.one_way && self.from == *to && self.to == *from)
+    }
+
     fn check(&self, regions: &BTreeSet<&RegionName>) -> Result<()> {
         let name = format!("lines.{}-{}", self.from, self.to);
         for end in [&self.from, &self.to] {
@@ -292,8 +291,8 @@ impl TryFrom<String> for RegionName {
     type Error = anyhow::Error;
 
     fn try_from(name: String) -> Result<Self> {
-        let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-        let is_valid = (1..=32).contains(&name.len()) && name.bytes().all(is_allowed);
+        let is_allowed = name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+        let is_valid = (1..=32).contains(&name.len()) && is_allowed;
         ensure!(is_valid, "{name:?} is not a valid region name: use 1 to 32 of a-z, 0-9 and -");
         Ok(Self(name))
     }

@@ -108,11 +108,14 @@ pub fn binary() -> Result<PathBuf> {
         return Ok(path);
     }
     let program = env::current_exe().context("cannot find the path of this program")?;
-    let sibling = |dir: &Path| Some(dir.join("playmark")).filter(|path| path.is_file());
     // A test binary is one folder below the other binaries.
-    program.ancestors().skip(1).take(2).find_map(sibling).context(
-        "no playmark binary beside this program: build it (cargo build -p playmark), or set PLAYMARK_BIN",
-    )
+    for dir in program.ancestors().skip(1).take(2) {
+        let path = dir.join("playmark");
+        if path.is_file() {
+            return Ok(path);
+        }
+    }
+    bail!("no playmark binary beside this program: build it (cargo build -p playmark), or set PLAYMARK_BIN")
 }
 
 /// Runs a command of `playmark` that must succeed.
@@ -220,23 +223,22 @@ impl LocalCluster {
 
     /// Base URL of a node's HTTP API.
     pub fn node_url(&self, name: &NodeName) -> String {
-        let http = self.node(name).map(|node| node.spec().http);
-        http.map_or_else(|| "http://nowhere.invalid".to_owned(), |http| format!("http://{http}"))
+        base_url(self.node(name).map(|node| node.spec().http))
     }
 
     /// Base URL of a node's HTTP API for operators. It responds before the node serves players.
     pub fn admin_url(&self, name: &NodeName) -> String {
-        let admin = self.node(name).map(|node| node.spec().admin);
-        admin.map_or_else(|| "http://nowhere.invalid".to_owned(), |admin| format!("http://{admin}"))
+        base_url(self.node(name).map(|node| node.spec().admin))
     }
 
     /// All nodes and their states, in the order of the topology.
     pub fn nodes(&self) -> Vec<(NodeName, ProcessState)> {
         let mut nodes: Vec<_> =
             self.all_nodes().iter().map(|node| (node.spec().name.clone(), node.state())).collect();
-        let rank =
-            |name: &NodeName| self.topology.regions.iter().position(|region| region.name == *name.region());
-        nodes.sort_by_key(|(name, _)| (rank(name), name.number()));
+        let regions = &self.topology.regions;
+        nodes.sort_by_key(|(name, _)| {
+            (regions.iter().position(|region| region.name == *name.region()), name.number())
+        });
         nodes
     }
 
@@ -247,8 +249,13 @@ impl LocalCluster {
 
     /// All running nodes.
     pub fn running(&self) -> Vec<NodeName> {
-        let is_running = |node: &Arc<Node>| matches!(node.state(), ProcessState::Running { .. });
-        self.all_nodes().into_iter().filter(is_running).map(|node| node.spec().name.clone()).collect()
+        let mut running = Vec::new();
+        for node in self.all_nodes() {
+            if let ProcessState::Running { .. } = node.state() {
+                running.push(node.spec().name.clone());
+            }
+        }
+        running
     }
 
     /// Requests the status of all running nodes concurrently.
@@ -342,10 +349,7 @@ impl LocalCluster {
         let last_deadline = Instant::now() + CATCH_UP_TIMEOUT;
         for node in nodes {
             let name = &node.spec().name;
-            loop {
-                if self.api.ready(&self.node_url(name)).await == Ready::Yes {
-                    break;
-                }
+            while self.api.ready(&self.node_url(name)).await != Ready::Yes {
                 match self.api.ready(&self.admin_url(name)).await {
                     // The node is making progress. That takes long if it missed many writes.
                     Ready::CatchingUp => deadline = last_deadline.min(Instant::now() + READY_TIMEOUT),
@@ -371,14 +375,22 @@ impl LocalCluster {
     }
 }
 
+/// URL of an address. A node that was removed has none, and requests to it fail.
+fn base_url(address: Option<SocketAddr>) -> String {
+    match address {
+        Some(address) => format!("http://{address}"),
+        None => "http://nowhere.invalid".to_owned(),
+    }
+}
+
 /// Chooses the addresses of all nodes and creates their directories.
 fn plan_nodes(topology: &Topology, dir: &Path, ports: &mut Ports) -> Result<Vec<NodeSpec>> {
     let mut specs = Vec::new();
     let has_data = fs::read_dir(dir.join("nodes"))
         .is_ok_and(|nodes| nodes.flatten().any(|node| node.path().join("data").exists()));
     for region in &topology.regions {
-        let in_region = topology.nodes().into_iter().filter(|name| *name.region() == region.name);
-        for (name, offset) in in_region.zip(0..) {
+        for offset in 0..u16::try_from(region.nodes)? {
+            let name = NodeName::new(&region.name, usize::from(offset) + 1);
             let port = if region.http_port == 0 { 0 } else { region.http_port + offset };
             let spec = NodeSpec {
                 http: ports.tcp(port)?,

@@ -1,7 +1,7 @@
 //! The process of one node, which can be started, paused and killed repeatedly.
 
 use std::{
-    fs::{self, File, OpenOptions},
+    fs::{self, File},
     path::PathBuf,
     process::{ExitStatus, Stdio},
     sync::Arc,
@@ -122,8 +122,11 @@ impl Node {
 
     fn spawn(&self) -> Result<Child> {
         let file = self.log_file();
-        let log = OpenOptions::new().create(true).append(true).open(&file);
-        let log: File = log.with_context(|| file.display().to_string())?;
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(&file)
+            .with_context(|| file.display().to_string())?;
         Command::new(&self.binary)
             .arg("serve")
             .arg("--config")
@@ -142,13 +145,7 @@ impl Node {
     pub(super) async fn pause(&self) -> Result<bool> {
         let ProcessState::Running { pid } = self.state() else { return Ok(false) };
         self.watchdog.pause(pid).await?;
-        self.state.send_if_modified(|state| {
-            let was_running = *state == ProcessState::Running { pid };
-            if was_running {
-                *state = ProcessState::Paused { pid };
-            }
-            was_running
-        });
+        self.change_state(&ProcessState::Running { pid }, ProcessState::Paused { pid });
         Ok(true)
     }
 
@@ -156,14 +153,17 @@ impl Node {
     pub(super) async fn resume(&self) -> Result<bool> {
         let ProcessState::Paused { pid } = self.state() else { return Ok(false) };
         self.watchdog.resume(pid).await?;
-        self.state.send_if_modified(|state| {
-            let was_paused = *state == ProcessState::Paused { pid };
-            if was_paused {
-                *state = ProcessState::Running { pid };
-            }
-            was_paused
-        });
+        self.change_state(&ProcessState::Paused { pid }, ProcessState::Running { pid });
         Ok(true)
+    }
+
+    /// Changes the state, unless the process has exited meanwhile.
+    fn change_state(&self, from: &ProcessState, to: ProcessState) {
+        self.state.send_modify(|state| {
+            if state == from {
+                *state = to;
+            }
+        });
     }
 
     /// Kills the process like a power failure (SIGKILL), and waits for its exit. Returns whether it
@@ -196,8 +196,8 @@ impl Node {
 
     /// The last lines of the node's log.
     pub(super) fn log_tail(&self) -> String {
-        let text = fs::read(self.log_file()).unwrap_or_default();
-        let text = String::from_utf8_lossy(&text);
+        let bytes = fs::read(self.log_file()).unwrap_or_default();
+        let text = String::from_utf8_lossy(&bytes);
         let lines: Vec<_> = text.lines().collect();
         lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n")
     }

@@ -71,16 +71,16 @@ impl Controller {
             self.cluster.topology().regions.iter().map(|region| region.name.to_string()).collect();
         let nodes: Vec<_> = self.cluster.nodes().iter().map(|(name, _)| name.to_string()).collect();
         let planned = plan(seed, minutes, &regions, &nodes);
-        let skewed = |planned: &Planned| {
-            if let Command::Skew { name, .. } = &planned.command { Some(name.clone()) } else { None }
-        };
-        let skewed: BTreeSet<_> = planned.iter().filter_map(skewed).collect();
+        let mut skewed = BTreeSet::new();
         let started_at = Instant::now();
         self.log(output, format!("chaos with seed {seed}: {} commands in {minutes} minutes", planned.len()))
             .await;
         for Planned { after, command } in planned {
             sleep_until(started_at + after).await;
             self.log(output, format!("chaos: {}", command.command_line())).await;
+            if let Command::Skew { name, .. } = &command {
+                skewed.insert(name.clone());
+            }
             // Commands may fail while the cluster is broken. Only the final outcome counts.
             Box::pin(self.run_command(&command, output)).await;
         }

@@ -70,7 +70,7 @@ impl Controller {
             VersionVector::merge_all(&self.cluster).await
         };
         let since = Instant::now();
-        let after = || format!("after {} ms:", since.elapsed().as_millis());
+
         let changed = match command {
             Command::Kill { name } => {
                 let killed = self.cluster.kill(name).await?;
@@ -86,19 +86,19 @@ impl Controller {
             }
             Command::Start { name } => {
                 let started = self.cluster.start_nodes(name).await?;
-                format_list(&format!("ready {}", after()), &started, "already running")
+                format_list(&format!("ready {}", after(since)), &started, "already running")
             }
             Command::Wipe { name } => {
                 let wiped = self.cluster.wipe(name).await?;
-                format!("ready with an empty disk {} {wiped}", after())
+                format!("ready with an empty disk {} {wiped}", after(since))
             }
             Command::Skew { name, offset_ms } => {
                 let skewed = self.cluster.skew(name, *offset_ms).await?;
-                format!("ready with a clock that is off by {offset_ms} ms {} {skewed}", after())
+                format!("ready with a clock that is off by {offset_ms} ms {} {skewed}", after(since))
             }
             Command::Add { region } => {
                 let added = self.cluster.add(region).await?;
-                format!("ready {} {added}, {}", after(), self.cluster.node_url(&added))
+                format!("ready {} {added}, {}", after(since), self.cluster.node_url(&added))
             }
             Command::Cut { .. }
             | Command::Slow { .. }
@@ -124,6 +124,10 @@ impl Controller {
         }
         Ok(Outcome::Done)
     }
+}
+
+fn after(since: Instant) -> String {
+    format!("after {} ms:", since.elapsed().as_millis())
 }
 
 fn slow_change(delay_ms: Option<f64>, rate_mbit: Option<f64>) -> Result<LineChange> {

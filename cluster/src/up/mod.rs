@@ -220,14 +220,12 @@ impl Controller {
             self.terminal.draw(board);
             let states = self.cluster.nodes();
             for ((name, state), (_, old_state)) in states.iter().zip(&previous) {
-                match state {
-                    ProcessState::Down { reason } if old_state != state && reason != KILLED => {
-                        self.terminal
-                            .print_message(&format!("{name} {reason}:\n{}", self.cluster.log_tail(name)));
-                    }
-                    ProcessState::Down { .. }
-                    | ProcessState::Paused { .. }
-                    | ProcessState::Running { .. } => {}
+                if let ProcessState::Down { reason } = state
+                    && old_state != state
+                    && reason != KILLED
+                {
+                    self.terminal
+                        .print_message(&format!("{name} {reason}:\n{}", self.cluster.log_tail(name)));
                 }
             }
             previous = states;

@@ -140,8 +140,10 @@ impl Viewers {
         for number in 0..spec.count {
             tasks.spawn(Viewer::new(number, cluster.topology().seed, Arc::clone(&shared)).run());
         }
-        for (from, to) in shared.pairs() {
-            tasks.spawn(measure_visibility(Arc::clone(&shared), from, to));
+        for from in 0..shared.regions.len() {
+            for to in (0..shared.regions.len()).filter(|&to| to != from) {
+                tasks.spawn(measure_visibility(Arc::clone(&shared), from, to));
+            }
         }
         Self { shared, _tasks: tasks }
     }
@@ -207,13 +209,6 @@ impl Viewers {
 }
 
 impl SharedState {
-    /// All ordered pairs of different regions.
-    fn pairs(&self) -> Vec<(usize, usize)> {
-        let all = 0..self.regions.len();
-        let pairs = all.clone().flat_map(|from| all.clone().map(move |to| (from, to)));
-        pairs.filter(|(from, to)| from != to).collect()
-    }
-
     /// Records that a viewer starts to watch a film.
     fn add_film(&self, film: Film) {
         self.films().insert(film);
@@ -243,17 +238,18 @@ impl Region {
 }
 
 fn regions(cluster: &LocalCluster) -> Vec<Region> {
-    let names: Vec<_> = cluster.topology().regions.iter().map(|region| region.name.clone()).collect();
-    let nodes = cluster.topology().nodes();
-    let endpoints_in = |name: &RegionName| -> Vec<Endpoint> {
-        let Some(region) = names.iter().position(|region| region == name) else { return Vec::new() };
-        let in_region = nodes.iter().filter(|node| node.region() == name);
-        in_region.map(|node| Endpoint { region, url: cluster.node_url(node) }).collect()
-    };
-    let region = |name: &RegionName| Region {
-        name: name.clone(),
-        nearest: cluster.topology().nearest(name).iter().flat_map(endpoints_in).collect(),
-        meter: Meter::default(),
-    };
-    names.iter().map(region).collect()
+    let topology = cluster.topology();
+    let mut regions = Vec::new();
+    for home in &topology.regions {
+        let mut nearest = Vec::new();
+        for name in topology.nearest(&home.name) {
+            let region =
+                topology.regions.iter().position(|region| region.name == name).expect("it is one of them");
+            for node in topology.nodes().iter().filter(|node| *node.region() == name) {
+                nearest.push(Endpoint { region, url: cluster.node_url(node) });
+            }
+        }
+        regions.push(Region { name: home.name.clone(), nearest: nearest.into(), meter: Meter::default() });
+    }
+    regions
 }

@@ -62,12 +62,11 @@ impl OfflinePlayback {
 
     /// The second request: all samples, with the token from the first response.
     pub(super) fn heartbeats_request(&self, film: Film, token: &str) -> SyncRequest {
-        let with_token = |sample: &Heartbeat| Heartbeat {
-            token: token.into(),
-            sent_elapsed_ms: ms(self.started_at.elapsed()),
-            ..sample.clone()
-        };
-        let heartbeats = self.samples.iter().map(with_token).collect();
+        let mut heartbeats = self.samples.clone();
+        for heartbeat in &mut heartbeats {
+            heartbeat.token = token.into();
+            heartbeat.sent_elapsed_ms = ms(self.started_at.elapsed());
+        }
         SyncRequest { profile: film.profile(), heartbeats, ..SyncRequest::default() }
     }
 

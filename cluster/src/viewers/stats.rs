@@ -79,8 +79,8 @@ fn us(time: Duration) -> u64 {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a time that is shown with a digit or two")]
-fn ms(us: u64) -> f64 {
-    us as f64 / 1e3
+fn quantile_ms(times_us: &Histogram<u64>, quantile: f64) -> f64 {
+    times_us.value_at_quantile(quantile) as f64 / 1e3
 }
 
 impl StatsRecorder {
@@ -208,15 +208,16 @@ impl StatsRecorder {
         let rate = counts.seconds.iter().take(complete).sum::<u64>() as f64 / complete.max(1) as f64;
         let mut all = counts.latency[0].clone();
         all.add(&counts.latency[1]).expect("both have the same bounds");
-        let took = |quantile| ms(all.value_at_quantile(quantile));
-        let visible = |((from, to), times): (&(String, String), &Histogram<u64>)| VisibleMs {
-            from: from.clone(),
-            to: to.clone(),
-            p50: ms(times.value_at_quantile(0.5)),
-            p99: ms(times.value_at_quantile(0.99)),
-        };
+        let [p50, p99, p999] = [0.5, 0.99, 0.999].map(|quantile| quantile_ms(&all, quantile));
+        let ack_ms = AckMs { p50, p99, p999 };
         #[expect(clippy::cast_precision_loss, reason = "whole seconds")]
-        let position_error = |quantile| counts.error_s.value_at_quantile(quantile) as f64;
+        let [p50, p99] = [0.5, 0.99].map(|quantile| counts.error_s.value_at_quantile(quantile) as f64);
+        let wrong_seconds = Quantiles { p50, p99 };
+        let mut visible_ms = Vec::new();
+        for ((from, to), times) in &counts.visible {
+            let (p50, p99) = (quantile_ms(times, 0.5), quantile_ms(times, 0.99));
+            visible_ms.push(VisibleMs { from: from.clone(), to: to.clone(), p50, p99 });
+        }
         ViewerStats {
             watching: self.watching.load(Relaxed),
             heartbeats_per_s: rate,
@@ -225,11 +226,10 @@ impl StatsRecorder {
             failed_starts: self.failed_to_start.load(Relaxed),
             watched_offline: self.watched_offline.load(Relaxed),
             repeated: self.repeated.load(Relaxed),
-            ack_ms: (!all.is_empty()).then(|| AckMs { p50: took(0.5), p99: took(0.99), p999: took(0.999) }),
-            wrong_seconds: (!counts.error_s.is_empty())
-                .then(|| Quantiles { p50: position_error(0.5), p99: position_error(0.99) }),
+            ack_ms: (!all.is_empty()).then_some(ack_ms),
+            wrong_seconds: (!counts.error_s.is_empty()).then_some(wrong_seconds),
             acknowledged_lost: counts.lost,
-            visible_ms: counts.visible.iter().map(visible).collect(),
+            visible_ms,
             ..ViewerStats::default()
         }
     }

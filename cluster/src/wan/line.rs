@@ -17,7 +17,7 @@ use tokio::{
 };
 
 use super::{
-    LineChange,
+    LineChange, LineConditions, Traffic,
     shaper::{PacketOutcome, Shaper},
 };
 
@@ -43,15 +43,12 @@ pub(super) struct Line {
     wakeup: Notify,
 }
 
-/// Packet counters of a line.
+/// The counters of [`Traffic`].
 #[derive(Debug, Default)]
-pub(super) struct Counts {
-    /// Forwarded packets.
-    pub(super) passed: AtomicU64,
-    /// Packets dropped by random loss, a full queue, or their length.
-    pub(super) dropped: AtomicU64,
-    /// Packets dropped by a cut.
-    pub(super) cut: AtomicU64,
+struct Counts {
+    passed: AtomicU64,
+    dropped: AtomicU64,
+    cut: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -101,23 +98,19 @@ impl Line {
         self.is_altered.swap(false, Relaxed)
     }
 
-    /// Returns whether the conditions differ from the topology.
-    pub(super) fn is_altered(&self) -> bool {
-        self.is_altered.load(Relaxed)
+    pub(super) fn conditions(&self) -> LineConditions {
+        let (delay, jitter, loss_percent) = self.lock().shaper.conditions();
+        let (is_cut, is_altered) = (self.is_cut(), self.is_altered.load(Relaxed));
+        LineConditions { is_cut, delay, jitter, loss_percent, is_altered }
     }
 
-    /// Delay, maximum jitter, and percentage of lost packets.
-    pub(super) fn conditions(&self) -> (Duration, Duration, f64) {
-        self.lock().shaper.conditions()
-    }
-
-    pub(super) fn counts(&self) -> &Counts {
-        &self.counts
-    }
-
-    /// Number of packets in flight.
-    pub(super) fn in_flight(&self) -> usize {
-        self.lock().packets.len()
+    pub(super) fn traffic(&self) -> Traffic {
+        Traffic {
+            passed: self.counts.passed.load(Relaxed),
+            dropped: self.counts.dropped.load(Relaxed),
+            cut: self.counts.cut.load(Relaxed),
+            in_flight: self.lock().packets.len(),
+        }
     }
 
     /// Accepts a packet, or drops it silently, as a router would.

@@ -23,7 +23,7 @@ mod shaper;
 use std::{
     collections::BTreeMap,
     net::{Ipv4Addr, SocketAddr, UdpSocket as BlockingSocket},
-    sync::{Arc, Mutex, atomic::Ordering::Relaxed},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -168,17 +168,7 @@ impl Wan {
 
     /// Current conditions in each direction.
     pub fn conditions(&self) -> BTreeMap<Direction, LineConditions> {
-        let conditions = |line: &Line| {
-            let (delay, jitter, loss_percent) = line.conditions();
-            LineConditions {
-                is_cut: line.is_cut(),
-                delay,
-                jitter,
-                loss_percent,
-                is_altered: line.is_altered(),
-            }
-        };
-        self.lines.iter().map(|(direction, line)| (direction.clone(), conditions(line))).collect()
+        self.lines.iter().map(|(direction, line)| (direction.clone(), line.conditions())).collect()
     }
 
     /// The directions that are cut.
@@ -196,24 +186,14 @@ impl Wan {
 
     /// Packet counters of each direction.
     pub fn traffic(&self) -> BTreeMap<Direction, Traffic> {
-        let traffic = |line: &Line| {
-            let counts = line.counts();
-            Traffic {
-                passed: counts.passed.load(Relaxed),
-                dropped: counts.dropped.load(Relaxed),
-                cut: counts.cut.load(Relaxed),
-                in_flight: line.in_flight(),
-            }
-        };
-        self.lines.iter().map(|(direction, line)| (direction.clone(), traffic(line))).collect()
+        self.lines.iter().map(|(direction, line)| (direction.clone(), line.traffic())).collect()
     }
 
     /// Opens the sockets for each pair of a new node and a node in another region.
     fn bind_pairs(&self, new: &[NodeName], all: &BTreeMap<NodeName, SocketAddr>) -> Result<Vec<SocketPair>> {
         let mut pairs = Vec::new();
         for (index, from) in new.iter().enumerate() {
-            let is_paired = |to: &NodeName| new[..index].contains(to);
-            for to in all.keys().filter(|&to| to.region() != from.region() && !is_paired(to)) {
+            for to in all.keys().filter(|&to| to.region() != from.region() && !new[..index].contains(to)) {
                 pairs.push((from.clone(), to.clone(), [self.bind()?, self.bind()?]));
             }
         }
@@ -221,13 +201,11 @@ impl Wan {
     }
 
     fn bind(&self) -> Result<Arc<UdpSocket>> {
-        let bind = || {
-            let socket = BlockingSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
-            socket.set_nonblocking(true)?;
-            let _guard = self.engine.handle().enter();
-            UdpSocket::from_std(socket)
-        };
-        Ok(Arc::new(bind().context("cannot open the relay's socket")?))
+        let socket =
+            BlockingSocket::bind((Ipv4Addr::LOCALHOST, 0)).context("cannot open the relay's socket")?;
+        socket.set_nonblocking(true)?;
+        let _guard = self.engine.handle().enter();
+        Ok(Arc::new(UdpSocket::from_std(socket)?))
     }
 }
 

@@ -52,13 +52,12 @@ pub(super) enum PacketOutcome {
 
 impl Shaper {
     pub(super) fn new(line: Option<&LineSpec>, seed: u64) -> Self {
-        let percent = |field: fn(&LineSpec) -> f64| line.map_or(0.0, field) / 100.0;
         Self {
             delay: line.map_or(Duration::ZERO, LineSpec::delay),
             jitter: Duration::from_secs_f64(line.map_or(0.0, |line| line.jitter_ms) / 1e3),
-            loss: percent(|line| line.loss_percent),
-            copies: percent(|line| line.copy_percent),
-            reorder: percent(|line| line.reorder_percent),
+            loss: line.map_or(0.0, |line| line.loss_percent) / 100.0,
+            copies: line.map_or(0.0, |line| line.copy_percent) / 100.0,
+            reorder: line.map_or(0.0, |line| line.reorder_percent) / 100.0,
             bits_per_s: line.and_then(|line| line.rate_mbit).map(|mbit| mbit * 1e6),
             queue_packets: line.and_then(|line| line.queue_packets).unwrap_or(QUEUE_PACKETS),
             rng: ChaCha8Rng::seed_from_u64(seed),

@@ -25,21 +25,24 @@ pub(super) struct OriginStarts {
 impl StoredVersions {
     /// Reads the version vector from the status of a node.
     pub(super) fn from_status(status: &NodeStatus) -> Self {
-        let newest = |version, wall_ms| NewestWrite { version, wall_ms };
-        let stored = status
-            .vector
-            .iter()
-            .map(|stored| (stored.origin.clone(), newest(stored.version, stored.wall_ms)));
-        Self(stored.collect())
+        let mut versions = BTreeMap::new();
+        for stored in &status.vector {
+            versions.insert(
+                stored.origin.clone(),
+                NewestWrite { version: stored.version, wall_ms: stored.wall_ms },
+            );
+        }
+        Self(versions)
     }
 
     /// Divergence of two nodes: the largest lag over all origins, in milliseconds of writes. 0 if
     /// both have the same writes.
     pub(super) fn divergence_ms(&self, other: &Self, starts: &OriginStarts) -> u64 {
-        let all = self.0.keys().chain(other.0.keys());
-        all.map(|origin| self.lag_ms(other, origin, starts).max(other.lag_ms(self, origin, starts)))
-            .max()
-            .unwrap_or_default()
+        let mut largest = 0;
+        for origin in self.0.keys().chain(other.0.keys()) {
+            largest = largest.max(self.lag_ms(other, origin, starts)).max(other.lag_ms(self, origin, starts));
+        }
+        largest
     }
 
     /// Lag behind `other` on one origin, in milliseconds of writes.

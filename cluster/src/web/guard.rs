@@ -37,12 +37,9 @@ pub(super) type Rejection = (StatusCode, &'static str);
 
 /// Checks whether a request with these headers may send a command.
 pub(super) fn check_command(headers: &HeaderMap) -> Result<(), Rejection> {
-    let content_type = headers
-        .get(header::CONTENT_TYPE)
-        .and_then(|content_type| content_type.to_str().ok())
-        .unwrap_or_default();
-    let content_type = content_type.split(';').next().unwrap_or_default().trim();
-    if !content_type.eq_ignore_ascii_case("application/json") {
+    let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    let media_type = content_type.unwrap_or_default().split(';').next().unwrap_or_default();
+    if !media_type.trim().eq_ignore_ascii_case("application/json") {
         return Err((
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
             "a command must have Content-Type: application/json\n",
@@ -58,10 +55,12 @@ pub(super) fn check_command(headers: &HeaderMap) -> Result<(), Rejection> {
 /// Returns the `Host` header, if it is a name of this machine.
 fn host(headers: &HeaderMap) -> Result<&str, Rejection> {
     let mut hosts = headers.get_all(header::HOST).iter();
-    let host = hosts.next().filter(|_| hosts.next().is_none()).and_then(|host| host.to_str().ok());
-    let own = |host: &&str| host.parse().is_ok_and(|host: Authority| LOOPBACK.contains(&host.host()));
-    host.filter(own).ok_or((
-        StatusCode::MISDIRECTED_REQUEST,
-        "the console accepts only requests to 127.0.0.1 or localhost\n",
-    ))
+    if let (Some(value), None) = (hosts.next(), hosts.next())
+        && let Ok(host) = value.to_str()
+        && let Ok(authority) = host.parse::<Authority>()
+        && LOOPBACK.contains(&authority.host())
+    {
+        return Ok(host);
+    }
+    Err((StatusCode::MISDIRECTED_REQUEST, "the console accepts only requests to 127.0.0.1 or localhost\n"))
 }

@@ -29,9 +29,9 @@ impl MetricsHistory {
     /// Adds up the latest metrics of all nodes, once per interval.
     pub(super) fn record(&self, overview: &ClusterOverview) {
         let mut samples = self.lock();
-        let nodes = || overview.nodes.iter().filter_map(|node| node.metrics.as_ref());
+        let nodes: Vec<_> = overview.nodes.iter().filter_map(|node| node.metrics.as_ref()).collect();
         let due_ms = samples.back().map_or(0, |last| last.at_ms + SAMPLE_INTERVAL_MS);
-        if overview.at_ms < due_ms || nodes().next().is_none() {
+        if overview.at_ms < due_ms || nodes.is_empty() {
             return;
         }
         if samples.len() >= SAMPLES_MAX {
@@ -39,9 +39,9 @@ impl MetricsHistory {
         }
         samples.push_back(MetricsSample {
             at_ms: overview.at_ms,
-            requests_per_s: nodes().map(|metrics| metrics.requests_per_s).sum(),
-            errors_per_s: nodes().map(|metrics| metrics.errors_per_s).sum(),
-            p99_ms: nodes().filter_map(|metrics| metrics.p99_ms).reduce(f64::max),
+            requests_per_s: nodes.iter().map(|metrics| metrics.requests_per_s).sum(),
+            errors_per_s: nodes.iter().map(|metrics| metrics.errors_per_s).sum(),
+            p99_ms: nodes.iter().filter_map(|metrics| metrics.p99_ms).reduce(f64::max),
             // A node does not know how much it lacks while it is cut off.
             lag_ms: overview.divergence.iter().map(|pair| pair.behind_ms).max(),
         });

@@ -8,8 +8,7 @@ use super::overview::{LineOverview, NodeOverview};
 use crate::{
     api::{Api, NodeStatus},
     local::{LocalCluster, ProcessState},
-    topology::{Direction, NodeName},
-    wan::LineConditions,
+    topology::NodeName,
 };
 
 /// Response timeout. A node on this machine responds within a few milliseconds. A paused node never
@@ -79,17 +78,19 @@ async fn query_node(api: &Api, url: &str) -> Option<NodeResponse> {
 }
 
 fn conditions(cluster: &LocalCluster) -> Vec<LineOverview> {
-    let ms = |time: Duration| time.as_secs_f64() * 1e3;
-    let line = |(direction, conditions): (Direction, LineConditions)| LineOverview {
-        from: direction.from.to_string(),
-        to: direction.to.to_string(),
-        cut: conditions.is_cut,
-        delay_ms: ms(conditions.delay),
-        jitter_ms: ms(conditions.jitter),
-        loss_percent: conditions.loss_percent,
-        slowed: conditions.is_altered,
-    };
-    cluster.wan().conditions().into_iter().map(line).collect()
+    let mut lines = Vec::new();
+    for (direction, conditions) in cluster.wan().conditions() {
+        lines.push(LineOverview {
+            from: direction.from.to_string(),
+            to: direction.to.to_string(),
+            cut: conditions.is_cut,
+            delay_ms: conditions.delay.as_secs_f64() * 1e3,
+            jitter_ms: conditions.jitter.as_secs_f64() * 1e3,
+            loss_percent: conditions.loss_percent,
+            slowed: conditions.is_altered,
+        });
+    }
+    lines
 }
 
 /// The wall time, in milliseconds since the Unix epoch.

@@ -10,12 +10,7 @@ use super::{
         NodeState, Readiness, parse_word,
     },
 };
-use crate::{
-    api::{NodeStatus, PeerStatus},
-    local::ProcessState,
-    topology::NodeName,
-    viewers::ViewerStats,
-};
+use crate::{api::NodeStatus, local::ProcessState, topology::NodeName, viewers::ViewerStats};
 
 /// Minimum period for a rate. Overviews that a command triggers follow sooner.
 const RATE_PERIOD_MIN_MS: u64 = 500;
@@ -118,25 +113,29 @@ impl Sampler {
     /// counts.
     fn lag(&self, name: &NodeName) -> Vec<NodeLag> {
         let Some(own_state) = self.nodes.get(name) else { return Vec::new() };
-        let others = self.nodes.iter().filter(|(other, _)| *other != name);
-        let lag = |(other, other_state): (&NodeName, &LastState)| NodeLag {
-            from: other.to_string(),
-            lag_ms: own_state.versions.lag_ms(&other_state.versions, &other_state.origin, &self.starts),
-        };
-        others.map(lag).collect()
+        let mut lags = Vec::new();
+        for (other, state) in self.nodes.iter().filter(|(other, _)| *other != name) {
+            let lag_ms = own_state.versions.lag_ms(&state.versions, &state.origin, &self.starts);
+            lags.push(NodeLag { from: other.to_string(), lag_ms });
+        }
+        lags
     }
 
     fn links(&self, node: &InspectedNode) -> Vec<LinkOverview> {
         let rates = self.nodes.get(&node.name).map(|last_state| &last_state.rates);
-        let link = |peer: &PeerStatus| LinkOverview {
-            from: node.name.to_string(),
-            to: peer.name.clone(),
-            state: parse_word(&peer.state).unwrap_or(LinkState::Unknown),
-            rtt_ms: peer.rtt_ms,
-            bytes_per_s: rates.and_then(|rates| rates.sent.get(&peer.name).copied()),
-            last_error: peer.last_error.clone(),
-        };
-        node.response.iter().flat_map(|response| &response.status.peers).map(link).collect()
+        let Some(response) = &node.response else { return Vec::new() };
+        let mut links = Vec::new();
+        for peer in &response.status.peers {
+            links.push(LinkOverview {
+                from: node.name.to_string(),
+                to: peer.name.clone(),
+                state: parse_word(&peer.state).unwrap_or(LinkState::Unknown),
+                rtt_ms: peer.rtt_ms,
+                bytes_per_s: rates.and_then(|rates| rates.sent.get(&peer.name).copied()),
+                last_error: peer.last_error.clone(),
+            });
+        }
+        links
     }
 
     fn divergence(&self, nodes: &[InspectedNode]) -> Vec<Divergence> {
@@ -182,14 +181,11 @@ fn state(node: &InspectedNode, readiness: Readiness, last_state: Option<&LastSta
 
 impl LastState {
     fn new(node: &InspectedNode, response: &NodeStatus, previous: Option<&Self>) -> Self {
-        let previous = previous.filter(|previous| previous.origin == response.origin);
-        let elapsed_ms =
-            previous.map(|previous| response.uptime_ms.saturating_sub(previous.baseline.uptime_ms));
-        let (baseline, rates) = match previous.zip(elapsed_ms) {
-            Some((previous, elapsed_ms)) if elapsed_ms >= RATE_PERIOD_MIN_MS => {
-                (response.clone(), Rates::between(&previous.baseline, response, elapsed_ms))
+        let (baseline, rates) = match previous.filter(|previous| previous.origin == response.origin) {
+            Some(previous) if response.uptime_ms >= previous.baseline.uptime_ms + RATE_PERIOD_MIN_MS => {
+                (response.clone(), Rates::between(&previous.baseline, response))
             }
-            Some((previous, _)) => (previous.baseline.clone(), previous.rates.clone()),
+            Some(previous) => (previous.baseline.clone(), previous.rates.clone()),
             // A new incarnation counts from 0.
             None => (response.clone(), Rates::default()),
         };
@@ -199,24 +195,29 @@ impl LastState {
 }
 
 impl Rates {
-    fn between(previous: &NodeStatus, response: &NodeStatus, elapsed_ms: u64) -> Self {
-        #[expect(clippy::cast_precision_loss, reason = "a rate that is shown with a digit or two")]
-        let rate = |previous: u64, now: u64| now.saturating_sub(previous) as f64 * 1e3 / elapsed_ms as f64;
-        let sent = response.peers.iter().filter_map(|peer| {
-            let earlier = previous.peers.iter().find(|earlier_peer| earlier_peer.name == peer.name)?;
-            Some((peer.name.clone(), rate(earlier.bytes_sent, peer.bytes_sent)))
-        });
+    fn between(previous: &NodeStatus, response: &NodeStatus) -> Self {
+        let elapsed_ms = response.uptime_ms - previous.uptime_ms;
+        let mut sent = BTreeMap::new();
+        for peer in &response.peers {
+            if let Some(earlier) = previous.peers.iter().find(|earlier| earlier.name == peer.name) {
+                sent.insert(peer.name.clone(), per_second(earlier.bytes_sent, peer.bytes_sent, elapsed_ms));
+            }
+        }
         Self {
-            heartbeats: Some(rate(previous.heartbeats_total, response.heartbeats_total)),
-            sent: sent.collect(),
+            heartbeats: Some(per_second(previous.heartbeats_total, response.heartbeats_total, elapsed_ms)),
+            sent,
         }
     }
 }
 
+#[expect(clippy::cast_precision_loss, reason = "a rate that is shown with a digit or two")]
+fn per_second(previous: u64, now: u64, elapsed_ms: u64) -> f64 {
+    now.saturating_sub(previous) as f64 * 1e3 / elapsed_ms as f64
+}
+
 impl NodeResponse {
     fn clock_offset_ms(&self) -> i64 {
-        let offset = self.status.now_ms.abs_diff(self.at_ms);
-        let offset = i64::try_from(offset).unwrap_or(i64::MAX);
+        let offset = i64::try_from(self.status.now_ms.abs_diff(self.at_ms)).unwrap_or(i64::MAX);
         if self.status.now_ms < self.at_ms { -offset } else { offset }
     }
 }
