@@ -117,7 +117,7 @@ impl World {
     }
 
     fn start(&mut self, index: usize) {
-        let clock = Timestamp::new(WallTime::from_ms(self.second * 1_000 + 1), 0);
+        let now = Timestamp::new(WallTime::from_ms(self.second * 1_000 + 1), 0);
         let machine = &mut self.machines[index];
         if machine.members.is_some() {
             return;
@@ -125,7 +125,7 @@ impl World {
         machine.starts += 1;
         let mut members = Members::decode(&machine.saved).expect("the last process encoded it");
         // Some clocks are set back before each start.
-        let clock = if index.is_multiple_of(2) { clock } else { Timestamp::ZERO };
+        let clock = if index.is_multiple_of(2) { now } else { Timestamp::ZERO };
         let own = Member {
             is_removed: false,
             started_at: members.next_start(machine.replica, clock),
@@ -148,12 +148,15 @@ impl World {
     /// Whether another node knows all that a node knows. Otherwise a removal could be lost with it.
     fn has_copy(&self, index: usize) -> bool {
         let lost = Members::decode(&self.machines[index].saved).expect("the last process encoded it");
-        self.machines.iter().enumerate().any(|(other, machine)| {
+        for (other, machine) in self.machines.iter().enumerate() {
             let mut members = Members::decode(&machine.saved).expect("the last process encoded it");
             let before = members.clone();
             members.merge(&lost);
-            other != index && !machine.is_removed && members == before
-        })
+            if other != index && !machine.is_removed && members == before {
+                return true;
+            }
+        }
+        false
     }
 
     /// Loses a disk. The next process is another replica with the same name.
@@ -267,8 +270,8 @@ impl World {
         }
         for (local, remote) in [(one, other), (other, one)] {
             let replica = self.machines[remote].replica;
-            let hello = self.machines[remote].members.as_ref().and_then(|members| members.get(replica));
-            let hello = hello.expect("a node is in its own list").clone();
+            let known = self.machines[remote].members.as_ref().expect("it is reachable");
+            let hello = known.get(replica).expect("a node is in its own list").clone();
             let members = self.machines[local].members.as_mut().expect("it is reachable");
             if members.admit(replica, hello, true) == Err(MemberRejection::Removed) {
                 // The reason ends the process of the removed node.

@@ -2,10 +2,7 @@
 //!
 //! The replica is compared with it and shares no code with it.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use playmark_core::{
     crdt::{Dot, Key, Register, Slot, Stamp, TitleId, WallTime},
@@ -53,10 +50,10 @@ pub(crate) fn must_remove(title: &[(Slot, Stamp)], bounds: DeletionBounds, key: 
         Some(SlotKind::Completed) => COMPLETIONS_MAX,
         Some(SlotKind::Watched | SlotKind::Dismissed | SlotKind::Next) | None => usize::MAX,
     };
-    let greater = |&&(other, theirs): &&(Slot, Stamp)| {
-        SlotKind::from_slot(other) == kind && (theirs, other) > (stamp, slot)
-    };
-    is_erased || title.iter().filter(greater).count() >= limit
+    let greater = title
+        .iter()
+        .filter(|&&(other, theirs)| SlotKind::from_slot(other) == kind && (theirs, other) > (stamp, slot));
+    is_erased || greater.count() >= limit
 }
 
 /// The registers that must be stored once all writes are merged.
@@ -96,52 +93,51 @@ impl Reference {
 
     /// Removes expired, deleted and pruned registers.
     pub(crate) fn prune(&mut self, horizon: WallTime) {
-        let profile_entries = self.titles.iter().filter(|(title, _)| title.is_profile_entry());
-        let tombstone = |(title, slots): (&TitleId, &BTreeMap<Slot, ExpectedRegister>)| {
-            Some((title.profile.clone(), slots.get(&TOMBSTONE)?.stamp))
-        };
-        let tombstones: BTreeMap<_, _> = profile_entries.filter_map(tombstone).collect();
+        let mut tombstones = BTreeMap::new();
+        for (title, slots) in &self.titles {
+            if title.is_profile_entry()
+                && let Some(tombstone) = slots.get(&TOMBSTONE)
+            {
+                tombstones.insert(title.profile.clone(), tombstone.stamp);
+            }
+        }
         for (title, slots) in &mut self.titles {
             let bounds =
                 DeletionBounds { horizon, profile_tombstone: tombstones.get(&title.profile).copied() };
             let stamps: Vec<_> = slots.iter().map(|(&slot, register)| (slot, register.stamp)).collect();
-            let removed: BTreeSet<_> = stamps
-                .iter()
-                .filter(|&&(slot, stamp)| must_remove(&stamps, bounds, &title.key(slot), stamp))
-                .map(|&(slot, _)| slot)
-                .collect();
-            slots.retain(|slot, _| !removed.contains(slot));
+            slots.retain(|&slot, register| !must_remove(&stamps, bounds, &title.key(slot), register.stamp));
         }
     }
 
     /// Returns the first difference to the unexpired registers of a disk.
     pub(crate) fn difference(&self, image: &DiskImage, horizon: WallTime) -> Option<String> {
-        let expected = self.titles.iter().flat_map(|(title, slots)| {
-            slots.iter().map(|(&slot, register)| (title.key(slot), register.clone()))
-        });
-        let current = image.store().registers();
-        let current = current.filter(|(key, register)| !is_expired(horizon, key.slot, register.stamp));
-        let actual = current.map(|(key, Register { stamp, dot, value, .. })| {
-            (
-                key.clone(),
-                ExpectedRegister { stamp: *stamp, value: value.clone(), dot: self.comparable_dot(*dot) },
-            )
-        });
-        let (expected, actual): (BTreeMap<_, _>, BTreeMap<_, _>) = (expected.collect(), actual.collect());
+        let mut expected = BTreeMap::new();
+        for (title, slots) in &self.titles {
+            expected.extend(slots.iter().map(|(&slot, register)| (title.key(slot), register.clone())));
+        }
+        let mut actual = BTreeMap::new();
+        for (key, Register { stamp, dot, value, .. }) in image.store().registers() {
+            if !is_expired(horizon, key.slot, *stamp) {
+                let dot = self.comparable_dot(*dot);
+                actual.insert(key.clone(), ExpectedRegister { stamp: *stamp, value: value.clone(), dot });
+            }
+        }
         if expected == actual {
             return None;
         }
-        let describe = |key: &Key, register: Option<&ExpectedRegister>| {
-            let description = register.map(|register| format!("{:?} {:?}", register.stamp, register.dot));
-            format!("{} at {}", description.unwrap_or_else(|| "nothing".into()), describe_key(key))
-        };
-        let keys = expected.keys().chain(actual.keys());
-        let key = keys.clone().find(|&key| expected.get(key) != actual.get(key))?;
+        let key = expected.keys().chain(actual.keys()).find(|&key| expected.get(key) != actual.get(key))?;
         Some(format!(
             "expected {}, but the store has {}",
-            describe(key, expected.get(key)),
-            describe(key, actual.get(key))
+            describe_register(key, expected.get(key)),
+            describe_register(key, actual.get(key))
         ))
+    }
+}
+
+fn describe_register(key: &Key, register: Option<&ExpectedRegister>) -> String {
+    match register {
+        Some(ExpectedRegister { stamp, dot, .. }) => format!("{stamp:?} {dot:?} at {}", describe_key(key)),
+        None => format!("nothing at {}", describe_key(key)),
     }
 }
 

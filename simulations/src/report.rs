@@ -86,9 +86,9 @@ fn describe_part(Part { subscription, number, delta }: &Part, items_max: usize) 
 
 fn write_items(text: &mut String, items: &[Item], items_max: usize) {
     for item in items.iter().take(items_max) {
-        let registers = item.registers.iter().map(|(_, register)| format!("{:?}", register.stamp));
-        let registers = registers.collect::<Vec<_>>().join(" ");
-        write!(text, " · {} {} = {registers}", item.position, model::describe_key(&item.key))
+        let stamps: Vec<_> =
+            item.registers.iter().map(|(_, register)| format!("{:?}", register.stamp)).collect();
+        write!(text, " · {} {} = {}", item.position, model::describe_key(&item.key), stamps.join(" "))
             .expect("writing to a string never fails");
     }
     if items.len() > items_max {

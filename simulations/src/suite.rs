@@ -6,7 +6,7 @@ use std::{
     process::ExitCode,
     sync::{
         Mutex,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
     thread,
     time::{Duration, Instant},
@@ -57,30 +57,31 @@ pub fn run_all(from: u64, seeds: u64, kind: WorldKind) -> ExitCode {
 
 /// Runs scenarios on all cores until one fails.
 pub(crate) fn sweep(scenarios: &[Scenario]) -> Summary {
-    let (next, stopped) = (AtomicU64::new(0), AtomicBool::new(false));
+    let next = AtomicU64::new(0);
     let summary = Mutex::new(Summary::default());
     let workers = thread::available_parallelism().map_or(1, NonZero::get);
     thread::scope(|scope| {
-        let worker = || {
-            while !stopped.load(Ordering::Relaxed) {
-                let index = next.fetch_add(1, Ordering::Relaxed);
-                let Some(&scenario) = usize::try_from(index).ok().and_then(|index| scenarios.get(index))
-                else {
-                    break;
-                };
-                let report = run_checked(scenario, index);
-                let mut summary = summary.lock().expect("no worker panics while it holds the summary");
-                if summary.add(scenario, report) {
-                    stopped.store(true, Ordering::Relaxed);
-                }
-            }
-        };
-        let workers: Vec<_> = (0..workers).map(|_| scope.spawn(worker)).collect();
+        let workers: Vec<_> =
+            (0..workers).map(|_| scope.spawn(|| work(scenarios, &next, &summary))).collect();
         print_progress(&next, scenarios.len() as u64, || {
             workers.iter().all(thread::ScopedJoinHandle::is_finished)
         });
     });
     summary.into_inner().expect("no worker panics while it holds the summary")
+}
+
+/// Runs the next scenario, until none is left or any worker has found a violation.
+fn work(scenarios: &[Scenario], next: &AtomicU64, summary: &Mutex<Summary>) {
+    loop {
+        let index = next.fetch_add(1, Ordering::Relaxed);
+        let Some(&scenario) = scenarios.get(usize::try_from(index).unwrap_or(usize::MAX)) else { return };
+        let report = run_checked(scenario, index);
+        let mut summary = summary.lock().expect("no worker panics while it holds the summary");
+        summary.add(scenario, report);
+        if summary.failure.is_some() {
+            return;
+        }
+    }
 }
 
 /// Runs a scenario. Some run twice.
@@ -113,8 +114,8 @@ fn print_progress(next: &AtomicU64, all: u64, is_finished: impl Fn() -> bool) {
 }
 
 impl Summary {
-    /// Adds a report, and returns whether it is a failure.
-    fn add(&mut self, scenario: Scenario, report: RunReport) -> bool {
+    /// Adds a report. Keeps only the first failure.
+    fn add(&mut self, scenario: Scenario, report: RunReport) {
         let stats = report.stats;
         self.converged_ms.push(stats.converged_ms);
         self.requests += stats.requests;
@@ -123,28 +124,18 @@ impl Summary {
         self.bytes += stats.bytes;
         self.events += stats.events;
         self.virtual_ms += stats.virtual_ms;
-        match report.result {
-            Ok(()) => false,
-            Err(violation) => {
-                self.failure.get_or_insert((scenario, violation));
-                true
-            }
+        if let Err(violation) = report.result {
+            self.failure.get_or_insert((scenario, violation));
         }
     }
 
     #[expect(clippy::cast_precision_loss, reason = "only printed")]
     fn print(mut self, seconds: f64) {
         self.converged_ms.sort_unstable();
-        let percentile = |percent: usize| {
-            let index = (self.converged_ms.len() * percent / 100).min(self.converged_ms.len() - 1);
-            self.converged_ms[index]
-        };
-        println!(
-            "convergence after the faults: p50 {} ms, p99 {} ms, max {} ms",
-            percentile(50),
-            percentile(99),
-            percentile(100)
-        );
+        let count = self.converged_ms.len();
+        let [p50, p99, max] =
+            [50, 99, 100].map(|percent| self.converged_ms[(count * percent / 100).min(count - 1)]);
+        println!("convergence after the faults: p50 {p50} ms, p99 {p99} ms, max {max} ms");
         println!("{} anti-entropy rounds without a false alarm", self.equal_rounds);
         println!(
             "per write: {:.1} frames, {:.0} bytes; per second: {:.0} seeds, {:.0} virtual s, {:.0} events",

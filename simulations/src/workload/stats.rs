@@ -73,9 +73,10 @@ impl WorkloadStats {
         for question in self.answers.keys() {
             let _ = write!(table, "| {question} | {} |", self.answers(question));
             for system in 0..SYSTEMS.len() {
-                let percent = |limit_ms| self.percent_above(limit_ms, question, system);
-                let _ = match (percent(WRONG_MS), percent(FAR_OFF_MS)) {
-                    (Some(wrong), Some(far_off)) => write!(table, " {wrong:.2} / {far_off:.2} |"),
+                let _ = match [WRONG_MS, FAR_OFF_MS]
+                    .map(|limit_ms| self.percent_above(limit_ms, question, system))
+                {
+                    [Some(wrong), Some(far_off)] => write!(table, " {wrong:.2} / {far_off:.2} |"),
                     _ => write!(table, " – |"),
                 };
             }
