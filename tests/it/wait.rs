@@ -14,13 +14,13 @@ pub(crate) async fn with_timeout<T>(future: impl Future<Output = T>) -> T {
     timeout(TEST_TIMEOUT, future).await.expect("it happens in time")
 }
 
-/// Polls until `condition` returns a value.
-pub(crate) async fn eventually<T>(mut condition: impl FnMut() -> Option<T>) -> T {
-    wait_until(async || condition()).await
+/// Polls until `condition` holds.
+pub(crate) async fn wait_until(mut condition: impl AsyncFnMut() -> bool) {
+    wait_for(async || condition().await.then_some(())).await;
 }
 
-/// Polls until the async `condition` returns a value.
-pub(crate) async fn wait_until<T>(mut condition: impl AsyncFnMut() -> Option<T>) -> T {
+/// Polls until `condition` returns a value.
+pub(crate) async fn wait_for<T>(mut condition: impl AsyncFnMut() -> Option<T>) -> T {
     with_timeout(async {
         loop {
             match condition().await {

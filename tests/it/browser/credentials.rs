@@ -6,7 +6,7 @@ use tempfile::TempDir;
 use super::{Browser, TestPlayer, TestSite, test_site::ProxyMode};
 use crate::{
     harness::{Issuer, ServeCommand, ada_claims},
-    wait::wait_until,
+    wait::wait_for,
 };
 
 #[tokio::test]
@@ -18,7 +18,7 @@ async fn page_with_a_rejected_credential_keeps_its_samples() {
     reader["scope"] = json!("read");
     let reader = node.with_bearer(&issuer.sign("HS256", "", &reader));
     let wait_for_point = async |is_wanted: &dyn Fn(&Value) -> bool| {
-        wait_until(async || {
+        wait_for(async || {
             let point = reader.resume_point("film").await;
             is_wanted(&point).then_some(point)
         })

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::{Browser, TestPlayer, TestSite};
 use crate::{
     harness::{Authority, HttpClient, Node, ServeCommand},
-    wait::wait_until,
+    wait::{wait_for, wait_until},
 };
 
 /// Maximum distance between the stored position and where another browser resumes.
@@ -31,7 +31,7 @@ async fn start_regions() -> (Authority, Node, Node) {
 
 /// Waits until a node's resume point has reached this position.
 async fn wait_for_position(node: &HttpClient, position_ms: u64) -> Value {
-    wait_until(async || {
+    wait_for(async || {
         let point = node.resume_point("film").await;
         (point["position_ms"].as_u64() >= Some(position_ms)).then_some(point)
     })
@@ -50,7 +50,7 @@ async fn closed_tab_resumes_in_another_browser_and_region() {
     let (left, before) = (tv.position_ms().await, Instant::now());
     tv.close_tab().await;
     let closing_ms = u64::try_from(before.elapsed().as_millis()).expect("a test is short");
-    let point = wait_until(async || {
+    let point = wait_for(async || {
         let point = us.resume_point("film").await;
         (point["event"] == "stopped").then_some(point)
     })
@@ -67,7 +67,7 @@ async fn closed_tab_resumes_in_another_browser_and_region() {
     phone.wait_until("!video.seeking && video.currentTime > 0").await;
     assert!(phone.position_ms().await.abs_diff(position) <= 100, "{point}");
     phone.evaluate("void video.play()").await;
-    let point = wait_until(async || {
+    let point = wait_for(async || {
         let point = eu.resume_point("film").await;
         (point["device"] == "phone").then_some(point)
     })
@@ -99,7 +99,7 @@ async fn page_seeks_to_the_latest_position_after_its_device_slept() {
     let tv = Browser::start().await;
     tv.play(&site.page("tv", Some("film"), &[eu.address]), 4_000).await;
     tv.pause().await;
-    wait_until(async || (us.resume_point("film").await["event"] == "paused").then_some(())).await;
+    wait_until(async || us.resume_point("film").await["event"] == "paused").await;
     let opened = us.open_session("film").await;
     us.store_heartbeat(&crate::harness::session_heartbeat(&opened, 1, 90_000, "paused")).await;
     wait_for_position(&eu, 90_000).await;
@@ -132,7 +132,7 @@ async fn documentation_example_resumes_at_its_last_position() {
     browser.open(&site.example(eu.address)).await;
     browser.wait_until("video.readyState > 2").await;
     browser.evaluate("void video.play()").await;
-    wait_until(async || (eu.position("metropolis").await > Some(4_000)).then_some(())).await;
+    wait_until(async || eu.position("metropolis").await > Some(4_000)).await;
     browser.open(&site.example(eu.address)).await;
     browser.wait_until("video.readyState > 2 && !video.seeking && video.currentTime > 4").await;
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{Browser, TestPlayer, TestSite, test_site::CannedResponse};
 use crate::{
     harness::{Node, ServeCommand},
-    wait::eventually,
+    wait::wait_until,
 };
 
 const HEARTBEATS: &str = "/v1/heartbeats";
@@ -42,7 +42,7 @@ async fn page_uses_the_nearest_node_and_the_next_if_it_is_overloaded() {
     assert!(!slow.requests(HEARTBEATS).is_empty());
     assert_eq!(tv.problems().await, json!([]), "failover is not a problem");
     // The page returns to the nearest node later.
-    eventually(|| (fast.requests(HEARTBEATS).len() > count_before + 1).then_some(())).await;
+    wait_until(async || fast.requests(HEARTBEATS).len() > count_before + 1).await;
     let [rejected, next] = &fast.requests(HEARTBEATS)[count_before..=count_before + 1] else {
         unreachable!("there are two")
     };

@@ -38,7 +38,7 @@ async fn everything_played_arrives_whichever_request_fails() {
         let path = title_path("resume-points", profile, "film");
         wait_until(async || {
             let point: Value = node.get(&path).await.json().await.expect("it is JSON");
-            (point["position_ms"].as_u64() > Some(10_000)).then_some(())
+            point["position_ms"].as_u64() > Some(10_000)
         })
         .await;
     }

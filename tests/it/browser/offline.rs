@@ -193,7 +193,7 @@ async fn reconnected_page_receives_the_changes_that_it_missed() {
     let TestPlayer { browser, site, node, .. } = &player;
     let page = format!("{}&changes", player.page());
     browser.play(&page, 1_000).await;
-    wait_until(async || (!site.requests("/v1/sync").is_empty()).then_some(())).await;
+    wait_until(async || !site.requests("/v1/sync").is_empty()).await;
     player.wait_until_acknowledged().await;
     browser.set_network(Network::Offline).await;
     node.store_heartbeat(&session_heartbeat(&node.open_session("nosferatu").await, 1, 60_000, "paused"))

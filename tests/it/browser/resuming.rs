@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{Network, TestPlayer, test_site::ProxyMode};
 use crate::{
     harness::{claims, session_heartbeat},
-    wait::{eventually, wait_until},
+    wait::{wait_for, wait_until},
 };
 
 /// Another device plays up to 90 s.
@@ -122,7 +122,7 @@ async fn device_that_wakes_offline_retries_until_the_network_is_back() {
     site.set_mode(ProxyMode::DropRequests);
     let before = site.requests("/v1/heartbeats").len();
     browser.evaluate("void sleep(3_600_000)").await;
-    eventually(|| (site.requests("/v1/heartbeats").len() > before).then_some(())).await;
+    wait_until(async || site.requests("/v1/heartbeats").len() > before).await;
     site.set_mode(ProxyMode::Forward);
     browser.wait_until("!video.seeking && video.currentTime === 90").await;
     assert_eq!(resume_causes(&player).await, json!(["wake"]));
@@ -149,7 +149,7 @@ async fn state_and_row_are_stored_with_the_position() {
     assert_eq!(continue_watching().await[0]["content"], "film");
     assert_eq!(browser.evaluate("playmark.attach(video, 'film', { row: false }) === session").await, true);
     browser.play_until(65_000).await;
-    wait_until(async || (continue_watching().await == json!([])).then_some(())).await;
+    wait_until(async || continue_watching().await == json!([])).await;
 }
 
 #[tokio::test]
@@ -158,7 +158,7 @@ async fn next_title_is_offered_from_the_credits_on() {
     let TestPlayer { browser, node, .. } = &player;
     browser.evaluate("void playmark.attach(video, 'film', { next: 'sequel', credits_ms: 60_000 })").await;
     browser.seek(70).await;
-    let offered = wait_until(async || {
+    let offered = wait_for(async || {
         let titles = node.get_profile_path("continue-watching").await["titles"].clone();
         (titles[0]["content"] != "film").then_some(titles)
     });
@@ -168,7 +168,7 @@ async fn next_title_is_offered_from_the_credits_on() {
     wait_until(async || {
         let titles = node.get_profile_path("continue-watching").await["titles"].clone();
         let titles = titles.as_array().expect("a list");
-        titles.iter().any(|title| title["content"] == "faust").then_some(())
+        titles.iter().any(|title| title["content"] == "faust")
     })
     .await;
 }

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     harness::{Node, TokenSigner, claims},
-    wait::wait_until,
+    wait::wait_for,
 };
 
 pub(super) struct TestPlayer {
@@ -94,7 +94,7 @@ impl TestPlayer {
 
     /// Waits until the resume point meets a condition.
     pub(super) async fn wait_for_resume_point(&self, is_wanted: impl Fn(&Value) -> bool) -> Value {
-        wait_until(async || {
+        wait_for(async || {
             let point = self.node.resume_point("film").await;
             is_wanted(&point).then_some(point)
         })

@@ -209,13 +209,13 @@ impl TestSite {
     }
 
     pub(super) async fn wait_for_delayed_request(&self) {
-        wait_until(async || (self.state.delayed.load(Ordering::SeqCst) > 0).then_some(())).await;
+        wait_until(async || self.state.delayed.load(Ordering::SeqCst) > 0).await;
     }
 
     /// Waits until the node has answered all delayed requests.
     pub(super) async fn wait_for_delayed_responses(&self) {
         let delayed = || self.state.delayed.load(Ordering::SeqCst);
-        wait_until(async || (self.state.late.load(Ordering::SeqCst) == delayed()).then_some(())).await;
+        wait_until(async || self.state.late.load(Ordering::SeqCst) == delayed()).await;
     }
 }
 

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::{TestPlayer, test_site::ProxyMode};
 use crate::{
     harness::{claims, title_path},
-    wait::eventually,
+    wait::wait_for,
 };
 
 #[tokio::test]
@@ -73,7 +73,7 @@ async fn late_response_does_not_replace_a_newer_token() {
         let results = response.get("results").or(response.get("heartbeats"))?;
         results.as_array()?.last()?.get("token").cloned()
     };
-    let newer = eventually(|| find_token(true)).await;
+    let newer = wait_for(async || find_token(true)).await;
     let older = find_token(false).expect("the node has responded, but the page has not received it");
     site.set_mode(ProxyMode::Forward);
     player.wait_until_acknowledged().await;

@@ -5,7 +5,7 @@ use std::{fs, process::Stdio};
 use tokio::process::{Child, Command};
 
 use super::{Node, process::send_signal};
-use crate::wait::{eventually, with_timeout};
+use crate::wait::{wait_until, with_timeout};
 
 /// Injects faults into the system calls of one node with `strace`.
 pub(crate) struct FaultInjection {
@@ -28,9 +28,9 @@ impl FaultInjection {
             let status = fs::read_to_string(thread.path().join("status")).unwrap_or_default();
             status.lines().any(|line| line.starts_with("TracerPid:") && !line.ends_with("\t0"))
         };
-        eventually(|| {
+        wait_until(async || {
             let mut threads = fs::read_dir(&threads).expect("the node runs").flatten();
-            threads.all(|thread| is_traced(&thread)).then_some(())
+            threads.all(|thread| is_traced(&thread))
         })
         .await;
         faults

@@ -136,7 +136,7 @@ impl HttpClient {
 
     /// Waits until the node is ready.
     pub(crate) async fn wait_until_ready(&self) {
-        wait_until(async || self.get("/readyz").await.status().is_success().then_some(())).await;
+        wait_until(async || self.get("/readyz").await.status().is_success()).await;
     }
 
     pub(crate) async fn status(&self) -> Value {

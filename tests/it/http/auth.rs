@@ -249,13 +249,13 @@ async fn key_file_is_reloaded_unless_it_is_invalid() {
     let key = keys.add_key("admin", &["admin"], &[]).await;
     let admin = node.with_bearer(&key);
     let wait_for_status = async |status: u16| {
-        wait_until(async || (admin.get("/v1/admin/status").await.status() == status).then_some(())).await;
+        wait_until(async || admin.get("/v1/admin/status").await.status() == status).await;
     };
     wait_for_status(200).await;
     let good = fs::read_to_string(&keys.file).expect("it is there");
     fs::write(&keys.file, "[[key]]\nname = \"half\"").expect("a file can be written");
     let log = || fs::read_to_string(home.path().join("log")).unwrap_or_default();
-    wait_until(async || log().contains("keeping its last valid content").then_some(())).await;
+    wait_until(async || log().contains("keeping its last valid content")).await;
     assert_eq!(admin.get("/v1/admin/status").await.status(), StatusCode::OK);
     fs::write(&keys.file, "").expect("a file can be written");
     wait_for_status(401).await;

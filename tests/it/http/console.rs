@@ -2,7 +2,10 @@
 
 use serde_json::Value;
 
-use crate::harness::{Node, ServeCommand, anonymous_heartbeat, expect_problem};
+use crate::{
+    harness::{Node, ServeCommand, anonymous_heartbeat, expect_problem},
+    wait::wait_for,
+};
 
 const FILES: [(&str, &str); 3] = [
     ("/console", "text/html; charset=utf-8"),
@@ -65,7 +68,7 @@ async fn metrics_have_a_history() {
     let (_home, node) = Node::start_in_temp_dir().await;
     node.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
     // The node records the first sample after a few seconds.
-    let sample = crate::wait::wait_until(async || {
+    let sample = wait_for(async || {
         let response = node.get("/v1/admin/overview/history").await;
         let history: Value = response.json().await.expect("it is JSON");
         history["samples"].get(0).cloned()

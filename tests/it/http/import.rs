@@ -10,7 +10,7 @@ use tokio::process::Command;
 use super::auth::KeyFile;
 use crate::{
     harness::{HttpClient, Node, ServeCommand, expect_problem, title_path},
-    wait::{eventually, with_timeout},
+    wait::{wait_until, with_timeout},
 };
 
 const TABLE: &str = "\
@@ -152,7 +152,7 @@ async fn interrupted_import_continues() {
     command.args(["import", &file, "--http", &node.address.to_string()]);
     let mut process = command.stdout(Stdio::null()).kill_on_drop(true).spawn().expect("it can be started");
     let progress = format!("{file}.progress");
-    eventually(|| Path::new(&progress).exists().then_some(())).await;
+    wait_until(async || Path::new(&progress).exists()).await;
     with_timeout(process.kill()).await.expect("it is our child");
     assert!(Path::new(&progress).exists(), "the import was complete before it was killed");
 

@@ -54,7 +54,7 @@ async fn bearer_tokens_are_verified_by_secret_or_public_key() {
     // The issuer renames its keys.
     let renamed = node.with_bearer(&issuer.sign("EdDSA", "three", &ada_claims()));
     fs::write(file, issuer.keys("three", "two").to_string()).expect("a file can be written");
-    wait_until(async || (open(&renamed, "ada").await.status() == 201).then_some(())).await;
+    wait_until(async || open(&renamed, "ada").await.status() == 201).await;
 }
 
 async fn start_with_issuer(home: &TempDir, published: &JwksServer) -> Node {
@@ -99,7 +99,7 @@ async fn jwks_is_fetched_in_the_background_and_survives_an_issuer_outage() {
         if status != 201 {
             expect_problem(response, 503, "unavailable", "before the first fetch").await;
         }
-        (status == 201).then_some(())
+        status == 201
     })
     .await;
     expect_problem(open(&without_audience, "ada").await, 401, "unauthenticated", "no audience").await;

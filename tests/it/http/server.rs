@@ -122,7 +122,7 @@ async fn stream_over_the_limit_is_rejected_until_another_ends() {
     expect_problem(fixture.get(path).await, 503, "unavailable", "a second stream").await;
     assert!(fixture.get("/readyz").await.status().is_success());
     drop(first);
-    wait_until(async || fixture.get(path).await.status().is_success().then_some(())).await;
+    wait_until(async || fixture.get(path).await.status().is_success()).await;
 }
 
 #[tokio::test]

@@ -19,7 +19,7 @@ use crate::{
         Certificate, Node, RawConnection, ServeCommand, anonymous_heartbeat, playmark, raw_request,
         split_response, trust,
     },
-    wait::{wait_until, with_timeout},
+    wait::{wait_for, with_timeout},
 };
 
 async fn start(home: &Path) -> (Certificate, Node) {
@@ -80,7 +80,7 @@ async fn replaced_certificate_is_used_and_existing_connections_continue() {
     let mut existing = connect(node.address, &old_ca).await.expect("it is believed");
 
     let new = Certificate::create(home.path());
-    wait_until(async || connect(node.address, &new.chain).await).await;
+    wait_for(async || connect(node.address, &new.chain).await).await;
     assert!(connect(node.address, &old_ca).await.is_none(), "the node no longer uses the old certificate");
     assert_eq!(exchange(&mut existing, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n").await.0, 200);
 }

@@ -11,7 +11,7 @@ use crate::{
     harness::{
         Node, TokenSigner, anonymous_heartbeat, claims, expect_problem, parse_problem, session_heartbeat,
     },
-    wait::wait_until,
+    wait::wait_for,
 };
 
 /// The result of a single heartbeat.
@@ -157,7 +157,7 @@ async fn superseded_heartbeat_returns_the_resume_point_but_no_token() {
     let (one, other) = (node.open_session("metropolis").await, node.open_session("metropolis").await);
     // Both use the same time line. The second has counted further, but not past the node's clock.
     let baseline = other["anchor_ms"].as_u64().expect("a moment") + 1;
-    wait_until(async || node.status().await["now_ms"].as_u64().filter(|&now| now > baseline)).await;
+    wait_for(async || node.status().await["now_ms"].as_u64().filter(|&now| now > baseline)).await;
     node.store_heartbeat(&session_heartbeat(&other, 1, 90_000, "playing")).await;
     let heartbeat = session_heartbeat(&one, 0, 1_000, "playing");
     // A list is answered in the same way as a single object.

@@ -12,7 +12,7 @@ use crate::{
         Node, RawConnection, anonymous_heartbeat, parse_problem, raw_request, session_heartbeat,
         split_response,
     },
-    wait::{wait_until, with_timeout},
+    wait::{wait_for, with_timeout},
 };
 
 const POST: &str = "POST /v1/heartbeats";
@@ -80,7 +80,7 @@ async fn heartbeat_repeated_after_a_lost_response_is_the_same_write() {
     let mut connection = RawConnection::connect(&node).await;
     connection.send(bytes).await;
     let dot =
-        wait_until(async || node.resume_point("metropolis").await["dot"].as_str().map(str::to_owned)).await;
+        wait_for(async || node.resume_point("metropolis").await["dot"].as_str().map(str::to_owned)).await;
     // Disconnect without reading the response.
     drop(connection);
     assert_eq!(node.store_heartbeat(&heartbeat).await, dot);

@@ -11,7 +11,7 @@ use tokio::process::Command;
 
 use crate::{
     harness::{ServeCommand, days_ms, playmark_in, send_signal},
-    wait::{eventually, with_timeout},
+    wait::{wait_for, with_timeout},
 };
 
 /// Invalid peers. Names can be numbers.
@@ -174,7 +174,7 @@ async fn json_log_starts_with_the_version_and_the_file() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_playmark"));
     command.args(["serve", "--config", "playmark.toml"]).current_dir(home.path()).kill_on_drop(true);
     let node = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it can be started");
-    eventually(|| fs::read(home.path().join("playmark-data/http.addr")).ok()).await;
+    wait_for(async || fs::read(home.path().join("playmark-data/http.addr")).ok()).await;
     send_signal("TERM", node.id().expect("it runs")).await;
     let output = with_timeout(node.wait_with_output()).await.expect("it is our child");
     assert_eq!(String::from_utf8_lossy(&output.stdout), "", "everything is in the log");

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use crate::{
     harness::{Node, ServeCommand, anonymous_heartbeat, corrupt_log, corrupt_table, resume_point_path},
-    wait::wait_until,
+    wait::wait_for,
 };
 
 const VIEWERS: usize = 300;
@@ -34,7 +34,7 @@ async fn single_node_with_a_corrupt_table_serves_the_rest_and_reports_damage() {
     corrupt_table(&serve.store());
 
     let node = serve.start().await;
-    let damage = wait_until(async || status(&node).await.damage).await;
+    let damage = wait_for(async || status(&node).await.damage).await;
     assert!(damage.contains("restore a backup"), "{damage}");
     node.wait_until_ready().await;
     let ready = node.get("/readyz").await.text().await.expect("it is text");

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use crate::{
     harness::{Issuer, Node, ServeCommand, ada_claims, session_heartbeat, title_json},
-    wait::wait_until,
+    wait::{wait_for, wait_until},
 };
 
 const SECRETS: [&str; 2] = [
@@ -25,7 +25,7 @@ async fn reload(home: &Path, node: &Node, times: usize) {
     let log = home.join("log");
     wait_until(async || {
         let log = fs::read_to_string(&log).expect("there is a log");
-        (log.matches("file reloaded").count() >= times).then_some(())
+        log.matches("file reloaded").count() >= times
     })
     .await;
 }
@@ -66,7 +66,7 @@ async fn secret_of_bearer_tokens_is_replaced_without_errors() {
         wait_until(async || {
             let body = title_json("ada", "metropolis").to_string();
             let response = ada.post("/v1/sessions", "application/json", body).await;
-            (response.status() == status).then_some(())
+            response.status() == status
         })
         .await;
     }
@@ -80,7 +80,7 @@ async fn invalid_file_is_reported_until_it_is_fixed() {
     let node = ServeCommand::new(home.path()).with_flag("--tokens-secret-file", &file).start().await;
     write(&file, &["x[["]);
     node.signal("HUP").await;
-    let errors = wait_until(async || {
+    let errors = wait_for(async || {
         let errors = node.status().await["reload_errors"].as_array().cloned()?;
         (!errors.is_empty()).then_some(errors)
     });
@@ -90,8 +90,5 @@ async fn invalid_file_is_reported_until_it_is_fixed() {
     let output = node.run_command(&["status"]).await.expect_success();
     assert!(output.contains("would not start again"), "{output}");
     write(&file, &SECRETS[..1]);
-    wait_until(async || {
-        node.status().await["reload_errors"].as_array().is_some_and(Vec::is_empty).then_some(())
-    })
-    .await;
+    wait_until(async || node.status().await["reload_errors"].as_array().is_some_and(Vec::is_empty)).await;
 }

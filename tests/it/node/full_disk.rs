@@ -30,7 +30,7 @@ async fn node_with_a_full_disk_still_reads_and_erases_and_recovers_later() {
         .join(data.strip_prefix("/").expect("it is absolute"));
     let ballast = ballast.join("ballast");
     fs::write(&ballast, vec![0; BALLAST_BYTES]).expect("there is room for it");
-    wait_until(async || (node.status().await["disk_full"] == true).then_some(())).await;
+    wait_until(async || node.status().await["disk_full"] == true).await;
     let rejected = node.post_heartbeat(&anonymous_heartbeat("metropolis", 99_000, "playing")).await;
     expect_problem(rejected, 503, "unavailable", "write to another node").await;
     assert_eq!(node.position("metropolis").await, Some(61_000), "it still accepts reads");
@@ -42,7 +42,7 @@ async fn node_with_a_full_disk_still_reads_and_erases_and_recovers_later() {
     assert!(erased.status().is_success(), "it still accepts erasures: {erased:?}");
 
     fs::remove_file(&ballast).expect("it is there");
-    wait_until(async || (node.status().await["disk_full"] == false).then_some(())).await;
+    wait_until(async || node.status().await["disk_full"] == false).await;
     node.store_heartbeat(&anonymous_heartbeat("metropolis", 99_000, "playing")).await;
     assert_eq!(node.position("metropolis").await, Some(99_000));
     assert_eq!(node.status().await["origin"], before["origin"], "it is the same incarnation");

@@ -4,12 +4,15 @@ use playmark::{
     crdt::{Stamp, TitleId, WallTime},
     node::{DurabilityLevel, Handle},
     playback::{SessionId, Write, slot},
-    store::RocksOptions,
+    store::{RocksOptions, RocksStore},
 };
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 
-use crate::{harness::start_in_process, wait::with_timeout};
+use crate::{
+    harness::start_in_process,
+    wait::{wait_until, with_timeout},
+};
 
 const WRITERS: u8 = 48;
 const WRITES: u64 = 150;
@@ -53,10 +56,6 @@ async fn every_write_completes_and_is_readable_on_any_commit_path() {
 async fn node_shuts_down_when_its_last_handle_is_dropped() {
     let home = TempDir::new().expect("a directory can be made");
     drop(start_in_process(&home));
-    let reopen = async || {
-        // The store is unlocked as soon as the previous incarnation has ended.
-        let open = playmark::store::RocksStore::open(&home.path().join("store"), RocksOptions::default());
-        open.ok().map(drop)
-    };
-    crate::wait::wait_until(reopen).await;
+    // The store is unlocked as soon as the previous incarnation has ended.
+    wait_until(async || RocksStore::open(&home.path().join("store"), RocksOptions::default()).is_ok()).await;
 }

@@ -21,7 +21,7 @@ use tokio::{
 
 use crate::{
     harness::{Authority, HttpClient, Node, ServeCommand, playmark, session_heartbeat},
-    wait::{eventually, wait_until},
+    wait::{wait_for, wait_until},
 };
 
 /// Players, and the interval of their heartbeats.
@@ -47,7 +47,7 @@ impl Member {
     async fn start(serve: ServeCommand) -> Self {
         let node = serve.start().await;
         let file = serve.store().with_file_name("http.addr");
-        let address = eventually(|| fs::read_to_string(&file).ok()).await.trim().to_owned();
+        let address = wait_for(async || fs::read_to_string(&file).ok()).await.trim().to_owned();
         let serve = serve.with_replication_address(serve.replication_address());
         Self { serve: serve.replace_flag("--http-listen", &address), node, address }
     }
@@ -61,7 +61,7 @@ impl Member {
 
     /// Waits until HAProxy sends players to the node.
     async fn wait_until_used(&self) {
-        wait_until(async || (self.node.status().await["heartbeats_total"] != 0).then_some(())).await;
+        wait_until(async || self.node.status().await["heartbeats_total"] != 0).await;
     }
 }
 
@@ -88,7 +88,7 @@ impl Players {
     async fn wait_for_heartbeats(&self, count: usize) {
         let before = self.sent.load(Ordering::Relaxed);
         let sent = || self.sent.load(Ordering::Relaxed) - before;
-        eventually(|| (sent() >= count * PLAYERS).then_some(())).await;
+        wait_until(async || sent() >= count * PLAYERS).await;
     }
 
     /// Stops all players. Returns the last position of each title.
@@ -149,7 +149,7 @@ async fn start_haproxy(home: &Path, nodes: &[&Member]) -> (Child, HttpClient) {
     command.arg("-db").arg("-f").arg(file).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
     let process = command.spawn().expect("HAProxy is installed");
     let client = HttpClient::new(address);
-    wait_until(async || client.try_get("/healthz").await.filter(|response| response.status() == 200)).await;
+    wait_for(async || client.try_get("/healthz").await.filter(|response| response.status() == 200)).await;
     (process, client)
 }
 
@@ -163,9 +163,9 @@ async fn write_secrets(authority: &Authority, secrets: &[&str]) {
     let before = regions.map(count_reloads);
     fs::write(authority.certs_dir().join("cluster.secret"), secrets.join("\n"))
         .expect("a file can be written");
-    eventually(|| {
+    wait_until(async || {
         let is_reloaded = |(region, before)| count_reloads(region) > before;
-        regions.into_iter().zip(before).all(is_reloaded).then_some(())
+        regions.into_iter().zip(before).all(is_reloaded)
     })
     .await;
 }
@@ -217,14 +217,14 @@ async fn operations_cost_no_request_and_no_position() {
     // A full disk, which is replaced by an empty one.
     let ballast = PathBuf::from(format!("/proc/{}/root{small_disk}/ballast", us.node.pid()));
     fs::write(&ballast, vec![0; BALLAST_BYTES]).expect("there is room for it");
-    wait_until(async || (us.node.status().await["disk_full"] == true).then_some(())).await;
+    wait_until(async || us.node.status().await["disk_full"] == true).await;
     players.wait_for_heartbeats(6).await;
     us.restart("INT").await;
     us.wait_until_used().await;
 
     for (content, position) in players.stop().await {
         for member in [&eu, &us, &ap] {
-            wait_until(async || (member.node.position(&content).await == Some(position)).then_some(())).await;
+            wait_until(async || member.node.position(&content).await == Some(position)).await;
         }
     }
 }

@@ -36,11 +36,11 @@ async fn node_without_file_descriptors_serves_open_connections_and_accepts_later
     let request = raw_request("GET /healthz", "", "");
     let (start, end) = request.split_at(5);
     open.send(start).await;
-    let connections = async || {
+    wait_until(async || {
         let metrics = node.get("/metrics").await.text().await.expect("it is text");
-        metrics.lines().any(|line| line.starts_with("playmark_connections 2")).then_some(())
-    };
-    wait_until(connections).await;
+        metrics.lines().any(|line| line.starts_with("playmark_connections 2"))
+    })
+    .await;
     let faults = FaultInjection::start(&node, "accept4", "error=EMFILE").await;
     let waiting = HttpClient::new(node.address);
     let (waiting, ()) = tokio::join!(with_timeout(waiting.get("/healthz")), async {

@@ -59,11 +59,11 @@ async fn overloaded_node_first_slows_players_down_and_then_rejects_heartbeats() 
             Some((status, kind)) => assert_eq!((*status, kind.as_str()), (503, "outcome-unknown")),
         }
     }
-    let has_recovered = async || {
+    wait_until(async || {
         let response = node.post_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
-        (response.status() == StatusCode::NO_CONTENT && interval_ms(&response) == Some(1_000)).then_some(())
-    };
-    wait_until(has_recovered).await;
+        response.status() == StatusCode::NO_CONTENT && interval_ms(&response) == Some(1_000)
+    })
+    .await;
 }
 
 impl BatchResult {

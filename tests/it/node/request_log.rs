@@ -14,7 +14,7 @@ async fn set_filter(home: &Path, node: &Node, filter: &str) {
     let before = read_log(home).matches("log.filter applied").count();
     fs::write(home.join("playmark.toml"), format!("log.filter = \"{filter}\"")).expect("it is ours");
     node.signal("HUP").await;
-    wait_until(async || (read_log(home).matches("log.filter applied").count() > before).then_some(())).await;
+    wait_until(async || read_log(home).matches("log.filter applied").count() > before).await;
 }
 
 fn read_log(home: &Path) -> String {
@@ -23,10 +23,8 @@ fn read_log(home: &Path) -> String {
 
 /// Waits for a line with all of these words.
 async fn wait_for_line(home: &Path, words: &[&str]) {
-    wait_until(async || {
-        read_log(home).lines().any(|line| words.iter().all(|word| line.contains(word))).then_some(())
-    })
-    .await;
+    wait_until(async || read_log(home).lines().any(|line| words.iter().all(|word| line.contains(word))))
+        .await;
 }
 
 #[tokio::test]

@@ -14,13 +14,13 @@ async fn node_accepts_heartbeats_and_reports_the_stall_if_syncs_are_slow() {
     let before = node.status().await;
     let faults = FaultInjection::start(&node, "fdatasync", FSYNC_DELAY).await;
     let mut position_ms = 0;
-    let write_until_stalled = async || {
+    wait_until(async || {
         position_ms += 5_000;
         node.store_heartbeat(&anonymous_heartbeat("metropolis", position_ms, "playing")).await;
         let status = node.status().await;
-        (status["stalled"]["phase"] == "syncing").then_some(())
-    };
-    wait_until(write_until_stalled).await;
+        status["stalled"]["phase"] == "syncing"
+    })
+    .await;
     assert_eq!(node.position("metropolis").await, Some(position_ms), "acknowledged heartbeats are readable");
     let heartbeat = anonymous_heartbeat("nosferatu", 61_000, "playing").to_string();
     let timed_out =
@@ -28,7 +28,7 @@ async fn node_accepts_heartbeats_and_reports_the_stall_if_syncs_are_slow() {
     expect_problem(timed_out, 503, "outcome-unknown", "a heartbeat that waits for the disk").await;
 
     faults.stop().await;
-    wait_until(async || node.status().await["stalled"].is_null().then_some(())).await;
+    wait_until(async || node.status().await["stalled"].is_null()).await;
     let synced = node.post("/v1/heartbeats?durability=synced", "application/json", heartbeat).await;
     assert_eq!(synced.headers()["playmark-durability"], "synced");
     assert_eq!(node.position("metropolis").await, Some(position_ms));

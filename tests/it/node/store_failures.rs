@@ -48,7 +48,7 @@ async fn node_reports_failed_syncs_and_recovers_in_the_same_process() {
     let faults = FaultInjection::start(&node, "fdatasync,fsync", "error=EIO").await;
     let load = running_load.wait_until_stopped().await;
 
-    wait_until(async || (node.status().await["readiness"] == "recovering").then_some(())).await;
+    wait_until(async || node.status().await["readiness"] == "recovering").await;
     let rejected = node.post_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
     expect_problem(rejected, 503, "unavailable", "write to another node").await;
     expect_problem(node.get("/readyz").await, 503, "unavailable", "readiness").await;

@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     harness::{Authority, HttpClient, Node, anonymous_heartbeat, expect_problem},
-    wait::{wait_until, with_timeout},
+    wait::{wait_for, wait_until, with_timeout},
 };
 
 /// Each heartbeat of a batch takes two places: its write and its completion.
@@ -78,7 +78,7 @@ async fn heartbeat_interval_grows_as_the_write_queue_fills() {
     for number in 0..QUEUED_BATCHES_MAX / 2 {
         sent.spawn(send(HttpClient::clone(&node), format!("film {number}")));
     }
-    wait_until(async || {
+    wait_for(async || {
         let len = node.status().await["write_queue"]["len"].as_u64();
         len.filter(|&len| len >= (INBOX_WRITES_MAX / 2) as u64)
     })
@@ -91,7 +91,7 @@ async fn heartbeat_interval_grows_as_the_write_queue_fills() {
     );
     wait_until(async || {
         let response = node.post_heartbeat(&anonymous_heartbeat("metropolis", 99_000, "playing")).await;
-        (response.headers()["playmark-heartbeat-interval-ms"] == "1000").then_some(())
+        response.headers()["playmark-heartbeat-interval-ms"] == "1000"
     })
     .await;
 }
@@ -104,7 +104,7 @@ async fn writes_that_wait_for_a_peer_get_a_response_before_shutdown() {
             (HttpClient::clone(&node), anonymous_heartbeat("metropolis", 61_000, "playing").to_string());
         async move { node.try_post("/v1/heartbeats?durability=replicated", "text/plain", heartbeat).await }
     });
-    wait_until(async || node.status().await["write_queue"]["len"].as_u64().filter(|&len| len > 0)).await;
+    wait_for(async || node.status().await["write_queue"]["len"].as_u64().filter(|&len| len > 0)).await;
     node.signal("TERM").await;
     let response = with_timeout(waiting).await.expect("it does not panic").expect("it is answered");
     assert_eq!(

@@ -40,13 +40,13 @@ async fn lost_rows_are_detected_by_anti_entropy_and_restored() {
 
     let ap = serve_ap.start().await;
     ap.wait_until_ready().await;
-    wait_until(async || (ap.position("film 7").await == Some(61_007)).then_some(())).await;
-    let find_mismatches = async || {
+    wait_until(async || ap.position("film 7").await == Some(61_007)).await;
+    wait_until(async || {
         let mut mismatches = 0;
         for node in [&eu, &us, &ap] {
             mismatches += status(node).await.anti_entropy_mismatches_total;
         }
-        (mismatches > 0).then_some(())
-    };
-    wait_until(find_mismatches).await;
+        mismatches > 0
+    })
+    .await;
 }

@@ -16,7 +16,7 @@ use crate::{
         Authority, CommandOutput, Node, ServeCommand, anonymous_heartbeat, playmark, playmark_in,
         session_heartbeat,
     },
-    wait::{wait_until, with_timeout},
+    wait::{wait_for, wait_until, with_timeout},
 };
 
 /// Makes a backup, and returns its path.
@@ -31,7 +31,7 @@ async fn restore(from: &Path, data: &Path, extra_args: &[&str]) -> CommandOutput
 }
 
 async fn wait_until_position(node: &Node, content: &str, position_ms: u64) {
-    wait_until(async || (node.position(content).await == Some(position_ms)).then_some(())).await;
+    wait_until(async || node.position(content).await == Some(position_ms)).await;
 }
 
 /// Two nodes. The first one makes backups.
@@ -203,7 +203,7 @@ async fn node_backs_itself_up_and_removes_old_backups() {
     let configuration = format!("backup = {{ dir = {:?}, interval_h = 1, keep = 2 }}", backups.path());
     fs::write(&file, configuration).expect("it is ours");
     let node = ServeCommand::new(home.path()).with_flag("--config", file).start().await;
-    let names = wait_until(async || {
+    let names = wait_for(async || {
         let entries = fs::read_dir(backups.path()).expect("it is there").flatten();
         let mut names: Vec<_> = entries.map(|entry| entry.file_name().into_string().expect("text")).collect();
         names.sort();
@@ -213,7 +213,7 @@ async fn node_backs_itself_up_and_removes_old_backups() {
     let [other, old, new, erasures] = &names[..] else { panic!("{names:?}") };
     assert_eq!([other, old, erasures], ["eu-1-1000", "node-1100000000000", "node.erasures"]);
     let made_at_ms: u64 = new.strip_prefix("node-").expect("its own").parse().expect("a time");
-    wait_until(async || {
+    wait_for(async || {
         let metrics = node.get("/metrics").await.text().await.expect("it is text");
         let name = "playmark_backup_last_success_timestamp_seconds ";
         let seconds: f64 = metrics.lines().find_map(|line| line.strip_prefix(name))?.parse().ok()?;
@@ -261,7 +261,7 @@ async fn restore_applies_erasures_that_are_newer_than_the_backup() {
         assert!(erased.status().is_success(), "{path}: {erased:?}");
     }
     let list = backups.path().join("eu-1.erasures");
-    wait_until(async || fs::read_to_string(&list).ok().filter(|text| text.lines().count() == 2)).await;
+    wait_for(async || fs::read_to_string(&list).ok().filter(|text| text.lines().count() == 2)).await;
     eu.kill().await;
     us.kill().await;
 

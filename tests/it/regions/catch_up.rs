@@ -82,7 +82,7 @@ async fn fresh_nodes_ask_for_playmark_init_and_serve_afterwards() {
     let serve_eu = authority.prepare_node("eu", &[("ap", address)]).await;
     let eu = serve_eu.start().await;
     let us = authority.prepare_node("us", &[("eu", serve_eu.replication_address())]).await.start().await;
-    wait_until(async || (established_links(&status(&us).await) == 1).then_some(())).await;
+    wait_until(async || established_links(&status(&us).await) == 1).await;
     for node in [&eu, &us] {
         assert_not_ready(node, "uninitialized").await;
         let problem = expect_problem(node.get("/readyz").await, 503, "unavailable", "readiness").await;
@@ -142,7 +142,7 @@ async fn restarted_node_without_peers_serves_its_data_after_a_timeout() {
             Some(initial),
             "init_cluster {init_cluster}, solo_timeout {solo_timeout:?}"
         );
-        wait_until(async || (handle.health().readiness == Some(expected)).then_some(())).await;
+        wait_until(async || handle.health().readiness == Some(expected)).await;
         with_timeout(node.shut_down()).await.expect("the store is sound");
     }
 }

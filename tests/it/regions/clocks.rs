@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use super::three_regions::{ThreeRegions, status};
 use crate::{
     harness::{Authority, Node, ServeCommand, anonymous_heartbeat, expect_problem},
-    wait::wait_until,
+    wait::{wait_for, wait_until},
 };
 
 const HOUR_MS: i64 = 3_600_000;
@@ -22,7 +22,7 @@ fn clock_offset(ms: i64) -> String {
 
 /// Waits until the node's clock offset is as expected.
 async fn wait_until_offset(node: &Node, is_expected: impl Fn(Option<i64>) -> bool) {
-    wait_until(async || is_expected(status(node).await.clock_offset_ms).then_some(())).await;
+    wait_until(async || is_expected(status(node).await.clock_offset_ms)).await;
 }
 
 #[tokio::test]
@@ -53,7 +53,7 @@ async fn node_an_hour_ahead_of_two_others_rejects_writes_until_it_is_fixed() {
     }
     let dot = us.store_heartbeat(&anonymous_heartbeat("film", 95_000, "playing")).await;
     assert!(!dot.is_empty());
-    wait_until(async || (ap.position("film").await == Some(95_000)).then_some(())).await;
+    wait_until(async || ap.position("film").await == Some(95_000)).await;
 
     ap.signal("TERM").await;
     assert_eq!(ap.wait_for_exit().await.0, Some(0));
@@ -62,7 +62,7 @@ async fn node_an_hour_ahead_of_two_others_rejects_writes_until_it_is_fixed() {
     ap.wait_until_ready().await;
     ap.store_heartbeat(&anonymous_heartbeat("film", 99_000, "playing")).await;
     wait_until_offset(&ap, |offset_ms| offset_ms.is_none()).await;
-    wait_until(async || (eu.position("film").await == Some(99_000)).then_some(())).await;
+    wait_until(async || eu.position("film").await == Some(99_000)).await;
 }
 
 #[tokio::test]
@@ -80,9 +80,9 @@ async fn two_nodes_with_clocks_months_apart_keep_all_acked_writes() {
     us.store_heartbeat(&anonymous_heartbeat("film", 61_000, "playing")).await;
     eu.store_heartbeat(&anonymous_heartbeat("series", 62_000, "playing")).await;
     for node in [&eu, &us] {
-        wait_until(async || node.position("film").await.filter(|position_ms| *position_ms == 61_000)).await;
-        wait_until(async || node.position("series").await.filter(|position_ms| *position_ms == 62_000)).await;
-        wait_until(async || status(node).await.clock_unconfirmed_ms).await;
+        wait_for(async || node.position("film").await.filter(|position_ms| *position_ms == 61_000)).await;
+        wait_for(async || node.position("series").await.filter(|position_ms| *position_ms == 62_000)).await;
+        wait_for(async || status(node).await.clock_unconfirmed_ms).await;
         assert!(node.get("/readyz").await.text().await.expect("a text").contains("the clock may be off by"));
     }
 
@@ -93,8 +93,8 @@ async fn two_nodes_with_clocks_months_apart_keep_all_acked_writes() {
     us.wait_until_ready().await;
     us.store_heartbeat(&anonymous_heartbeat("film", 99_000, "playing")).await;
     for node in [&eu, &us] {
-        wait_until(async || node.position("film").await.filter(|position_ms| *position_ms == 99_000)).await;
-        wait_until(async || status(node).await.clock_unconfirmed_ms.is_none().then_some(())).await;
+        wait_for(async || node.position("film").await.filter(|position_ms| *position_ms == 99_000)).await;
+        wait_until(async || status(node).await.clock_unconfirmed_ms.is_none()).await;
     }
 }
 

@@ -3,7 +3,7 @@
 use super::three_regions::{ThreeRegions, status};
 use crate::{
     harness::{anonymous_heartbeat, corrupt_log, corrupt_table},
-    wait::wait_until,
+    wait::wait_for,
 };
 
 #[tokio::test]
@@ -56,7 +56,7 @@ async fn node_with_a_corrupt_table_is_repaired_from_its_peers() {
     corrupt_table(&serve_ap.store());
 
     let ap = serve_ap.start().await;
-    wait_until(async || status(&ap).await.damage).await;
+    wait_for(async || status(&ap).await.damage).await;
     ap.wait_until_ready().await;
     let cluster = ThreeRegions { authority, eu, us, ap, eu_address, serve_ap };
     cluster.wait_until_converged().await;

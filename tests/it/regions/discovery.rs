@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::three_regions::{established_links, status};
 use crate::{
     harness::{Authority, HttpClient, Node, ServeCommand, anonymous_heartbeat},
-    wait::wait_until,
+    wait::{wait_for, wait_until},
 };
 
 /// Three nodes. Two of them were started with the address of the first.
@@ -43,7 +43,7 @@ impl DiscoveredCluster {
 }
 
 async fn wait_until_linked(node: &HttpClient, others: usize) {
-    wait_until(async || (established_links(&status(node).await) == others).then_some(())).await;
+    wait_until(async || established_links(&status(node).await) == others).await;
 }
 
 async fn find_peer(node: &HttpClient, name: &str) -> Option<PeerStatusView> {
@@ -64,7 +64,7 @@ async fn nodes_discover_all_members_from_one_address_and_save_them() {
     wait_until_linked(&us, 1).await;
     let peer = find_peer(&cluster.ap, "us-1").await.expect("it is a member");
     assert_eq!(peer.replica, Some(status(&us).await.replica), "the same replica at another address");
-    wait_until(async || (find_peer(&cluster.ap, "eu-1").await?.state != "up").then_some(())).await;
+    wait_for(async || (find_peer(&cluster.ap, "eu-1").await?.state != "up").then_some(())).await;
 }
 
 #[tokio::test]
@@ -118,7 +118,7 @@ async fn first_of_two_nodes_on_copies_of_one_directory_gets_an_error() {
     wait_until_linked(&first, 2).await;
     let second = cluster.serve_us.clone().replace_flag("--data-dir", &copy).start().await;
     wait_until_linked(&second, 2).await;
-    wait_until(async || {
+    wait_for(async || {
         let errors = status(&first).await.peers.into_iter().filter_map(|peer| peer.last_error);
         errors.filter(|error| error.contains("stop one of two nodes")).nth(1)
     })
@@ -131,7 +131,7 @@ async fn second_node_with_the_same_name_is_rejected_with_a_reason() {
     let cluster = DiscoveredCluster::start().await;
     let empty = cluster.authority.home_dir("us").join("another");
     let second = cluster.serve_us.clone().replace_flag("--data-dir", &empty).start().await;
-    wait_until(async || {
+    wait_for(async || {
         let errors = status(&second).await.peers.into_iter().filter_map(|peer| peer.last_error);
         errors.into_iter().find(|error| error.contains("two nodes have the same name"))
     })

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::three_regions::{ThreeRegions, resume_point_after};
 use crate::{
     harness::{HttpClient, Node, session_heartbeat, title_path},
-    wait::wait_until,
+    wait::wait_for,
 };
 
 async fn get_erasure(node: &HttpClient, dot: &str) -> Option<Value> {
@@ -16,7 +16,7 @@ async fn get_erasure(node: &HttpClient, dot: &str) -> Option<Value> {
 }
 
 async fn wait_until_complete(node: &Node, dot: &str) -> Value {
-    wait_until(async || get_erasure(node, dot).await.filter(|erasure| erasure["complete"] == true)).await
+    wait_for(async || get_erasure(node, dot).await.filter(|erasure| erasure["complete"] == true)).await
 }
 
 fn is_confirmed(erasure: &Value, region: &str) -> Option<bool> {
@@ -42,7 +42,7 @@ async fn erasure_completes_after_an_offline_region_has_returned() {
         eu.delete(&format!("{}?durability=replicated", title_path("titles", "ada", "metropolis"))).await;
     assert_eq!(response.headers()["playmark-durability"], "replicated");
     let dot = response.headers()["playmark-dot"].to_str().expect("it is ASCII").to_owned();
-    let erasure = wait_until(async || {
+    let erasure = wait_for(async || {
         let erasure = get_erasure(&eu, &dot).await?;
         (is_confirmed(&erasure, "us") == Some(true)).then_some(erasure)
     })

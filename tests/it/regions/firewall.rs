@@ -10,12 +10,12 @@ use crate::{
 async fn node_whose_packets_are_rejected_by_a_firewall_serves_players_and_converges_later() {
     let cluster = ThreeRegions::start().await;
     let faults = FaultInjection::start(&cluster.eu, "sendmsg,sendmmsg", "error=EPERM").await;
-    let is_cut_off = async || {
+    wait_until(async || {
         let status = cluster.eu.status().await;
         let peers = status["peers"].as_array().expect("a list");
-        peers.iter().all(|peer| peer["state"] != "up").then_some(())
-    };
-    wait_until(is_cut_off).await;
+        peers.iter().all(|peer| peer["state"] != "up")
+    })
+    .await;
     let dot = cluster.eu.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
     assert_eq!(cluster.eu.position("metropolis").await, Some(61_000));
     faults.stop().await;

@@ -11,7 +11,7 @@ use tokio::{sync::mpsc, task::yield_now};
 use super::three_regions::status;
 use crate::{
     harness::{Authority, anonymous_heartbeat},
-    wait::{eventually, wait_until, with_timeout},
+    wait::{wait_for, wait_until, with_timeout},
 };
 
 /// Number of protocol violations to wait for.
@@ -55,13 +55,13 @@ async fn invalid_frames_close_the_link_and_do_not_affect_clients() {
         ))
         .await;
         heartbeats += 1;
-        (status(&node).await.protocol_violations_total >= VIOLATIONS).then_some(())
+        status(&node).await.protocol_violations_total >= VIOLATIONS
     })
     .await;
     for number in 0..heartbeats {
         assert_eq!(node.position(&format!("film {number}")).await, Some(61_000 + number));
     }
-    eventually(|| transport.status().iter().find_map(|peer| peer.last_error.clone())).await;
+    wait_for(async || transport.status().iter().find_map(|peer| peer.last_error.clone())).await;
     with_timeout(transport.close("enough")).await;
     sending.abort();
 }

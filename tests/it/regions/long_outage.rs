@@ -7,7 +7,7 @@ use reqwest::StatusCode;
 use super::three_regions::status;
 use crate::{
     harness::{Authority, Node, ServeCommand, anonymous_heartbeat, title_path},
-    wait::wait_until,
+    wait::{wait_for, wait_until},
 };
 
 const DAY_MS: u64 = 86_400_000;
@@ -39,7 +39,7 @@ async fn node_offline_for_months_loses_no_writes_and_restores_no_deleted_title()
         node.wait_until_ready().await;
     }
     eu.store_heartbeat(&anonymous_heartbeat("deleted", 61_000, "playing")).await;
-    wait_until(async || ap.position("deleted").await).await;
+    wait_for(async || ap.position("deleted").await).await;
     stop(ap).await;
     let response =
         eu.delete(&format!("{}?durability=replicated", title_path("titles", "ada", "deleted"))).await;
@@ -61,8 +61,8 @@ async fn node_offline_for_months_loses_no_writes_and_restores_no_deleted_title()
     let us = with_clock_ahead(&serve_us, 300).start().await;
     let ap = with_clock_ahead(&serve_ap, 300).start().await;
     for node in [&eu, &us, &ap] {
-        wait_until(async || node.position("alone").await.filter(|position_ms| *position_ms == 62_000)).await;
-        wait_until(async || node.position("deleted").await.is_none().then_some(())).await;
+        wait_for(async || node.position("alone").await.filter(|position_ms| *position_ms == 62_000)).await;
+        wait_until(async || node.position("deleted").await.is_none()).await;
         assert_eq!(status(node).await.incarnations_total, 1, "its store never had to be reset");
     }
 }

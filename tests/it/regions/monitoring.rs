@@ -10,7 +10,7 @@ use tokio::process::{Child, Command};
 use super::three_regions::{ThreeRegions, status};
 use crate::{
     harness::anonymous_heartbeat,
-    wait::{wait_until, with_timeout},
+    wait::{wait_for, wait_until, with_timeout},
 };
 
 const ALERTS: &str = include_str!("../../../cluster/deploy/alerts.yaml");
@@ -91,7 +91,7 @@ async fn all_queries_of_the_dashboard_and_the_alerts_return_data() {
     let mut missing = queries();
     assert!(missing.len() > 30, "{missing:?}");
     let mut position_ms = 0;
-    wait_until(async || {
+    wait_for(async || {
         position_ms += 100;
         cluster.us.store_heartbeat(&anonymous_heartbeat("metropolis", position_ms, "playing")).await;
         cluster.us.get("/nowhere").await;
@@ -136,17 +136,16 @@ async fn lag_grows_while_a_region_is_cut_off() {
     let cluster = ThreeRegions::start().await;
     let log = cluster.authority.home_dir("eu").join("log");
     let wait_for_log = async |text: &str| {
-        wait_until(async || fs::read_to_string(&log).expect("there is a log").contains(text).then_some(()))
-            .await;
+        wait_until(async || fs::read_to_string(&log).expect("there is a log").contains(text)).await;
     };
     assert_eq!(status(&cluster.eu).await.region_lag_ms["ap"], 0);
     // It answers nobody, like a node behind a cut line.
     cluster.ap.signal("STOP").await;
     let lag = async || Duration::from_millis(status(&cluster.eu).await.region_lag_ms["ap"]);
-    wait_until(async || (lag().await > Duration::from_secs(1)).then_some(())).await;
+    wait_until(async || lag().await > Duration::from_secs(1)).await;
     assert_eq!(status(&cluster.eu).await.region_lag_ms["us"], 0);
     wait_for_log("region cut off").await;
     cluster.ap.signal("CONT").await;
-    wait_until(async || lag().await.is_zero().then_some(())).await;
+    wait_until(async || lag().await.is_zero()).await;
     wait_for_log("region reachable again").await;
 }

@@ -8,7 +8,7 @@ use super::three_regions::{ThreeRegions, established_links, resume_point_after, 
 use crate::{
     harness::{Authority, anonymous_heartbeat, expect_problem},
     transport::raw_client::RawClient,
-    wait::wait_until,
+    wait::{wait_for, wait_until},
 };
 
 impl ThreeRegions {
@@ -39,7 +39,7 @@ async fn node_with_a_certificate_of_another_ca_is_rejected() {
     let foreign_node = other_authority.prepare_node("sa", &[("eu", cluster.eu_address)]).await;
     let foreign_node = foreign_node.with_switch("--init-cluster").start().await;
     foreign_node.store_heartbeat(&anonymous_heartbeat("foreign", 61_000, "playing")).await;
-    let error = wait_until(async || {
+    let error = wait_for(async || {
         let status = status(&foreign_node).await;
         status.peers.into_iter().find_map(|peer| peer.last_error)
     })
@@ -62,7 +62,7 @@ async fn status_shows_the_error_of_an_address_to_join() {
     let _eu = serve_eu.start().await;
     let (other_authority, address) = (Authority::create().await, serve_eu.replication_address());
     let foreign_node = other_authority.prepare_joining_node("us", address).await.start().await;
-    let output = wait_until(async || {
+    let output = wait_for(async || {
         let output = foreign_node.run_command(&["status"]).await.expect_failure(1);
         output.contains("cannot join").then_some(output)
     })
@@ -89,7 +89,7 @@ async fn node_that_a_peer_refuses_cannot_initialise_a_second_cluster() {
         (other_ca, other_authority.home_dir("us"), "UnknownIssuer"),
     ] {
         let node = serve.start().await;
-        wait_until(async || {
+        wait_for(async || {
             let problem = expect_problem(node.get("/readyz").await, 503, "unavailable", "readiness").await;
             problem["detail"].as_str().filter(|detail| detail.contains(reason)).map(|_| ())
         })
@@ -99,7 +99,7 @@ async fn node_that_a_peer_refuses_cannot_initialise_a_second_cluster() {
         wait_until(async || {
             let log = fs::read_to_string(home.join("log")).expect("there is a log");
             assert!(!log.contains("playmark init"), "{log}");
-            log.contains("a peer has refused it").then_some(())
+            log.contains("a peer has refused it")
         })
         .await;
         assert!(!node.get("/readyz").await.status().is_success());

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::{
     harness::{Authority, HttpClient, Node, ServeCommand, resume_point_path},
-    wait::wait_until,
+    wait::{wait_for, wait_until},
 };
 
 /// Three connected nodes. `eu` dials no peer, and initialised the cluster.
@@ -48,7 +48,7 @@ impl ThreeRegions {
     /// Waits until all nodes are connected.
     pub(super) async fn wait_until_linked(&self) {
         for (_, node) in self.nodes() {
-            wait_until(async || (established_links(&status(node).await) == 2).then_some(())).await;
+            wait_until(async || established_links(&status(node).await) == 2).await;
         }
     }
 
@@ -56,8 +56,7 @@ impl ThreeRegions {
     pub(super) async fn wait_until_converged(&self) {
         let [(_, first), others @ ..] = self.nodes();
         for (_, other) in others {
-            wait_until(async || (status(first).await.digest == status(other).await.digest).then_some(()))
-                .await;
+            wait_until(async || status(first).await.digest == status(other).await.digest).await;
         }
     }
 }
@@ -74,7 +73,7 @@ pub(super) fn established_links(status: &StatusView) -> usize {
 /// The resume point of a title, once the node has this write.
 pub(crate) async fn resume_point_after(node: &HttpClient, content: &str, dot: &str) -> Value {
     let path = format!("{}?after={dot}", resume_point_path("ada", content));
-    wait_until(async || {
+    wait_for(async || {
         let point: Value = node.get(&path).await.json().await.expect("it is JSON");
         (point["stale"] != true).then_some(point)
     })

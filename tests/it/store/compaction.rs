@@ -8,7 +8,10 @@ use playmark::{
 };
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
-use crate::{store::workload::register, wait::eventually};
+use crate::{
+    store::workload::register,
+    wait::{wait_for, wait_until},
+};
 
 /// The purge fills only a few write buffers, too few to trigger compaction by the number of files.
 const OPTIONS: RocksOptions = RocksOptions {
@@ -36,9 +39,10 @@ async fn disk_space_of_deleted_registers_is_reclaimed_without_new_writes() {
         batch.registers.insert(key, Some(register));
     });
     // Up to a third is still in write buffers, and a flush has a low priority.
-    let full =
-        eventually(|| Some(bytes(directory.path())).filter(|full| *full > REGISTERS * VALUE_BYTES as u64))
-            .await;
+    let full = wait_for(async || {
+        Some(bytes(directory.path())).filter(|full| *full > REGISTERS * VALUE_BYTES as u64)
+    })
+    .await;
 
     commit_all(&mut store, |batch, key, version| {
         let origin = register(&key, version, vec![]).dot.origin;
@@ -46,7 +50,7 @@ async fn disk_space_of_deleted_registers_is_reclaimed_without_new_writes() {
         batch.registers.insert(key, None);
     });
     // The deletions in the last write buffers, up to a third, are not compacted yet.
-    eventually(|| (bytes(directory.path()) < full / 2).then_some(())).await;
+    wait_until(async || bytes(directory.path()) < full / 2).await;
 }
 
 /// Commits a change to every register.

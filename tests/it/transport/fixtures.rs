@@ -18,8 +18,7 @@ use playmark::{
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tokio::sync::mpsc;
 
-use crate::wait::TEST_TIMEOUT;
-pub(crate) use crate::wait::{eventually, with_timeout};
+use crate::wait::{TEST_TIMEOUT, wait_for, with_timeout};
 
 pub(crate) const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
@@ -147,7 +146,7 @@ impl Node {
     /// Waits for an error of a peer that contains all `expected`.
     pub(crate) async fn wait_for_error(&self, name: &NodeName, expected: &[&str]) -> PeerStatus {
         let mut last = None;
-        let matching = eventually(|| {
+        let matching = wait_for(async || {
             let status = self.status(name)?;
             last.clone_from(&status.last_error);
             let error = status.last_error.as_ref()?;

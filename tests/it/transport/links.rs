@@ -11,10 +11,10 @@ use playmark::{
 };
 
 use super::{
-    fixtures::{Authority, Node, eventually, noise, with_timeout},
+    fixtures::{Authority, Node, noise},
     relay::Relay,
 };
-use crate::wait::TEST_TIMEOUT;
+use crate::wait::{TEST_TIMEOUT, wait_for, wait_until, with_timeout};
 
 #[tokio::test]
 async fn frames_of_each_priority_arrive_in_order_in_both_directions() {
@@ -145,7 +145,7 @@ async fn full_queue_rejects_frames_until_the_peer_reads() {
         }
     }
     assert!(urgent_after.expect("it has come") < sent, "before the bulk that was queued before it");
-    eventually(|| (to_b.capacity(Priority::Bulk) == QUEUE_FRAMES_MAX).then_some(())).await;
+    wait_until(async || to_b.capacity(Priority::Bulk) == QUEUE_FRAMES_MAX).await;
 }
 
 #[tokio::test]
@@ -265,14 +265,14 @@ async fn removed_node_disappears_everywhere_and_is_rejected() {
     let c = Node::start(removed.clone());
     let is_up = |node: &Node, name| node.status(&demo.name(name)).is_some_and(|it| it.state == PeerState::Up);
     for node in [&a, &b] {
-        eventually(|| is_up(node, "c").then_some(())).await;
+        wait_until(async || is_up(node, "c")).await;
     }
     assert!(matches!(a.transport.remove("c"), Err(RemoveError::Up { .. })));
     assert!(matches!(a.transport.remove("d"), Err(RemoveError::Unknown(_))));
     c.transport.close("it is broken").await;
-    eventually(|| a.transport.remove("c").ok()).await;
+    wait_for(async || a.transport.remove("c").ok()).await;
     assert_eq!(a.status(&demo.name("c")), None);
-    eventually(|| b.status(&demo.name("c")).is_none().then_some(())).await;
+    wait_until(async || b.status(&demo.name("c")).is_none()).await;
 
     let returned = Node::start(removed);
     returned.wait_for_error(&demo.name("a"), &["code 26", "c.eu.demo was removed"]).await;
@@ -282,7 +282,7 @@ async fn removed_node_disappears_everywhere_and_is_rejected() {
     // With an empty disk, it is a new replica.
     let _new = Node::start(join("c", 4, a.address()));
     for node in [&a, &b] {
-        eventually(|| is_up(node, "c").then_some(())).await;
+        wait_until(async || is_up(node, "c")).await;
     }
 }
 

@@ -5,9 +5,10 @@ use std::time::Duration;
 use playmark::transport::{Priority, TransportOptions};
 
 use super::{
-    fixtures::{Authority, Node, with_timeout},
+    fixtures::{Authority, Node},
     relay::Relay,
 };
+use crate::wait::with_timeout;
 
 /// Short timeouts, for tests that wait for them.
 fn with_short_timeouts(mut options: TransportOptions) -> TransportOptions {

@@ -9,8 +9,8 @@ use playmark::{
 use quinn::crypto::rustls::QuicClientConfig;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 
-use super::fixtures::{LOOPBACK, with_timeout};
-use crate::harness::trust;
+use super::fixtures::LOOPBACK;
+use crate::{harness::trust, wait::with_timeout};
 
 /// A QUIC client that can send arbitrary bytes.
 pub(crate) struct RawClient {

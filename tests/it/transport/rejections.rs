@@ -12,10 +12,11 @@ use playmark::{
 use tokio::sync::mpsc;
 
 use super::{
-    fixtures::{Authority, Node, create_directory, eventually, wall_now, with_timeout},
+    fixtures::{Authority, Node, create_directory, wall_now},
     raw_client::{RawClient, encode_hello, encode_hello_after, send_frame, wait_closed},
     relay::Relay,
 };
+use crate::wait::{wait_for, with_timeout};
 
 /// Two nodes that dial each other.
 async fn pair(a: TransportOptions, b: TransportOptions) -> (Node, Node, [Relay; 2]) {
@@ -48,7 +49,7 @@ async fn rejected_client_is_reported_for_the_peer_with_its_address() {
     let mut options = demo.options("a", 1);
     options.peers = vec![demo.peer("b", client.endpoint.local_addr().expect("an address"))];
     let a = Node::start(options);
-    eventually(|| a.status(&demo.name("b")).filter(|status| status.state == PeerState::Dialing)).await;
+    wait_for(async || a.status(&demo.name("b")).filter(|status| status.state == PeerState::Dialing)).await;
 
     let mut paths = other_ca.certify("b");
     paths.ca = demo.directory.join("ca.crt");

@@ -34,14 +34,14 @@ async fn digest(node: &Node) -> Value {
 
 async fn wait_until_linked_and_ready(nodes: &[&Node]) {
     for node in nodes {
-        wait_until(async || (count_links(node).await == nodes.len() - 1).then_some(())).await;
+        wait_until(async || count_links(node).await == nodes.len() - 1).await;
         node.wait_until_ready().await;
     }
 }
 
 async fn wait_until_converged(nodes: &[&Node]) {
     for other in &nodes[1..] {
-        wait_until(async || (digest(nodes[0]).await == digest(other).await).then_some(())).await;
+        wait_until(async || digest(nodes[0]).await == digest(other).await).await;
     }
 }
 
