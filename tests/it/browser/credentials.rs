@@ -1,13 +1,10 @@
 //! Credentials of pages, and incognito sessions.
 
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::TempDir;
 
 use super::{Browser, TestPlayer, TestSite, test_site::ProxyMode};
-use crate::{
-    harness::{Issuer, ServeCommand, ada_claims},
-    wait::wait_for,
-};
+use crate::harness::{Issuer, ServeCommand, ada_claims};
 
 #[tokio::test]
 async fn page_with_a_rejected_credential_keeps_its_samples() {
@@ -17,13 +14,7 @@ async fn page_with_a_rejected_credential_keeps_its_samples() {
     let mut reader = ada_claims();
     reader["scope"] = json!("read");
     let reader = node.with_bearer(&issuer.sign("HS256", "", &reader));
-    let wait_for_point = async |is_wanted: &dyn Fn(&Value) -> bool| {
-        wait_for(async || {
-            let point = reader.resume_point("film").await;
-            is_wanted(&point).then_some(point)
-        })
-        .await
-    };
+
     let site = TestSite::start(Some(node.address)).await;
     let browser = Browser::start().await;
 
@@ -32,7 +23,7 @@ async fn page_with_a_rejected_credential_keeps_its_samples() {
     assert!(site.requests("/v1/heartbeats").is_empty(), "there is no token");
     let good = issuer.sign("HS256", "", &ada_claims());
     browser.evaluate(&format!("void (window.credential = '{good}')")).await;
-    let point = wait_for_point(&|point| point["event"] == "paused").await;
+    let point = reader.wait_for_resume_point("film", |point| point["event"] == "paused").await;
     assert_eq!(point["session"], browser.evaluate("session.id").await, "{point}");
 
     // The stored samples need only their session token.
@@ -42,7 +33,11 @@ async fn page_with_a_rejected_credential_keeps_its_samples() {
     browser.wait_until("received.at(-1)[0] === 'problem' && received.at(-1)[1].kind === 'unreachable'").await;
     browser.pause().await;
     site.set_mode(ProxyMode::Forward);
-    wait_for_point(&|point| point["position_ms"].as_u64() >= Some(5_000) && point["event"] == "paused").await;
+    reader
+        .wait_for_resume_point("film", |point| {
+            point["position_ms"].as_u64() >= Some(5_000) && point["event"] == "paused"
+        })
+        .await;
     browser.wait_until("playmark.pending === 0").await;
 }
 

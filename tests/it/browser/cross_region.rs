@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::{Browser, TestPlayer, TestSite};
 use crate::{
     harness::{Authority, HttpClient, Node, ServeCommand},
-    wait::{wait_for, wait_until},
+    wait::wait_until,
 };
 
 /// Maximum distance between the stored position and where another browser resumes.
@@ -31,11 +31,7 @@ async fn start_regions() -> (Authority, Node, Node) {
 
 /// Waits until a node's resume point has reached this position.
 async fn wait_for_position(node: &HttpClient, position_ms: u64) -> Value {
-    wait_for(async || {
-        let point = node.resume_point("film").await;
-        (point["position_ms"].as_u64() >= Some(position_ms)).then_some(point)
-    })
-    .await
+    node.wait_for_resume_point("film", |point| point["position_ms"].as_u64() >= Some(position_ms)).await
 }
 
 #[tokio::test]
@@ -50,11 +46,7 @@ async fn closed_tab_resumes_in_another_browser_and_region() {
     let (left, before) = (tv.position_ms().await, Instant::now());
     tv.close_tab().await;
     let closing_ms = u64::try_from(before.elapsed().as_millis()).expect("a test is short");
-    let point = wait_for(async || {
-        let point = us.resume_point("film").await;
-        (point["event"] == "stopped").then_some(point)
-    })
-    .await;
+    let point = us.wait_for_resume_point("film", |point| point["event"] == "stopped").await;
     let position = point["position_ms"].as_u64().expect("a number");
     assert!(
         position + 50 >= left && position <= left + closing_ms + POSITION_TOLERANCE_MS,
@@ -67,11 +59,7 @@ async fn closed_tab_resumes_in_another_browser_and_region() {
     phone.wait_until("!video.seeking && video.currentTime > 0").await;
     assert!(phone.position_ms().await.abs_diff(position) <= 100, "{point}");
     phone.evaluate("void video.play()").await;
-    let point = wait_for(async || {
-        let point = eu.resume_point("film").await;
-        (point["device"] == "phone").then_some(point)
-    })
-    .await;
+    let point = eu.wait_for_resume_point("film", |point| point["device"] == "phone").await;
     assert!(point["position_ms"].as_u64() > Some(position), "{point}");
 }
 

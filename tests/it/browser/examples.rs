@@ -17,7 +17,7 @@ async fn every_example_resumes() {
     let TestPlayer { browser, site, node, .. } = &TestPlayer::start().await;
     for example in EXAMPLES {
         let stored = json!({"position_ms": 60_000, "duration_ms": 120_000});
-        let response = node.put(&title_path("resume-points", "ada", example), &[], &stored).await;
+        let response = node.put(&title_path("resume-points", "ada", example), &stored).await;
         assert!(response.status().is_success());
     }
     browser.open(&format!("http://{}/examples", site.address)).await;

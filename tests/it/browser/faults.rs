@@ -1,7 +1,5 @@
 //! Sessions of which one or two requests fail, each at another place.
 
-use serde_json::Value;
-
 use super::TestPlayer;
 use crate::{harness::title_path, wait::wait_until};
 
@@ -37,7 +35,7 @@ async fn everything_played_arrives_whichever_request_fails() {
     for profile in &profiles {
         let path = title_path("resume-points", profile, "film");
         wait_until(async || {
-            let point: Value = node.get(&path).await.json().await.expect("it is JSON");
+            let point = node.get_json(&path).await;
             point["position_ms"].as_u64() > Some(10_000)
         })
         .await;

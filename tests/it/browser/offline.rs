@@ -162,16 +162,14 @@ async fn full_queue_drops_the_oldest_periodic_samples() {
 async fn offline_commands_take_effect_at_their_own_time() {
     let player = TestPlayer::start_playing(3_500).await;
     let TestPlayer { browser, site, node, .. } = &player;
-    node.store_heartbeat(&session_heartbeat(&node.open_session("nosferatu").await, 1, 60_000, "paused"))
-        .await;
+    node.store_in_new_session("nosferatu", 60_000, "paused").await;
     browser.pause().await;
     player.wait_until_acknowledged().await;
     site.set_mode(ProxyMode::DropRequests);
     browser.evaluate("void (playmark.markWatched('film'), playmark.dismiss('film'))").await;
     browser.evaluate("void playmark.markWatched('nosferatu')").await;
     browser.wait_until("playmark.pending === 3").await;
-    let unwatched =
-        node.put(&title_path("watched", "ada", "nosferatu"), &[], &json!({"watched": false})).await;
+    let unwatched = node.put(&title_path("watched", "ada", "nosferatu"), &json!({"watched": false})).await;
     assert_eq!(unwatched.status(), 204);
 
     // Let 3 s pass for the page. The node dates the commands back from the arrival of their
@@ -196,8 +194,7 @@ async fn reconnected_page_receives_the_changes_that_it_missed() {
     wait_until(async || !site.requests("/v1/sync").is_empty()).await;
     player.wait_until_acknowledged().await;
     browser.set_network(Network::Offline).await;
-    node.store_heartbeat(&session_heartbeat(&node.open_session("nosferatu").await, 1, 60_000, "paused"))
-        .await;
+    node.store_in_new_session("nosferatu", 60_000, "paused").await;
     browser.set_network(Network::Online).await;
     let nosferatu_changes =
         "received.filter(([name, title]) => name === 'changed' && title.content === 'nosferatu')";

@@ -8,10 +8,7 @@ use super::{
     Browser, TestSite,
     test_site::{CannedResponse, ProxyMode},
 };
-use crate::{
-    harness::{Node, TokenSigner, claims},
-    wait::wait_for,
-};
+use crate::harness::{Node, TokenSigner, claims};
 
 pub(super) struct TestPlayer {
     pub(super) browser: Browser,
@@ -94,10 +91,6 @@ impl TestPlayer {
 
     /// Waits until the resume point meets a condition.
     pub(super) async fn wait_for_resume_point(&self, is_wanted: impl Fn(&Value) -> bool) -> Value {
-        wait_for(async || {
-            let point = self.node.resume_point("film").await;
-            is_wanted(&point).then_some(point)
-        })
-        .await
+        self.node.wait_for_resume_point("film", is_wanted).await
     }
 }

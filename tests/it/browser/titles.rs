@@ -37,7 +37,7 @@ async fn every_player_resumes_and_reports_only_the_title() {
             for (title, position_ms) in [("film", 60_000), ("next", 30_000)] {
                 let path = title_path("resume-points", "ada", &format!("{title}-{player}-{order}"));
                 let stored = json!({"position_ms": position_ms, "duration_ms": 120_000});
-                assert!(node.put(&path, &[], &stored).await.status().is_success());
+                assert!(node.put(&path, &stored).await.status().is_success());
             }
         }
     }

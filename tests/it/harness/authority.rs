@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use playmark::transport::{NodeName, TlsPaths};
 use tempfile::TempDir;
 
 use super::{ServeCommand, playmark};
@@ -28,19 +29,36 @@ impl Authority {
         let name = node_name(region);
         let home = self.home.path().join(region);
         fs::create_dir(&home).expect("it is the only one of its region");
-        let file = |name: &str| self.certs_dir().join(name);
-        let serve = ServeCommand::new(&home)
+        let TlsPaths { ca, certificate, key } = self.identity(region);
+        let mut serve = ServeCommand::new(&home)
             .with_flag("--name", &name)
             .with_flag("--region", region)
             .with_flag("--cluster", "demo")
-            .with_flag("--tokens-secret-file", file("cluster.secret"))
+            .with_flag("--tokens-secret-file", self.certs_dir().join("cluster.secret"))
             .with_flag("--replication-listen", "127.0.0.1:0")
-            .with_flag("--replication-ca", file("ca.crt"))
-            .with_flag("--replication-certificate", file(&format!("{name}.crt")))
-            .with_flag("--replication-key", file(&format!("{name}.key")));
-        peers.iter().fold(serve, |serve, (region, address)| {
-            serve.with_flag("--replication-peer", format!("{}.{region}={address}", node_name(region)))
-        })
+            .with_flag("--replication-ca", ca)
+            .with_flag("--replication-certificate", certificate)
+            .with_flag("--replication-key", key);
+        for (region, address) in peers {
+            serve =
+                serve.with_flag("--replication-peer", format!("{}.{region}={address}", node_name(region)));
+        }
+        serve
+    }
+
+    /// The full name of the node of a region.
+    pub(crate) fn name(region: &str) -> NodeName {
+        NodeName::new(&node_name(region), region.parse().expect("a region"), "demo").expect("a name")
+    }
+
+    /// The files with which the node of a region proves its name.
+    pub(crate) fn identity(&self, region: &str) -> TlsPaths {
+        let (dir, name) = (self.certs_dir(), node_name(region));
+        TlsPaths {
+            ca: dir.join("ca.crt"),
+            certificate: dir.join(format!("{name}.crt")),
+            key: dir.join(format!("{name}.key")),
+        }
     }
 
     /// Replaces the certificate and the key of a node.

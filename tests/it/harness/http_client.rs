@@ -1,14 +1,12 @@
 //! An HTTP client of a node.
 
-use std::net::SocketAddr;
+use std::{fmt::Write, net::SocketAddr};
 
-use reqwest::{
-    Body, Client, Response, StatusCode,
-    header::{self, HeaderName},
-};
+use playmark::admin::StatusView;
+use reqwest::{Body, Client, Response, StatusCode, header};
 use serde_json::{Value, json};
 
-use crate::wait::{wait_until, with_timeout};
+use crate::wait::{wait_for, wait_until, with_timeout};
 
 /// The address of a node and a client for it. Clones share their connections.
 #[derive(Clone)]
@@ -29,10 +27,9 @@ impl HttpClient {
 
     /// A client with this `Authorization` header.
     pub(crate) fn with_authorization(&self, authorization: &str) -> Self {
-        let value = authorization.parse().expect("a header's value");
-        let client =
-            Client::builder().default_headers([(header::AUTHORIZATION, value)].into_iter().collect());
-        Self { address: self.address, client: client.build().expect("a client") }
+        let headers = [(header::AUTHORIZATION, authorization.parse().expect("a header's value"))];
+        let client = Client::builder().default_headers(headers.into_iter().collect()).build();
+        Self { address: self.address, client: client.expect("a client") }
     }
 
     fn url(&self, path: &str) -> String {
@@ -41,6 +38,15 @@ impl HttpClient {
 
     pub(crate) async fn get(&self, path: &str) -> Response {
         with_timeout(self.client.get(self.url(path)).send()).await.expect("the node answers")
+    }
+
+    /// Gets a path, and parses the response.
+    pub(crate) async fn get_json(&self, path: &str) -> Value {
+        self.get(path).await.json().await.expect("it is JSON")
+    }
+
+    pub(crate) async fn get_text(&self, path: &str) -> String {
+        self.get(path).await.text().await.expect("it is text")
     }
 
     /// Gets a path. Returns `None` if there is no response.
@@ -68,11 +74,12 @@ impl HttpClient {
         self.try_post(path, content_type, body).await.expect("the node answers")
     }
 
-    /// Puts a JSON body with additional headers.
-    pub(crate) async fn put(&self, path: &str, headers: &[(HeaderName, &str)], body: &Value) -> Response {
-        let request = self.client.put(self.url(path)).header(header::CONTENT_TYPE, "application/json");
-        let request = headers.iter().fold(request, |request, (name, value)| request.header(name, *value));
-        with_timeout(request.body(body.to_string()).send()).await.expect("the node answers")
+    pub(crate) async fn post_json(&self, path: &str, body: &Value) -> Response {
+        self.post(path, "application/json", body.to_string()).await
+    }
+
+    pub(crate) async fn put(&self, path: &str, body: &Value) -> Response {
+        with_timeout(self.client.put(self.url(path)).json(body).send()).await.expect("the node answers")
     }
 
     pub(crate) async fn delete(&self, path: &str) -> Response {
@@ -82,13 +89,13 @@ impl HttpClient {
     /// Opens a session for the profile `ada`.
     pub(crate) async fn open_session(&self, content: &str) -> Value {
         let body = json!({ "profile": "ada", "content": content, "device": "TV" });
-        let response = self.post("/v1/sessions", "application/json", body.to_string()).await;
+        let response = self.post_json("/v1/sessions", &body).await;
         assert_eq!(response.status(), StatusCode::CREATED);
         response.json().await.expect("it is JSON")
     }
 
     pub(crate) async fn post_heartbeat(&self, heartbeat: &Value) -> Response {
-        self.post("/v1/heartbeats", "application/json", heartbeat.to_string()).await
+        self.post_json("/v1/heartbeats", heartbeat).await
     }
 
     /// Sends a heartbeat, and returns the dot of its acknowledgement.
@@ -99,14 +106,38 @@ impl HttpClient {
         dot.expect("an acknowledgement has a dot").to_str().expect("it is ASCII").to_owned()
     }
 
+    /// Stores a position of a playing title, without a token. Returns the dot of its acknowledgement.
+    pub(crate) async fn store_position(&self, content: &str, position_ms: u64) -> String {
+        self.store_heartbeat(&anonymous_heartbeat(content, position_ms, "playing")).await
+    }
+
+    /// Opens a session, and stores its first heartbeat.
+    pub(crate) async fn store_in_new_session(&self, content: &str, position_ms: u64, event: &str) {
+        let session = self.open_session(content).await;
+        self.store_heartbeat(&session_heartbeat(&session, 1, position_ms, event)).await;
+    }
+
+    /// Stores a different position for each of the titles `film 0`, `film 1` and so on.
+    pub(crate) async fn store_films(&self, count: u64) {
+        for number in 0..count {
+            self.store_position(&format!("film {number}"), 61_000 + number).await;
+        }
+    }
+
+    /// Checks that the node has the positions of `store_films`.
+    pub(crate) async fn assert_has_films(&self, count: u64) {
+        for number in 0..count {
+            assert_eq!(
+                self.position(&format!("film {number}")).await,
+                Some(61_000 + number),
+                "film {number}"
+            );
+        }
+    }
+
     /// Gets the resume point of the profile `ada`.
     pub(crate) async fn get_resume_point(&self, content: &str) -> Response {
         self.get(&resume_point_path("ada", content)).await
-    }
-
-    pub(crate) async fn get_resume_point_if_changed(&self, content: &str, etags: &str) -> Response {
-        let request = self.client.get(self.url(&resume_point_path("ada", content)));
-        with_timeout(request.header(header::IF_NONE_MATCH, etags).send()).await.expect("the node answers")
     }
 
     /// Gets a path below the profile `ada`, and parses the response.
@@ -117,7 +148,7 @@ impl HttpClient {
     }
 
     pub(crate) async fn resume_point(&self, content: &str) -> Value {
-        self.get_resume_point(content).await.json().await.expect("it is JSON")
+        self.get_json(&resume_point_path("ada", content)).await
     }
 
     /// Gets the resume point of a title that must have no position.
@@ -134,13 +165,38 @@ impl HttpClient {
         self.resume_point(content).await["position_ms"].as_u64()
     }
 
+    pub(crate) async fn wait_until_position(&self, content: &str, position_ms: u64) {
+        wait_until(async || self.position(content).await == Some(position_ms)).await;
+    }
+
+    /// Waits until the resume point of a title meets a condition, and returns it.
+    pub(crate) async fn wait_for_resume_point(
+        &self,
+        content: &str,
+        is_wanted: impl Fn(&Value) -> bool,
+    ) -> Value {
+        wait_for(async || Some(self.resume_point(content).await).filter(&is_wanted)).await
+    }
+
+    /// The titles in the history of the profile `ada`, the latest first.
+    pub(crate) async fn history_titles(&self) -> Vec<String> {
+        let history = self.get_profile_path("history").await;
+        let titles = history["titles"].as_array().expect("a list").iter();
+        titles.map(|title| title["content"].as_str().expect("a text").to_owned()).collect()
+    }
+
     /// Waits until the node is ready.
     pub(crate) async fn wait_until_ready(&self) {
         wait_until(async || self.get("/readyz").await.status().is_success()).await;
     }
 
     pub(crate) async fn status(&self) -> Value {
-        self.get("/v1/admin/status").await.json().await.expect("it is JSON")
+        self.get_json("/v1/admin/status").await
+    }
+
+    /// The status with the types of this build.
+    pub(crate) async fn status_view(&self) -> StatusView {
+        serde_json::from_value(self.status().await).expect("it is a status")
     }
 
     /// Checks that the node is ready, and that no incarnation of it has ever written anything.
@@ -159,15 +215,18 @@ pub(crate) fn resume_point_path(profile: &str, content: &str) -> String {
 
 /// Path of a resource of a title, with percent-encoded ids.
 pub(crate) fn title_path(resource: &str, profile: &str, content: &str) -> String {
-    let encoded = |id: &str| {
-        id.bytes().fold(String::new(), |text, byte| match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' => {
-                text + char::from(byte).encode_utf8(&mut [0])
-            }
-            _ => text + &format!("%{byte:02X}"),
-        })
-    };
-    format!("/v1/profiles/{}/{resource}/{}", encoded(profile), encoded(content))
+    format!("/v1/profiles/{}/{resource}/{}", percent_encode(profile), percent_encode(content))
+}
+
+pub(crate) fn percent_encode(text: &str) -> String {
+    let mut encoded = String::new();
+    for byte in text.bytes() {
+        match byte {
+            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' => encoded.push(char::from(byte)),
+            _ => write!(encoded, "%{byte:02X}").expect("text can grow"),
+        }
+    }
+    encoded
 }
 
 /// A heartbeat with a token. Its elapsed time is short enough for a new session.

@@ -27,12 +27,13 @@ pub(crate) use corruption::{corrupt_log, corrupt_table};
 pub(crate) use event_stream::EventStream;
 pub(crate) use fault_injection::FaultInjection;
 pub(crate) use http_client::{
-    HttpClient, anonymous_heartbeat, resume_point_path, session_heartbeat, title_json, title_path,
+    HttpClient, anonymous_heartbeat, percent_encode, resume_point_path, session_heartbeat, title_json,
+    title_path,
 };
-pub(crate) use in_process::start_in_process;
+pub(crate) use in_process::{single_node_options, start_in_process};
 pub(crate) use issuer::{Issuer, JwksServer, ada_claims};
 pub(crate) use load_generator::LoadGenerator;
-pub(crate) use problem::{expect_problem, parse_problem};
+pub(crate) use problem::{expect_invalid, expect_problem, parse_problem};
 pub(crate) use process::{Node, ServeCommand, send_signal};
 pub(crate) use raw_http::{RawConnection, raw_request, split_response};
 pub(crate) use tokens::{TokenSigner, claims, days_ms};

@@ -24,6 +24,12 @@ pub(crate) async fn expect_problem(response: Response, status: u16, kind: &str, 
     document
 }
 
+/// Expects the error for an invalid request, which must name this field.
+pub(crate) async fn expect_invalid(response: Response, field: &str, context: &str) {
+    let problem = expect_problem(response, 422, "invalid", context).await;
+    assert_eq!(problem["field"], field, "{context}: {problem}");
+}
+
 /// Status and type of an error document. Checks that it is complete and documented.
 pub(crate) fn parse_problem(document: &Value) -> (u16, &str) {
     let kind = document["type"].as_str().and_then(|value| value.strip_prefix(PROBLEMS)).expect("a type");

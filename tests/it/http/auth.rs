@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use reqwest::{Method, StatusCode, header};
+use reqwest::{StatusCode, header};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -15,7 +15,7 @@ use crate::{
         expect_problem, parse_problem, playmark, resume_point_path, session_heartbeat, split_response,
         title_json, title_path,
     },
-    wait::{wait_until, with_timeout},
+    wait::wait_until,
 };
 
 /// A key file that is filled with `playmark keys new`.
@@ -48,7 +48,7 @@ impl KeyFile {
 }
 
 pub(super) async fn open(player: &HttpClient, profile: &str) -> reqwest::Response {
-    player.post("/v1/sessions", "application/json", title_json(profile, "metropolis").to_string()).await
+    player.post_json("/v1/sessions", &title_json(profile, "metropolis")).await
 }
 
 #[tokio::test]
@@ -177,15 +177,15 @@ async fn write_scope_allows_commands_but_hides_the_resume_point() {
     let writer = keys.add_key("writer", &["write"], &["ada"]).await;
     let node = keys.start_node(home.path()).await;
     let [player, writer] = [player, writer].map(|key| node.with_bearer(&key));
-    player.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
+    player.store_position("metropolis", 61_000).await;
     let path = |resource| title_path(resource, "ada", "metropolis");
     let body = json!({ "position_ms": 5_000 });
-    expect_problem(player.put(&path("resume-points"), &[], &body).await, 403, "forbidden", "a player").await;
+    expect_problem(player.put(&path("resume-points"), &body).await, 403, "forbidden", "a player").await;
     expect_problem(player.delete(&path("titles")).await, 403, "forbidden", "a player").await;
     let other_path = title_path("resume-points", "eve", "metropolis");
-    expect_problem(writer.put(&other_path, &[], &body).await, 403, "forbidden", "another's").await;
+    expect_problem(writer.put(&other_path, &body).await, 403, "forbidden", "another's").await;
 
-    let response = writer.put(&path("resume-points"), &[], &body).await;
+    let response = writer.put(&path("resume-points"), &body).await;
     assert_eq!(response.status(), StatusCode::NO_CONTENT);
     assert!(
         response.headers().contains_key("playmark-dot") && !response.headers().contains_key(header::ETAG)
@@ -229,7 +229,7 @@ async fn session_token_alone_authorizes_heartbeats() {
     )
     .await;
 
-    ada.store_heartbeat(&anonymous_heartbeat("nosferatu", 9_000, "playing")).await;
+    ada.store_position("nosferatu", 9_000).await;
     let mut eve = anonymous_heartbeat("nosferatu", 9_000, "playing");
     eve["profile"] = json!("eve");
     expect_problem(ada.post_heartbeat(&eve).await, 403, "forbidden", "another's").await;
@@ -274,8 +274,7 @@ async fn credential_files_are_settings_that_nodes_compare() {
         fs::write(&file, [secret; 32]).expect("a file can be written");
         let serve = ServeCommand::new(home.path()).with_flag("--auth-keys-file", &keys.file);
         let node = serve.with_flag("--auth-jwt-secret-file", &file).start().await;
-        let status: Value =
-            node.with_bearer(&key).get("/v1/admin/status").await.json().await.expect("it is JSON");
+        let status = node.with_bearer(&key).get_json("/v1/admin/status").await;
         status["settings"].clone()
     };
     let (first, same, other) =
@@ -377,9 +376,8 @@ async fn unauthenticated_node_can_be_public_and_logs_a_warning() {
     let node = ServeCommand::with_config_file(home.path(), &file).start().await;
     let log = fs::read_to_string(home.path().join("log")).expect("it is there");
     assert!(log.contains("WARN") && log.contains("http.unauthenticated"), "{log}");
-    let url = format!("http://127.0.0.1:{}/v1/admin/status", node.address.port());
     let response =
-        with_timeout(reqwest::Client::new().request(Method::GET, url).send()).await.expect("it answers");
+        HttpClient::new(([127, 0, 0, 1], node.address.port()).into()).get("/v1/admin/status").await;
     assert_eq!(response.status(), StatusCode::OK);
 }
 

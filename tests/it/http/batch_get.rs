@@ -3,17 +3,17 @@
 use reqwest::Response;
 use serde_json::{Value, json};
 
-use crate::harness::{HttpClient, Node, anonymous_heartbeat, expect_problem, session_heartbeat};
+use crate::harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat};
 
 async fn post_batch_get(node: &HttpClient, body: &Value) -> Response {
-    node.post("/v1/profiles/ada/resume-points:batchGet", "application/json", body.to_string()).await
+    node.post_json("/v1/profiles/ada/resume-points:batchGet", body).await
 }
 
 #[tokio::test]
 async fn batch_get_equals_single_reads_and_lists_missing_titles() {
     let (_home, node) = Node::start_in_temp_dir().await;
     for (content, position_ms) in [("metropolis", 61_000), ("films/m", 5_000)] {
-        node.store_heartbeat(&anonymous_heartbeat(content, position_ms, "playing")).await;
+        node.store_position(content, position_ms).await;
     }
     let body = json!({"contents": ["unseen", "films/m", "metropolis", "films/m", "unseen"]});
     let batch: Value = post_batch_get(&node, &body).await.json().await.expect("it is JSON");
@@ -32,7 +32,7 @@ async fn batch_get_equals_single_reads_and_lists_missing_titles() {
 #[tokio::test]
 async fn batch_get_returns_tokens_on_request() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
+    node.store_position("metropolis", 61_000).await;
     let body = json!({"contents": ["metropolis"], "tokens": true});
     let batch: Value = post_batch_get(&node, &body).await.json().await.expect("it is JSON");
     node.store_heartbeat(&session_heartbeat(&batch["resume_points"][0], 1, 99_000, "playing")).await;
@@ -55,11 +55,7 @@ async fn oversized_or_invalid_batch_get_is_rejected() {
         (json!({"contents": [], "tokens": "yes"}), "tokens"),
     ] {
         let context = body.to_string();
-        assert_eq!(
-            expect_problem(post_batch_get(&node, &body).await, 422, "invalid", &context).await["field"],
-            field,
-            "{context}"
-        );
+        expect_invalid(post_batch_get(&node, &body).await, field, &context).await;
     }
     expect_problem(post_batch_get(&node, &json!([])).await, 422, "invalid", "a list").await;
     let over_limit = json!({ "contents": over_limit });

@@ -6,7 +6,7 @@ use playmark::{crdt::VersionVector, node::ChangeCursor};
 use reqwest::{Response, header};
 use serde_json::{Value, json};
 
-use crate::harness::{HttpClient, Node, anonymous_heartbeat, expect_problem, session_heartbeat};
+use crate::harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat};
 
 /// A page of changes.
 struct Page {
@@ -41,12 +41,7 @@ async fn pages_contain_every_title_once_and_then_only_changes() {
     let (_home, node) = Node::start_in_temp_dir().await;
     for number in 0..25_u64 {
         for round in 0..3 {
-            node.store_heartbeat(&anonymous_heartbeat(
-                &format!("film {number}"),
-                number * 10_000 + round * 3_000,
-                "playing",
-            ))
-            .await;
+            node.store_position(&format!("film {number}"), number * 10_000 + round * 3_000).await;
         }
         // A second session, so the index has two entries for the title.
         let opened = node.open_session(&format!("film {number}")).await;
@@ -69,7 +64,7 @@ async fn pages_contain_every_title_once_and_then_only_changes() {
         (0..25).map(|number| (format!("film {number}"), number * 10_000 + 9_000)).collect();
     assert_eq!(positions, expected);
 
-    node.store_heartbeat(&anonymous_heartbeat("film 7", 99_000, "playing")).await;
+    node.store_position("film 7", 99_000).await;
     let changes = Page::get(&node, &page.cursor, 10).await;
     assert_eq!(changes.positions(), [("film 7", 99_000)]);
     assert!(Page::get(&node, &changes.cursor, 10).await.lines.is_empty());
@@ -79,7 +74,7 @@ async fn pages_contain_every_title_once_and_then_only_changes() {
 async fn cursor_of_a_line_resumes_in_the_middle_of_a_page() {
     let (_home, node) = Node::start_in_temp_dir().await;
     for number in 0..6 {
-        node.store_heartbeat(&anonymous_heartbeat(&format!("film {number}"), 5_000, "playing")).await;
+        node.store_position(&format!("film {number}"), 5_000).await;
     }
     let page = Page::get(&node, "", 1_000).await;
     let third = page.lines[2]["cursor"].as_str().expect("a cursor");
@@ -90,17 +85,17 @@ async fn cursor_of_a_line_resumes_in_the_middle_of_a_page() {
 #[tokio::test]
 async fn page_after_now_has_only_later_changes() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 5_000, "playing")).await;
+    node.store_position("metropolis", 5_000).await;
     let now = Page::get(&node, "now", 10).await;
     assert!(now.lines.is_empty());
-    node.store_heartbeat(&anonymous_heartbeat("nosferatu", 6_000, "playing")).await;
+    node.store_position("nosferatu", 6_000).await;
     assert_eq!(Page::get(&node, &now.cursor, 10).await.positions(), [("nosferatu", 6_000)]);
 }
 
 #[tokio::test]
 async fn erased_title_is_listed_without_a_position() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 5_000, "playing")).await;
+    node.store_position("metropolis", 5_000).await;
     let played = Page::get(&node, "", 10).await;
     node.delete("/v1/profiles/ada/titles/metropolis").await;
     let mut erased = Page::get(&node, &played.cursor, 10).await;
@@ -125,6 +120,6 @@ async fn expired_cursor_is_410_and_invalid_parameters_are_named() {
         [("cursor=x", "cursor"), ("limit=0", "limit"), ("limit=1001", "limit"), ("limit=many", "limit")]
     {
         let response = node.get(&format!("/v1/changes?{query}")).await;
-        assert_eq!(expect_problem(response, 422, "invalid", query).await["field"], field, "{query}");
+        expect_invalid(response, field, query).await;
     }
 }

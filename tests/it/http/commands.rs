@@ -3,12 +3,12 @@
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 
-use crate::harness::{Node, expect_problem, session_heartbeat, title_path};
+use crate::harness::{Node, expect_invalid, expect_problem, session_heartbeat, title_path};
 
 const FILM: &str = "metropolis";
 
 async fn put(node: &Node, command: &str, body: &Value) -> Response {
-    node.put(&title_path(command, "ada", FILM), &[], body).await
+    node.put(&title_path(command, "ada", FILM), body).await
 }
 
 /// Sends a command whose response has no body, and returns its dot.
@@ -39,7 +39,7 @@ async fn title_can_be_marked_as_watched_without_being_played() {
         let marked = node.expect_no_position(FILM).await;
         assert_eq!((&marked["watched"], &marked["plays"]), (&json!(watched), &json!(0)));
     }
-    node.store_heartbeat(&session_heartbeat(&node.open_session(FILM).await, 1, 30_000, "playing")).await;
+    node.store_in_new_session(FILM, 30_000, "playing").await;
     let point = node.resume_point(FILM).await;
     assert_eq!((&point["watched"], &point["position_ms"]), (&json!(true), &json!(30_000)), "{point}");
 }
@@ -73,7 +73,7 @@ async fn title_stays_dismissed_until_it_is_played_again() {
     assert_eq!((&point["dismissed"], &point["position_ms"]), (&json!(true), &json!(61_000)));
     node.store_heartbeat(&session_heartbeat(&opened, 1, 61_000, "playing")).await;
     assert_eq!(node.resume_point(FILM).await["dismissed"], true, "a retry is no play");
-    node.store_heartbeat(&session_heartbeat(&node.open_session(FILM).await, 1, 62_000, "playing")).await;
+    node.store_in_new_session(FILM, 62_000, "playing").await;
     assert_eq!(node.resume_point(FILM).await["dismissed"], false);
 }
 
@@ -99,7 +99,7 @@ async fn position_set_by_command_wins_and_keeps_the_previous_one() {
     assert_eq!((set["dot"].as_str(), &set["event"]), (dot.to_str().ok(), &json!("seeked")));
     assert_eq!(set["alternatives"][0]["session"], opened["session"]);
     // The next heartbeat is newer.
-    node.store_heartbeat(&session_heartbeat(&node.open_session(FILM).await, 1, 950_000, "playing")).await;
+    node.store_in_new_session(FILM, 950_000, "playing").await;
     assert_eq!(node.position(FILM).await, Some(950_000));
 }
 
@@ -109,10 +109,10 @@ async fn setting_a_position_is_idempotent_only_with_a_session_id() {
     let path = title_path("resume-points", "ada", FILM);
     let with_session = json!({ "position_ms": 50_000, "session": "import of Tuesday" });
     let without_session = json!({ "position_ms": 50_000 });
-    let first = node.put(&path, &[], &with_session).await;
+    let first = node.put(&path, &with_session).await;
     let dot = first.headers()["playmark-dot"].clone();
-    node.store_heartbeat(&session_heartbeat(&node.open_session(FILM).await, 1, 610_000, "playing")).await;
-    let repeated = node.put(&path, &[], &with_session).await;
+    node.store_in_new_session(FILM, 610_000, "playing").await;
+    let repeated = node.put(&path, &with_session).await;
     assert_eq!((repeated.status(), &repeated.headers()["playmark-dot"]), (StatusCode::NO_CONTENT, &dot));
     assert_eq!(node.position(FILM).await, Some(610_000));
     assert_eq!(put(&node, "resume-points", &without_session).await.status(), StatusCode::NO_CONTENT);
@@ -132,10 +132,7 @@ async fn invalid_command_is_rejected_and_writes_nothing() {
     ];
     for (command, body, field) in cases {
         let context = format!("{command} {body}");
-        assert_eq!(
-            expect_problem(put(&node, command, &body).await, 422, "invalid", &context).await["field"],
-            field
-        );
+        expect_invalid(put(&node, command, &body).await, field, &context).await;
     }
     for command in ["watched", "dismissed", "resume-points"] {
         if command != "dismissed" {
@@ -143,13 +140,9 @@ async fn invalid_command_is_rejected_and_writes_nothing() {
         }
         let path = format!("{}?durability=forever", title_path(command, "ada", FILM));
         let body = json!({ "watched": true, "position_ms": 1 });
-        let refused = expect_problem(node.put(&path, &[], &body).await, 422, "invalid", command).await;
-        assert_eq!(refused["field"], "durability");
+        expect_invalid(node.put(&path, &body).await, "durability", command).await;
         let long = title_path(command, "ada", &"c".repeat(257));
-        assert_eq!(
-            expect_problem(node.put(&long, &[], &body).await, 422, "invalid", command).await["field"],
-            "content"
-        );
+        expect_invalid(node.put(&long, &body).await, "content", command).await;
     }
     node.assert_no_writes("all of them").await;
 }

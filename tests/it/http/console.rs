@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::{
-    harness::{Node, ServeCommand, anonymous_heartbeat, expect_problem},
+    harness::{Node, ServeCommand, expect_problem},
     wait::wait_for,
 };
 
@@ -34,7 +34,7 @@ async fn console_serves_only_its_own_files() {
 #[tokio::test]
 async fn overview_shows_the_node_and_its_stream_adds_rates() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    let overview: Value = node.get("/v1/admin/overview").await.json().await.expect("it is JSON");
+    let overview = node.get_json("/v1/admin/overview").await;
     assert_eq!(overview["reported_by"], "node");
     let [own] = overview["nodes"].as_array().expect("a list").as_slice() else { panic!("{overview}") };
     assert_eq!(
@@ -51,7 +51,7 @@ async fn overview_shows_the_node_and_its_stream_adds_rates() {
     let mut stream = node.get("/v1/admin/overview/events").await;
     assert_eq!(stream.headers()["content-type"], "text/event-stream");
     let mut overviews = Vec::new();
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
+    node.store_position("metropolis", 61_000).await;
     while overviews.len() < 2 {
         let chunk =
             crate::wait::with_timeout(stream.chunk()).await.expect("it goes on").expect("it does not end");
@@ -66,7 +66,7 @@ async fn overview_shows_the_node_and_its_stream_adds_rates() {
 #[tokio::test]
 async fn metrics_have_a_history() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
+    node.store_position("metropolis", 61_000).await;
     // The node records the first sample after a few seconds.
     let sample = wait_for(async || {
         let response = node.get("/v1/admin/overview/history").await;

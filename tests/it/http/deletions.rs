@@ -3,7 +3,7 @@
 use reqwest::Response;
 use serde_json::{Value, json};
 
-use crate::harness::{HttpClient, Node, anonymous_heartbeat, expect_problem, session_heartbeat};
+use crate::harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat};
 
 /// A day in 2014.
 const DAY_MS: u64 = 1_400_000_000_000;
@@ -11,7 +11,7 @@ const HOUR_MS: u64 = 3_600_000;
 
 async fn open_episode(node: &HttpClient, content: &str) -> Value {
     let body = json!({ "profile": "ada", "content": content, "series": "silent/films" });
-    let response = node.post("/v1/sessions", "application/json", body.to_string()).await;
+    let response = node.post_json("/v1/sessions", &body).await;
     response.json().await.expect("it is JSON")
 }
 
@@ -22,12 +22,6 @@ async fn import(node: &HttpClient, rows: &[(&str, u64)]) -> Value {
     let rows: Vec<_> = rows.iter().map(row).collect();
     let response = node.post("/v1/import", "application/x-ndjson", rows.join("\n")).await;
     response.json().await.expect("it is JSON")
-}
-
-async fn titles(node: &HttpClient) -> Vec<String> {
-    let history = node.get_profile_path("history").await;
-    let titles = history["titles"].as_array().expect("a list").iter();
-    titles.map(|title| title["content"].as_str().expect("a text").to_owned()).collect()
 }
 
 async fn expect_erasure(node: &HttpClient, response: Response) {
@@ -42,21 +36,21 @@ async fn erased_series_stays_erased_when_a_device_reports_later() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let [known, unknown] = [open_episode(&node, "episode-1").await, open_episode(&node, "episode-2").await];
     node.store_heartbeat(&session_heartbeat(&known, 1, 61_000, "playing")).await;
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
-    assert_eq!(titles(&node).await.len(), 2);
+    node.store_position("metropolis", 61_000).await;
+    assert_eq!(node.history_titles().await.len(), 2);
 
     let erased = node.delete("/v1/profiles/ada/series/silent%2Ffilms").await;
     expect_erasure(&node, erased).await;
-    assert_eq!(titles(&node).await, ["metropolis"]);
+    assert_eq!(node.history_titles().await, ["metropolis"]);
     for session in [known, unknown] {
         let late = node.post_heartbeat(&session_heartbeat(&session, 2, 70_000, "stopped")).await;
         expect_problem(late, 410, "erased", "a late report").await;
     }
-    assert_eq!(titles(&node).await, ["metropolis"]);
+    assert_eq!(node.history_titles().await, ["metropolis"]);
 
     let again = open_episode(&node, "episode-2").await;
     node.store_heartbeat(&session_heartbeat(&again, 1, 5_000, "playing")).await;
-    assert_eq!(titles(&node).await, ["episode-2", "metropolis"]);
+    assert_eq!(node.history_titles().await, ["episode-2", "metropolis"]);
 }
 
 #[tokio::test]
@@ -73,22 +67,22 @@ async fn erased_span_stays_erased_and_the_rest_remains() {
     let path = format!("/v1/profiles/ada/history?from_ms={from_ms}&to_ms={to_ms}");
     let erased = node.delete(&path).await;
     expect_erasure(&node, erased).await;
-    assert_eq!(titles(&node).await, ["faust", "metropolis"]);
+    assert_eq!(node.history_titles().await, ["faust", "metropolis"]);
     assert_eq!(node.position("metropolis").await, Some(610_000), "the earlier one");
 
     let again = import(&node, &[("sunrise", DAY_MS + 2 * HOUR_MS), ("greed", DAY_MS)]).await;
     assert_eq!((&again["stored"], &again["rejected"][0]["line"]), (&json!(1), &json!(1)), "{again}");
-    assert_eq!(titles(&node).await, ["faust", "greed", "metropolis"]);
-    let export = node.get("/v1/profiles/ada/export").await.text().await.expect("it is text");
+    assert_eq!(node.history_titles().await, ["faust", "greed", "metropolis"]);
+    let export = node.get_text("/v1/profiles/ada/export").await;
     assert!(!export.contains("nosferatu"), "{export}");
 
-    node.store_heartbeat(&anonymous_heartbeat("caligari", 61_000, "playing")).await;
+    node.store_position("caligari", 61_000).await;
     let everything_before = node.delete(&format!("/v1/profiles/ada/history?to_ms={}", DAY_MS * 2)).await;
     expect_erasure(&node, everything_before).await;
-    assert_eq!(titles(&node).await, Vec::<String>::new());
+    assert_eq!(node.history_titles().await, Vec::<String>::new());
     let played_later = node.open_session("caligari").await;
     node.store_heartbeat(&session_heartbeat(&played_later, 1, 5_000, "playing")).await;
-    assert_eq!(titles(&node).await, ["caligari"], "the span ends at the request");
+    assert_eq!(node.history_titles().await, ["caligari"], "the span ends at the request");
 }
 
 #[tokio::test]
@@ -96,6 +90,6 @@ async fn span_without_limits_or_with_its_end_first_is_invalid() {
     let (_home, node) = Node::start_in_temp_dir().await;
     for (query, field) in [("", "from_ms"), ("?from_ms=5&to_ms=4", "to_ms")] {
         let refused = node.delete(&format!("/v1/profiles/ada/history{query}")).await;
-        assert_eq!(expect_problem(refused, 422, "invalid", query).await["field"], field);
+        expect_invalid(refused, field, query).await;
     }
 }

@@ -3,7 +3,9 @@
 use reqwest::{StatusCode, header};
 use serde_json::{Value, json};
 
-use crate::harness::{Node, anonymous_heartbeat, expect_problem, session_heartbeat, title_path};
+use crate::harness::{
+    Node, anonymous_heartbeat, expect_invalid, expect_problem, session_heartbeat, title_path,
+};
 
 const FILM: &str = "metropolis";
 
@@ -28,7 +30,7 @@ async fn erased_title_looks_unplayed_and_rejects_earlier_sessions() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let opened = node.open_session(FILM).await;
     node.store_heartbeat(&session_heartbeat(&opened, 1, 3_600_000, "ended")).await;
-    node.put(&title_path("watched", "ada", FILM), &[], &json!({ "watched": true })).await;
+    node.put(&title_path("watched", "ada", FILM), &json!({ "watched": true })).await;
     erase(&node).await;
     let erased = node.expect_no_position(FILM).await;
     assert_eq!(
@@ -55,11 +57,11 @@ async fn second_erasure_includes_later_playback_and_confirms_the_first() {
     let first = erase(&node).await;
     let second = erase(&node).await;
     assert_ne!(first, second, "each erasure has its own tombstone");
-    node.store_heartbeat(&session_heartbeat(&node.open_session(FILM).await, 1, 30_000, "playing")).await;
+    node.store_in_new_session(FILM, 30_000, "playing").await;
     erase(&node).await;
     assert_eq!(node.expect_no_position(FILM).await["erased"], true);
     for erasure in [first, second] {
-        let status: Value = node.get(&path_of(&erasure)).await.json().await.expect("it is JSON");
+        let status = node.get_json(&path_of(&erasure)).await;
         assert_eq!(status["complete"], true, "a later tombstone confirms an earlier one: {status}");
     }
 }
@@ -90,8 +92,7 @@ async fn unknown_erasure_is_not_found() {
         expect_problem(node.get(&path_of(&unknown)).await, 404, "not-found", &unknown).await;
     }
     for bad in ["metropolis", "5:1", &origin, &format!("{origin}:x")] {
-        let refused = expect_problem(node.get(&path_of(bad)).await, 422, "invalid", bad).await;
-        assert_eq!(refused["field"], "erasure");
+        expect_invalid(node.get(&path_of(bad)).await, "erasure", bad).await;
     }
 }
 
@@ -102,11 +103,8 @@ async fn closed_profile_stores_nothing_until_the_service_opens_it_for_a_new_owne
     let (heartbeat, empty) = (anonymous_heartbeat(FILM, 600_000, "playing"), json!({}));
     let earlier = node.open_session(FILM).await;
     node.store_heartbeat(&session_heartbeat(&earlier, 1, 1_200_000, "playing")).await;
-    assert_eq!(
-        node.put("/v1/profiles/ada/settings", &[], &json!({ "recording": false })).await.status(),
-        200
-    );
-    assert_eq!(node.put(account, &[], &empty).await.status(), 200, "it is open");
+    assert_eq!(node.put("/v1/profiles/ada/settings", &json!({ "recording": false })).await.status(), 200);
+    assert_eq!(node.put(account, &empty).await.status(), 200, "it is open");
 
     // A repeated request closes nothing else.
     let mut erasures = Vec::new();
@@ -129,7 +127,7 @@ async fn closed_profile_stores_nothing_until_the_service_opens_it_for_a_new_owne
     expect_problem(node.post("/v1/sessions", "application/json", open).await, 410, "erased", "session").await;
     expect_problem(node.get("/v1/profiles/ada/history").await, 410, "erased", "list").await;
 
-    assert_eq!(node.put(account, &[], &empty).await.status(), 201);
+    assert_eq!(node.put(account, &empty).await.status(), 201);
     // A shared device still has samples of the previous owner.
     let offline =
         json!({ "content": FILM, "session": "tablet", "elapsed_ms": 60_000, "started_ago_ms": 3_600_000 });
@@ -149,7 +147,7 @@ async fn closed_profile_stores_nothing_until_the_service_opens_it_for_a_new_owne
     )
     .await;
     node.store_heartbeat(&heartbeat).await;
-    node.store_heartbeat(&session_heartbeat(&node.open_session(FILM).await, 1, 700_000, "playing")).await;
+    node.store_in_new_session(FILM, 700_000, "playing").await;
     let point = node.resume_point(FILM).await;
     assert_eq!((&point["profile"], &point["position_ms"]), (&json!("ada"), &json!(700_000)));
 }

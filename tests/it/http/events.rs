@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::{
-    harness::{EventStream, Node, anonymous_heartbeat, expect_problem, session_heartbeat},
+    harness::{EventStream, Node, anonymous_heartbeat, expect_invalid, session_heartbeat},
     wait::with_timeout,
 };
 
@@ -44,7 +44,7 @@ async fn stream_omits_its_own_session_and_other_profiles() {
     node.store_heartbeat(&bobs_heartbeat).await;
     node.store_heartbeat(&session_heartbeat(&opened, 1, 61_000, "playing")).await;
     other.expect_event("metropolis").await;
-    node.store_heartbeat(&anonymous_heartbeat("faust", 7_000, "playing")).await;
+    node.store_position("faust", 7_000).await;
     own.expect_event("faust").await;
     other.expect_event("faust").await;
 }
@@ -78,17 +78,17 @@ async fn reconnected_stream_sends_each_missed_event_once() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let mut listener = EventStream::open(&node, "").await;
     for content in ["metropolis", "nosferatu"] {
-        node.store_heartbeat(&anonymous_heartbeat(content, 5_000, "playing")).await;
+        node.store_position(content, 5_000).await;
         listener.expect_event(content).await;
     }
     let cursor = listener.cursor.clone();
     drop(listener);
-    node.store_heartbeat(&anonymous_heartbeat("faust", 6_000, "playing")).await;
-    node.store_heartbeat(&anonymous_heartbeat("nosferatu", 60_000, "playing")).await;
+    node.store_position("faust", 6_000).await;
+    node.store_position("nosferatu", 60_000).await;
     let mut listener = EventStream::open_after(&node, &cursor).await;
     assert_eq!(listener.expect_event("faust").await.position_ms(), 6_000);
     assert_eq!(listener.expect_event("nosferatu").await.position_ms(), 60_000);
-    node.store_heartbeat(&anonymous_heartbeat("sunrise", 7_000, "playing")).await;
+    node.store_position("sunrise", 7_000).await;
     listener.expect_event("sunrise").await;
 
     // The same with the cursor in the query. A listener that is up to date gets no old events.
@@ -97,7 +97,7 @@ async fn reconnected_stream_sends_each_missed_event_once() {
         resumed.expect_event(content).await;
     }
     let mut up_to_date = EventStream::open_after(&node, &resumed.cursor).await;
-    node.store_heartbeat(&anonymous_heartbeat("the golem", 8_000, "playing")).await;
+    node.store_position("the golem", 8_000).await;
     up_to_date.expect_event("the golem").await;
 }
 
@@ -111,7 +111,7 @@ async fn repeated_heartbeat_sends_no_event() {
     for _ in 0..3 {
         node.store_heartbeat(&payload).await;
     }
-    node.store_heartbeat(&anonymous_heartbeat("nosferatu", 5_000, "playing")).await;
+    node.store_position("nosferatu", 5_000).await;
     listener.expect_event("nosferatu").await;
 }
 
@@ -156,12 +156,12 @@ async fn reconnecting_after_too_many_changes_sends_a_reset() {
         received.insert(event.content().to_owned());
     }
     let last = listener.cursor.clone();
-    node.store_heartbeat(&anonymous_heartbeat("one more", 5_000, "playing")).await;
+    node.store_position("one more", 5_000).await;
     for cursor in [&cursor, &last] {
         let mut listener = EventStream::open_after(&node, cursor).await;
         assert_eq!(listener.next().await.expect("an event").kind, "reset");
         // The stream continues normally, but may repeat recent changes.
-        node.store_heartbeat(&anonymous_heartbeat("film 7", 9_000, "playing")).await;
+        node.store_position("film 7", 9_000).await;
         while listener.next().await.expect("the stream goes on").content() != "film 7" {}
         assert!(listener.cursor != *cursor, "the cursor has advanced");
     }
@@ -171,11 +171,11 @@ async fn reconnecting_after_too_many_changes_sends_a_reset() {
 async fn commands_send_events() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let mut listener = EventStream::open(&node, "").await;
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 5_000, "playing")).await;
+    node.store_position("metropolis", 5_000).await;
     assert_eq!(listener.expect_event("metropolis").await.data["watched"], false);
-    node.put("/v1/profiles/ada/watched/metropolis", &[], &json!({ "watched": true })).await;
+    node.put("/v1/profiles/ada/watched/metropolis", &json!({ "watched": true })).await;
     assert_eq!(listener.expect_event("metropolis").await.data["watched"], true);
-    node.put("/v1/profiles/ada/dismissed/metropolis", &[], &json!({})).await;
+    node.put("/v1/profiles/ada/dismissed/metropolis", &json!({})).await;
     assert_eq!(listener.expect_event("metropolis").await.data["dismissed"], true);
     node.delete("/v1/profiles/ada/titles/metropolis").await;
     let expected = json!({
@@ -190,7 +190,7 @@ async fn commands_send_events() {
 async fn mark_of_an_unplayed_title_sends_an_event_without_a_position() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let mut listener = EventStream::open(&node, "").await;
-    node.put("/v1/profiles/ada/watched/metropolis", &[], &json!({ "watched": true })).await;
+    node.put("/v1/profiles/ada/watched/metropolis", &json!({ "watched": true })).await;
     let event = listener.expect_event("metropolis").await.data;
     assert_eq!((event.get("position_ms"), &event["watched"]), (Some(&json!(null)), &json!(true)), "{event}");
     assert!(event.get("erased").is_none(), "{event}");
@@ -201,29 +201,29 @@ async fn foreign_cursor_sends_a_reset_and_invalid_cursor_is_rejected() {
     let (_home, node) = Node::start_in_temp_dir().await;
     // Wait until the event was sent, because a new listener could still receive it.
     let mut before = EventStream::open(&node, "").await;
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 5_000, "playing")).await;
+    node.store_position("metropolis", 5_000).await;
     before.expect_event("metropolis").await;
     let foreign =
         ChangeCursor::new("elsewhere", &VersionVector::default(), &VersionVector::default(), []).encode();
     let mut listener = EventStream::open_after(&node, &foreign).await;
     assert_eq!(listener.next().await.expect("an event").kind, "reset");
-    node.store_heartbeat(&anonymous_heartbeat("nosferatu", 6_000, "playing")).await;
+    node.store_position("nosferatu", 6_000).await;
     listener.expect_event("nosferatu").await;
 
     for cursor in ["nonsense", "AQ", "1234567"] {
         let response = node.get_with_header(EVENTS, "Last-Event-ID", cursor).await;
-        assert_eq!(expect_problem(response, 422, "invalid", cursor).await["field"], "cursor");
+        expect_invalid(response, "cursor", cursor).await;
     }
     let response = node.get(&format!("{EVENTS}?exclude_session=")).await;
-    assert_eq!(expect_problem(response, 422, "invalid", "no session").await["field"], "exclude_session");
+    expect_invalid(response, "exclude_session", "no session").await;
     let response = node.get(&format!("/v1/profiles/{}/events", "p".repeat(129))).await;
-    assert_eq!(expect_problem(response, 422, "invalid", "no profile").await["field"], "profile");
+    expect_invalid(response, "profile", "no profile").await;
 }
 
 #[tokio::test]
 async fn cursor_ahead_of_the_node_is_reported_as_stale_and_misses_nothing() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 5_000, "playing")).await;
+    node.store_position("metropolis", 5_000).await;
     let unknown = [(Origin::from_random(7 << 64), Timestamp::from_u64(9))];
     let ahead =
         ChangeCursor::new("local", &unknown.into_iter().collect(), &VersionVector::default(), []).encode();

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{Node, anonymous_heartbeat, expect_problem, resume_point_path, session_heartbeat};
+use crate::harness::{Node, expect_invalid, resume_point_path, session_heartbeat};
 
 #[tokio::test]
 async fn explain_adds_a_verdict_for_every_session() {
@@ -36,9 +36,9 @@ async fn explain_adds_a_verdict_for_every_session() {
 async fn explain_works_without_a_position() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let path = format!("{}?explain=1", resume_point_path("ada", "metropolis"));
-    let unplayed: Value = node.get(&path).await.json().await.expect("it is JSON");
+    let unplayed = node.get_json(&path).await;
     assert_eq!(unplayed["explanation"]["sessions"], json!([]), "{unplayed}");
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
+    node.store_position("metropolis", 61_000).await;
     let path = format!("{}?explain=please", resume_point_path("ada", "metropolis"));
-    assert_eq!(expect_problem(node.get(&path).await, 422, "invalid", "please").await["field"], "explain");
+    expect_invalid(node.get(&path).await, "explain", "please").await;
 }

@@ -19,7 +19,7 @@ async fn export_contains_all_registers_of_every_title() {
     (payload["duration_ms"], payload["rate"], payload["series"]) =
         (json!(1_000_000), json!(1.5), json!("fritz lang"));
     node.store_heartbeat(&payload).await;
-    node.store_heartbeat(&anonymous_heartbeat("nosferatu", 5_000, "playing")).await;
+    node.store_position("nosferatu", 5_000).await;
     let mut other = title_json("grace", "metropolis");
     (other["position_ms"], other["event"]) = (json!(1_000), json!("playing"));
     node.store_heartbeat(&other).await;
@@ -54,16 +54,16 @@ async fn export_contains_all_registers_of_every_title() {
 }
 
 async fn exported(node: &HttpClient) -> Vec<Value> {
-    lines(&node.get("/v1/profiles/ada/export").await.text().await.expect("it is text"))
+    lines(&node.get_text("/v1/profiles/ada/export").await)
 }
 
 #[tokio::test]
 async fn export_contains_settings_and_tombstones() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let settings = json!({"recording": true, "completed_percent": 80});
-    node.put("/v1/profiles/ada/settings", &[], &settings).await;
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 5_000, "playing")).await;
-    node.store_heartbeat(&anonymous_heartbeat("nosferatu", 5_000, "playing")).await;
+    node.put("/v1/profiles/ada/settings", &settings).await;
+    node.store_position("metropolis", 5_000).await;
+    node.store_position("nosferatu", 5_000).await;
     node.delete("/v1/profiles/ada/titles/metropolis").await;
     let export = exported(&node).await;
     let [profile, metropolis, nosferatu, end] = &export[..] else { panic!("{export:?}") };

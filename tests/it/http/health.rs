@@ -1,9 +1,8 @@
 //! Health checks and status.
 
-use playmark::admin::StatusView;
 use reqwest::StatusCode;
 
-use crate::harness::{HttpClient, Node, anonymous_heartbeat};
+use crate::harness::{HttpClient, Node};
 
 #[tokio::test]
 async fn running_node_is_live_and_ready_and_reports_its_status() {
@@ -13,7 +12,7 @@ async fn running_node_is_live_and_ready_and_reports_its_status() {
         assert_eq!(response.status(), StatusCode::OK, "{path}");
         assert_eq!(response.text().await.expect("it is text"), output);
     }
-    let before = status(&node).await;
+    let before = node.status_view().await;
     assert_eq!(
         (before.name.as_str(), before.region.as_str(), before.cluster.as_str()),
         ("node", "local", "local")
@@ -21,8 +20,8 @@ async fn running_node_is_live_and_ready_and_reports_its_status() {
     assert_eq!((before.vector.len(), before.peers.len(), before.heartbeats_total), (0, 0, 0));
     assert_eq!((before.write_queue.len, before.write_queue.max), (0, playmark::node::INBOX_WRITES_MAX));
 
-    let dot = node.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
-    let after = status(&node).await;
+    let dot = node.store_position("metropolis", 61_000).await;
+    let after = node.status_view().await;
     assert_eq!(after.heartbeats_total, 1);
     assert_ne!(after.digest, before.digest);
     let [entry] = after.vector.as_slice() else { panic!("one origin has written: {after:?}") };
@@ -37,19 +36,15 @@ async fn running_node_is_live_and_ready_and_reports_its_status() {
 #[tokio::test]
 async fn status_command_prints_the_status() {
     let (home, node) = Node::start_in_temp_dir().await;
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
+    node.store_position("metropolis", 61_000).await;
     let published = std::fs::read_to_string(home.path().join("data/http.addr")).expect("it is published");
     assert_eq!(published, format!("{}\n", node.address));
     let player = HttpClient::clone(&node);
     let output = player.run_command(&["status"]).await.expect_success();
-    for word in ["node.local.local", "heartbeats 1 ", &status(&node).await.digest] {
+    for word in ["node.local.local", "heartbeats 1 ", &node.status_view().await.digest] {
         assert!(output.contains(word), "{output}");
     }
     node.kill().await;
     let output = player.run_command(&["status"]).await.expect_failure(1);
     assert!(output.starts_with("playmark: --http 127.0.0.1:") && output.lines().count() == 1, "{output}");
-}
-
-async fn status(node: &Node) -> StatusView {
-    serde_json::from_value(node.status().await).expect("it is a status")
 }

@@ -35,7 +35,7 @@ async fn import(node: &HttpClient, file: &str) -> String {
 
 /// The dots of all registers of the profile `ada`.
 async fn dots(node: &HttpClient) -> Vec<Value> {
-    let export = node.get("/v1/profiles/ada/export").await.text().await.expect("it is text");
+    let export = node.get_text("/v1/profiles/ada/export").await;
     let lines = export.lines().map(|line| serde_json::from_str::<Value>(line).expect("each line is JSON"));
     let registers = lines.flat_map(|line| line["registers"].as_array().cloned().unwrap_or_default());
     registers.map(|register| register["dot"].clone()).collect()
@@ -108,14 +108,14 @@ async fn rejected_rows_are_listed_with_line_and_reason_and_can_be_corrected() {
 async fn export_can_be_imported_under_another_profile() {
     let (home, node) = Node::start_in_temp_dir().await;
     import(&node, &write(&home, "old.csv", TABLE)).await;
-    let export = node.get("/v1/profiles/ada/export").await.text().await.expect("it is text");
+    let export = node.get_text("/v1/profiles/ada/export").await;
     let file = write(&home, "ada.jsonl", &export);
     node.run_command(&["import", &file, "--profile", "eve"]).await.expect_success();
     let path = title_path("resume-points", "eve", "metropolis");
-    let point: Value = node.get(&path).await.json().await.expect("it is JSON");
+    let point = node.get_json(&path).await;
     assert_eq!((&point["position_ms"], &point["stamp"]["time_ms"]), (&json!(2_467_000), &json!(TIME_MS)));
     let path = title_path("resume-points", "eve", "nosferatu");
-    let point: Value = node.get(&path).await.json().await.expect("it is JSON");
+    let point = node.get_json(&path).await;
     assert_eq!(point["watched"], true, "{point}");
 }
 
@@ -160,7 +160,7 @@ async fn interrupted_import_continues() {
     assert!(messages.starts_with("playmark: continuing after "), "{messages}");
     assert!(summary.contains(&format!("{ROWS} rows: ")) && summary.ends_with(" 0 rejected\n"), "{summary}");
     let path = title_path("resume-points", "viewer-79", "film-7999");
-    assert_eq!(node.get(&path).await.json::<Value>().await.expect("it is JSON")["position_ms"], 95_000);
+    assert_eq!(node.get_json(&path).await["position_ms"], 95_000);
 }
 
 #[tokio::test]
@@ -214,10 +214,7 @@ ada,faust,61000,1400000004
             && rejected.contains("only its latest 2 titles"),
         "{rejected}"
     );
-    let history = node.get_profile_path("history").await;
-    let titles: Vec<_> =
-        history["titles"].as_array().expect("a list").iter().map(|it| &it["content"]).collect();
-    assert_eq!(titles, ["faust", "nosferatu"]);
+    assert_eq!(node.history_titles().await, ["faust", "nosferatu"]);
 }
 
 #[tokio::test]

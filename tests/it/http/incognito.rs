@@ -7,11 +7,11 @@ use playmark::{
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 
-use crate::harness::{Node, TokenSigner, claims, expect_problem, session_heartbeat};
+use crate::harness::{Node, TokenSigner, claims, expect_invalid, session_heartbeat};
 
 async fn open(node: &Node, incognito: &Value) -> Response {
     let body = json!({ "profile": "ada", "content": "metropolis", "incognito": incognito });
-    node.post("/v1/sessions", "application/json", body.to_string()).await
+    node.post_json("/v1/sessions", &body).await
 }
 
 #[tokio::test]
@@ -37,8 +37,7 @@ async fn incognito_heartbeats_are_acknowledged_but_not_stored() {
 #[tokio::test]
 async fn incognito_session_starts_at_the_resume_point_without_moving_it() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    node.store_heartbeat(&session_heartbeat(&node.open_session("metropolis").await, 1, 61_000, "playing"))
-        .await;
+    node.store_in_new_session("metropolis", 61_000, "playing").await;
     let tag = node.get_resume_point("metropolis").await.headers()["etag"].clone();
     let opened: Value = open(&node, &json!(true)).await.json().await.expect("it is JSON");
     assert_eq!(opened["resume"]["position_ms"], 61_000);
@@ -73,8 +72,7 @@ async fn renewed_token_stays_incognito() {
 async fn incognito_must_be_a_boolean() {
     let (_home, node) = Node::start_in_temp_dir().await;
     for bad in [json!("yes"), json!(1)] {
-        let refused = expect_problem(open(&node, &bad).await, 422, "invalid", &bad.to_string()).await;
-        assert_eq!(refused["field"], "incognito");
+        expect_invalid(open(&node, &bad).await, "incognito", &bad.to_string()).await;
     }
     for value in [json!(false), json!(null)] {
         let opened: Value = open(&node, &value).await.json().await.expect("it is JSON");

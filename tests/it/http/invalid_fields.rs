@@ -4,7 +4,7 @@ use playmark::playback::{DEVICE_CHARS_MAX, TOKEN_CHARS_MAX};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
-use crate::harness::{Node, anonymous_heartbeat, expect_problem, title_json};
+use crate::harness::{Node, anonymous_heartbeat, expect_invalid, title_json};
 
 #[tokio::test]
 async fn invalid_field_is_named_and_nothing_is_stored() {
@@ -25,7 +25,7 @@ async fn invalid_field_is_named_and_nothing_is_stored() {
     for (field, wrong) in cases {
         let mut heartbeat = anonymous_heartbeat("metropolis", 61_000, "playing");
         heartbeat[field] = wrong;
-        assert_rejected(&node, &heartbeat, field).await;
+        expect_invalid(node.post_heartbeat(&heartbeat).await, field, &heartbeat.to_string()).await;
     }
     node.assert_no_writes("all of them").await;
 }
@@ -36,9 +36,9 @@ async fn missing_or_null_required_field_is_named() {
     for field in ["profile", "content", "position_ms"] {
         let mut heartbeat = anonymous_heartbeat("metropolis", 61_000, "playing");
         heartbeat[field] = Value::Null;
-        assert_rejected(&node, &heartbeat, field).await;
+        expect_invalid(node.post_heartbeat(&heartbeat).await, field, &heartbeat.to_string()).await;
         heartbeat.as_object_mut().expect("an object").remove(field);
-        assert_rejected(&node, &heartbeat, field).await;
+        expect_invalid(node.post_heartbeat(&heartbeat).await, field, &heartbeat.to_string()).await;
     }
     node.assert_no_writes("all of them").await;
 }
@@ -57,9 +57,8 @@ async fn session_with_an_invalid_title_is_rejected() {
     for (field, wrong) in cases {
         let mut body = title_json("ada", "metropolis");
         body[field] = wrong;
-        let response = node.post("/v1/sessions", "application/json", body.to_string()).await;
-        let problem = expect_problem(response, 422, "invalid", &body.to_string()).await;
-        assert_eq!(problem["field"], field, "{body}");
+        let response = node.post_json("/v1/sessions", &body).await;
+        expect_invalid(response, field, &body.to_string()).await;
     }
 }
 
@@ -87,18 +86,12 @@ async fn invalid_query_is_rejected_before_anything_is_stored() {
     let heartbeat = anonymous_heartbeat("metropolis", 61_000, "playing").to_string();
     for query in ["durability=", "durability=forever", "durability=Synced"] {
         let response = node.post(&format!("/v1/heartbeats?{query}"), "text/plain", heartbeat.clone()).await;
-        assert_eq!(expect_problem(response, 422, "invalid", query).await["field"], "durability", "{query}");
+        expect_invalid(response, "durability", query).await;
     }
     node.assert_no_writes("a durability that is none").await;
     let zeros = "0".repeat(32);
     for dot in ["", "7", "nonsense:7", &zeros, &format!("{zeros}:"), &format!("{zeros}:-1")] {
         let response = node.get(&format!("/v1/profiles/ada/resume-points/metropolis?after={dot}")).await;
-        assert_eq!(expect_problem(response, 422, "invalid", dot).await["field"], "after", "{dot}");
+        expect_invalid(response, "after", dot).await;
     }
-}
-
-async fn assert_rejected(node: &Node, heartbeat: &Value, field: &str) {
-    let problem =
-        expect_problem(node.post_heartbeat(heartbeat).await, 422, "invalid", &heartbeat.to_string()).await;
-    assert_eq!(problem["field"], field, "{heartbeat}: {problem}");
 }

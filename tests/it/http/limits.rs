@@ -1,15 +1,12 @@
 //! Rate limits and quotas.
 
-use reqwest::{Client, Response, header};
+use reqwest::{Response, header};
 use serde_json::json;
 use tempfile::TempDir;
 
-use crate::{
-    harness::{
-        HttpClient, Issuer, Node, ServeCommand, ada_claims, anonymous_heartbeat, expect_problem,
-        session_heartbeat, title_json,
-    },
-    wait::with_timeout,
+use crate::harness::{
+    HttpClient, Issuer, Node, ServeCommand, ada_claims, anonymous_heartbeat, expect_problem,
+    session_heartbeat, title_json,
 };
 
 /// The burst, in seconds. At one request per second it runs out before it refills.
@@ -22,12 +19,11 @@ async fn start_with_config(lines: &str) -> (TempDir, Node) {
 }
 
 async fn open(player: &HttpClient, profile: &str, content: &str) -> Response {
-    player.post("/v1/sessions", "application/json", title_json(profile, content).to_string()).await
+    player.post_json("/v1/sessions", &title_json(profile, content)).await
 }
 
 async fn get_forwarded(node: &Node, forwarded_for: &str) -> Response {
-    let request = Client::new().get(format!("http://{}/v1/admin/status", node.address));
-    with_timeout(request.header("x-forwarded-for", forwarded_for).send()).await.expect("it answers")
+    node.get_with_header("/v1/admin/status", "x-forwarded-for", forwarded_for).await
 }
 
 #[tokio::test]
@@ -94,39 +90,31 @@ async fn request_limit_applies_to_each_subject() {
     node.store_heartbeat(&session_heartbeat(&opened, 1, 61_000, "playing")).await;
 }
 
-/// The profile's titles, the latest first.
-async fn titles(node: &HttpClient) -> Vec<String> {
-    let history = node.get_profile_path("history").await;
-    let titles = history["titles"].as_array().expect("a list").iter();
-    titles.map(|title| title["content"].as_str().expect("a text").to_owned()).collect()
-}
-
 #[tokio::test]
 async fn full_profile_forgets_what_is_older_than_its_latest_titles() {
     let (_home, node) = start_with_config("[limits]\ntitles_per_profile = 2\n").await;
     let metropolis = node.open_session("metropolis").await;
     node.store_heartbeat(&session_heartbeat(&metropolis, 1, 610_000, "ended")).await;
-    node.store_heartbeat(&anonymous_heartbeat("nosferatu", 610_000, "playing")).await;
-    assert_eq!(titles(&node).await, ["nosferatu", "metropolis"]);
+    node.store_position("nosferatu", 610_000).await;
+    assert_eq!(node.history_titles().await, ["nosferatu", "metropolis"]);
 
     // A new title keeps its position, whether or not its player has a session.
-    node.store_heartbeat(&anonymous_heartbeat("faust", 610_000, "playing")).await;
-    assert_eq!(titles(&node).await, ["faust", "nosferatu"]);
+    node.store_position("faust", 610_000).await;
+    assert_eq!(node.history_titles().await, ["faust", "nosferatu"]);
     assert_eq!(node.expect_no_position("metropolis").await["watched"], false);
     let greed = node.open_session("greed").await;
     node.store_heartbeat(&session_heartbeat(&greed, 1, 610_000, "playing")).await;
-    assert_eq!(titles(&node).await, ["greed", "faust"]);
+    assert_eq!(node.history_titles().await, ["greed", "faust"]);
 
     // A late report does not bring the title back. Watching it again does.
     let late = node.post_heartbeat(&session_heartbeat(&metropolis, 0, 300_000, "playing")).await;
     expect_problem(late, 410, "erased", "a late report").await;
     let metropolis = node.open_session("metropolis").await;
     node.store_heartbeat(&session_heartbeat(&metropolis, 1, 700_000, "playing")).await;
-    assert_eq!(titles(&node).await, ["metropolis", "greed"]);
-    let position = format!("http://{}/v1/profiles/ada/resume-points/sunrise", node.address);
-    let set = with_timeout(Client::new().put(position).json(&json!({"position_ms": 5_000})).send()).await;
-    assert_eq!(set.expect("it answers").status(), 204);
-    assert_eq!(titles(&node).await, ["sunrise", "metropolis"]);
+    assert_eq!(node.history_titles().await, ["metropolis", "greed"]);
+    let set = node.put("/v1/profiles/ada/resume-points/sunrise", &json!({"position_ms": 5_000})).await;
+    assert_eq!(set.status(), 204);
+    assert_eq!(node.history_titles().await, ["sunrise", "metropolis"]);
 }
 
 #[tokio::test]
@@ -136,6 +124,6 @@ async fn heartbeats_of_a_batch_share_the_title_quota() {
     let many =
         node.post_heartbeat(&json!(films.map(|film| anonymous_heartbeat(film, 5_000, "playing")))).await;
     assert_eq!(many.status(), 200);
-    node.store_heartbeat(&anonymous_heartbeat("greed", 5_000, "playing")).await;
-    assert!(titles(&node).await.len() <= 2);
+    node.store_position("greed", 5_000).await;
+    assert!(node.history_titles().await.len() <= 2);
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use serde_json::{Value, json};
 
-use crate::harness::{HttpClient, Node, anonymous_heartbeat, expect_problem, session_heartbeat};
+use crate::harness::{HttpClient, Node, anonymous_heartbeat, expect_invalid, session_heartbeat};
 
 /// Sends a heartbeat that is newer than all earlier ones, even in the same millisecond.
 async fn play(node: &HttpClient, content: &str, series: Option<&str>, position_ms: u64) {
@@ -74,7 +74,7 @@ async fn continue_watching_groups_a_series_by_its_latest_title() {
     play(&node, "dark/1", Some("dark"), 500_000).await;
     play(&node, "film", None, 500_000).await;
     let body = json!({"profile": "ada", "content": "dark/2", "series": "dark"});
-    let opened = node.post("/v1/sessions", "application/json", body.to_string()).await;
+    let opened = node.post_json("/v1/sessions", &body).await;
     let opened: Value = opened.json().await.expect("it is JSON");
     node.store_heartbeat(&session_heartbeat(&opened, 1, 95_000, "playing")).await;
     assert_eq!(contents(&node.get_profile_path("continue-watching").await), ["dark/2", "film", "dark/1"]);
@@ -124,7 +124,7 @@ async fn invalid_list_parameters_are_named() {
         ("%00/history", "profile"),
     ] {
         let response = node.get(&format!("/v1/profiles/{path}")).await;
-        assert_eq!(expect_problem(response, 422, "invalid", path).await["field"], field, "{path}");
+        expect_invalid(response, field, path).await;
     }
 }
 

@@ -2,13 +2,13 @@
 
 use reqwest::header;
 
-use crate::harness::{Node, anonymous_heartbeat};
+use crate::harness::Node;
 
 #[tokio::test]
 async fn metrics_are_in_the_prometheus_text_format() {
     let (_home, node) = Node::start_in_temp_dir().await;
     for number in 0..3 {
-        node.store_heartbeat(&anonymous_heartbeat(&format!("film {number}"), 61_000, "playing")).await;
+        node.store_position(&format!("film {number}"), 61_000).await;
     }
     node.post("/v1/heartbeats", "application/json", "{").await;
     node.get("/nowhere").await;

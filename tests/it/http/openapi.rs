@@ -92,7 +92,7 @@ async fn sync_items_are_validated_as_documented() {
         }
         let send = async |item: &Value| {
             let body = json!({"profile": "ada", part: [item]});
-            let response = node.post("/v1/sync", "application/json", body.to_string()).await;
+            let response = node.post_json("/v1/sync", &body).await;
             assert_eq!(response.status(), StatusCode::OK, "{body}");
             response.json::<Value>().await.expect("it is JSON")[part][0].clone()
         };
@@ -171,8 +171,8 @@ impl<'a> Operation<'a> {
     async fn send(&self, node: &Node, body: &Value) -> Response {
         let path = self.path.replace("{profile}", "ada").replace("{content}", "metropolis");
         match self.method {
-            "put" => node.put(&path, &[], body).await,
-            "post" => node.post(&path, "application/json", body.to_string()).await,
+            "put" => node.put(&path, body).await,
+            "post" => node.post_json(&path, body).await,
             other => panic!("{other} has no body"),
         }
     }
@@ -194,5 +194,5 @@ fn resolve<'a>(document: &'a Value, schema: &'a Value) -> &'a Value {
 }
 
 async fn document(node: &Node) -> Value {
-    node.get("/openapi.json").await.json().await.expect("it is JSON")
+    node.get_json("/openapi.json").await
 }

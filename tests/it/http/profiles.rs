@@ -5,17 +5,18 @@ use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 
 use crate::harness::{
-    Node, TokenSigner, anonymous_heartbeat, claims, expect_problem, session_heartbeat, title_path,
+    Node, TokenSigner, anonymous_heartbeat, claims, expect_invalid, expect_problem, session_heartbeat,
+    title_path,
 };
 
 const SETTINGS: &str = "/v1/profiles/ada/settings";
 
 async fn settings(node: &Node) -> Value {
-    node.get(SETTINGS).await.json().await.expect("it is JSON")
+    node.get_json(SETTINGS).await
 }
 
 async fn put_settings(node: &Node, body: Value) -> Response {
-    let response = node.put(SETTINGS, &[], &body).await;
+    let response = node.put(SETTINGS, &body).await;
     assert_eq!(response.status(), StatusCode::OK, "{body}");
     assert_eq!(response.headers()["playmark-durability"], "synced");
     assert!(response.headers().contains_key("playmark-dot"));
@@ -80,8 +81,7 @@ async fn paused_recording_acknowledges_heartbeats_without_storing_them() {
     let point = node.resume_point("metropolis").await;
     assert_eq!((&point["position_ms"], &point["plays"]), (&json!(61_000), &json!(0)));
     // Commands are stored even if recording is paused.
-    let marked =
-        node.put(&title_path("watched", "ada", "metropolis"), &[], &json!({ "watched": true })).await;
+    let marked = node.put(&title_path("watched", "ada", "metropolis"), &json!({ "watched": true })).await;
     assert_eq!(marked.status(), StatusCode::NO_CONTENT);
     assert_eq!(node.resume_point("metropolis").await["watched"], true);
     put_settings(&node, json!({ "recording": true })).await;
@@ -98,8 +98,8 @@ async fn out_of_range_settings_are_rejected() {
         (json!({ "completed_percent": 101 }), "completed_percent"),
     ];
     for (body, field) in cases {
-        let refused = node.put(SETTINGS, &[], &body).await;
-        assert_eq!(expect_problem(refused, 422, "invalid", &body.to_string()).await["field"], field);
+        let refused = node.put(SETTINGS, &body).await;
+        expect_invalid(refused, field, &body.to_string()).await;
     }
     node.assert_no_writes("all of them").await;
 }
@@ -109,7 +109,7 @@ async fn erased_profile_keeps_only_its_settings() {
     let (home, node) = Node::start_in_temp_dir().await;
     let opened = node.open_session("metropolis").await;
     node.store_heartbeat(&session_heartbeat(&opened, 1, 61_000, "playing")).await;
-    node.put(&title_path("watched", "ada", "nosferatu"), &[], &json!({ "watched": true })).await;
+    node.put(&title_path("watched", "ada", "nosferatu"), &json!({ "watched": true })).await;
     put_settings(&node, json!({ "completed_percent": 80 })).await;
     // A position one hour ahead of the node's clock, above the profile's tombstone.
     let hour_ms = 3_600_000;
@@ -127,7 +127,7 @@ async fn erased_profile_keeps_only_its_settings() {
         let erased = node.expect_no_position(content).await;
         assert_eq!((&erased["watched"], &erased["plays"]), (&json!(false), &json!(0)), "{content}");
     }
-    let history: Value = node.get("/v1/profiles/ada/history").await.json().await.expect("it is JSON");
+    let history = node.get_json("/v1/profiles/ada/history").await;
     assert_eq!(history["titles"], json!([]));
     assert_eq!(settings(&node).await["completed_percent"], 80);
     for (token, seq) in [(&opened, 2), (&ahead, 2)] {
@@ -139,15 +139,12 @@ async fn erased_profile_keeps_only_its_settings() {
         )
         .await;
     }
-    let other_profile: Value =
-        node.get(&title_path("resume-points", "eve", "metropolis")).await.json().await.expect("JSON");
+    let other_profile = node.get_json(&title_path("resume-points", "eve", "metropolis")).await;
     assert_eq!(other_profile["position_ms"], 77_000);
-    let erasure_status: Value =
-        node.get(&format!("/v1/erasures/{erasure}")).await.json().await.expect("it is JSON");
+    let erasure_status = node.get_json(&format!("/v1/erasures/{erasure}")).await;
     assert_eq!(erasure_status["complete"], true, "{erasure_status}");
 
-    node.store_heartbeat(&session_heartbeat(&node.open_session("metropolis").await, 1, 5_000, "playing"))
-        .await;
+    node.store_in_new_session("metropolis", 5_000, "playing").await;
     assert_eq!(node.position("metropolis").await, Some(5_000));
     assert_ne!(erase(&node).await, erasure);
     node.expect_no_position("metropolis").await;

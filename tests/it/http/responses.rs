@@ -3,7 +3,9 @@
 use reqwest::{StatusCode, header};
 use serde_json::{Value, json};
 
-use crate::harness::{Node, anonymous_heartbeat, resume_point_path, session_heartbeat};
+use crate::harness::{Node, resume_point_path, session_heartbeat};
+
+const RESUME_POINT: &str = "/v1/profiles/ada/resume-points/metropolis";
 
 #[tokio::test]
 async fn resume_point_has_a_token_and_an_etag_that_changes_with_it() {
@@ -18,7 +20,7 @@ async fn resume_point_has_a_token_and_an_etag_that_changes_with_it() {
     assert!(point["token"].is_string() && point["anchor_ms"].is_u64());
 
     for tags in [tag.clone(), format!("W/{tag}"), format!("\"other\", {tag}"), "*".to_owned()] {
-        let not_modified = node.get_resume_point_if_changed("metropolis", &tags).await;
+        let not_modified = node.get_with_header(RESUME_POINT, "If-None-Match", &tags).await;
         assert_eq!(not_modified.status(), StatusCode::NOT_MODIFIED, "{tags}");
         assert_eq!(not_modified.headers()[header::ETAG], tag.as_str(), "{tags}");
         let has_token = not_modified.headers().keys().any(|name| name.as_str().contains("token"));
@@ -28,9 +30,12 @@ async fn resume_point_has_a_token_and_an_etag_that_changes_with_it() {
     // After a 304 the client keeps its token.
     node.store_heartbeat(&session_heartbeat(&point, 1, 61_500, "playing")).await;
     assert_eq!(node.position("metropolis").await, Some(61_500));
-    assert_eq!(node.get_resume_point_if_changed("metropolis", "\"other\"").await.status(), StatusCode::OK);
+    assert_eq!(
+        node.get_with_header(RESUME_POINT, "If-None-Match", "\"other\"").await.status(),
+        StatusCode::OK
+    );
     node.store_heartbeat(&session_heartbeat(&opened, 2, 62_000, "playing")).await;
-    let changed = node.get_resume_point_if_changed("metropolis", &tag).await;
+    let changed = node.get_with_header(RESUME_POINT, "If-None-Match", &tag).await;
     assert_eq!(changed.status(), StatusCode::OK);
     assert_ne!(changed.headers()[header::ETAG], tag.as_str());
 }
@@ -62,11 +67,11 @@ async fn title_without_a_position_has_a_resume_point_with_an_etag() {
     });
     assert_eq!(point, expected);
 
-    let not_modified = node.get_resume_point_if_changed("metropolis", &tag).await;
+    let not_modified = node.get_with_header(RESUME_POINT, "If-None-Match", &tag).await;
     assert_eq!(not_modified.status(), StatusCode::NOT_MODIFIED);
     assert_eq!(not_modified.headers()[header::ETAG], tag.as_str());
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
-    let played = node.get_resume_point_if_changed("metropolis", &tag).await;
+    node.store_position("metropolis", 61_000).await;
+    let played = node.get_with_header(RESUME_POINT, "If-None-Match", &tag).await;
     assert_eq!(played.status(), StatusCode::OK);
     assert_eq!(played.json::<Value>().await.expect("it is JSON")["position_ms"], 61_000);
 }
@@ -126,7 +131,7 @@ async fn acknowledgement_has_its_durability_and_the_heartbeat_interval() {
 #[tokio::test]
 async fn read_waits_for_the_requested_write_or_is_marked_as_stale() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    let dot = node.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
+    let dot = node.store_position("metropolis", 61_000).await;
     let read_after = async |content: &str, dot: &str| {
         let response = node.get(&format!("{}?after={dot}", resume_point_path("ada", content))).await;
         (response.status().as_u16(), response.json::<Value>().await.expect("it is JSON"))

@@ -3,7 +3,7 @@
 use reqwest::{StatusCode, header};
 use serde_json::json;
 
-use crate::harness::{HttpClient, Node, anonymous_heartbeat};
+use crate::harness::{HttpClient, Node};
 
 const CONTINUE_WATCHING: &str = "/v1/profiles/ada/continue-watching?limit=1";
 const HISTORY: &str = "/v1/profiles/ada/history";
@@ -22,7 +22,7 @@ async fn tag(node: &HttpClient, path: &str) -> String {
 #[tokio::test]
 async fn matching_etag_returns_304_until_the_response_changes() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
+    node.store_position("metropolis", 61_000).await;
     for path in [CONTINUE_WATCHING, HISTORY, RESUME_POINT, SETTINGS] {
         let before = tag(&node, path).await;
         for tags in [before.clone(), format!("\"other\", W/{before}"), "*".to_owned()] {
@@ -38,22 +38,22 @@ async fn matching_etag_returns_304_until_the_response_changes() {
             "{path}"
         );
 
-        node.store_heartbeat(&anonymous_heartbeat("metropolis", 99_000, "playing")).await;
-        node.put(SETTINGS, &[], &json!({ "completed_percent": 80 })).await;
+        node.store_position("metropolis", 99_000).await;
+        node.put(SETTINGS, &json!({ "completed_percent": 80 })).await;
         let changed = node.get_with_header(path, "If-None-Match", &before).await;
         assert_eq!(changed.status(), StatusCode::OK, "{path}");
         assert_ne!(changed.headers()[header::ETAG], before.as_str(), "{path}");
-        node.put(SETTINGS, &[], &json!({})).await;
+        node.put(SETTINGS, &json!({})).await;
     }
 }
 
 #[tokio::test]
 async fn changes_of_other_titles_keep_the_etag() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 610_000, "playing")).await;
+    node.store_position("metropolis", 610_000).await;
     let tags = [tag(&node, RESUME_POINT).await, tag(&node, SETTINGS).await];
     let list_tag = tag(&node, CONTINUE_WATCHING).await;
-    node.store_heartbeat(&anonymous_heartbeat("nosferatu", 500_000, "playing")).await;
+    node.store_position("nosferatu", 500_000).await;
     for (path, tag) in [RESUME_POINT, SETTINGS].into_iter().zip(&tags) {
         let not_modified = node.get_with_header(path, "If-None-Match", tag).await;
         assert_eq!(not_modified.status(), StatusCode::NOT_MODIFIED, "{path}");

@@ -3,14 +3,11 @@
 use std::net::SocketAddr;
 
 use playmark::{
-    node::{self, Clock, GcOptions, Handle},
+    node::{self, Handle},
     playback::{Policy, TokenKeys},
     routes,
     server::{self, AppState, Connections, RequestGuard},
-    store::{RocksOptions, TITLE_CACHE_BYTES},
-    transport::NodeName,
 };
-use reqwest::Client;
 use tempfile::TempDir;
 use tokio::{
     io::AsyncWriteExt,
@@ -20,7 +17,7 @@ use tokio::{
 };
 
 use crate::{
-    harness::{anonymous_heartbeat, expect_problem, resume_point_path},
+    harness::{HttpClient, anonymous_heartbeat, expect_problem, resume_point_path, start_in_process},
     wait::{wait_until, with_timeout},
 };
 
@@ -41,18 +38,7 @@ impl InProcessNode {
 
     async fn start_with_streams(connections: usize, streams: usize) -> Self {
         let home = TempDir::new().expect("a directory can be made");
-        let options = node::Options {
-            name: NodeName::new("node", "local".parse().expect("a region"), "local").expect("a name"),
-            store: home.path().join("store"),
-            members: home.path().join("members"),
-            erasures: None,
-            reserve_bytes: 0,
-            title_cache_bytes: TITLE_CACHE_BYTES,
-            rocks: RocksOptions::default(),
-            replication: None,
-            gc: GcOptions::default(),
-        };
-        let node = node::Node::start(options, Clock::start()).expect("the directory is new");
+        let node = start_in_process(&home);
         let handle = node.handle();
         let keys = TokenKeys::new(&[7; 32]).expect("it is long enough");
         let mut app = AppState::new(handle.clone(), keys, Policy::default(), RequestGuard::default());
@@ -69,46 +55,31 @@ impl InProcessNode {
         Self { _home: home, node, handle, address, stop, server }
     }
 
-    async fn get(&self, path: &str) -> reqwest::Response {
-        with_timeout(Client::new().get(format!("http://{}{path}", self.address)).send())
-            .await
-            .expect("it answers")
-    }
-
-    async fn post_heartbeat(&self) -> reqwest::Response {
-        let request = Client::new().post(format!("http://{}/v1/heartbeats", self.address));
-        let request = request.json(&anonymous_heartbeat("metropolis", 61_000, "playing"));
-        with_timeout(request.send()).await.expect("it answers")
+    /// A client with a new connection.
+    fn client(&self) -> HttpClient {
+        HttpClient::new(self.address)
     }
 }
 
 #[tokio::test]
 async fn node_shutting_down_stays_live_and_readable_but_rejects_writes() {
     let fixture = InProcessNode::start(64).await;
-    assert!(fixture.post_heartbeat().await.status().is_success());
-    assert!(fixture.get("/readyz").await.status().is_success());
+    fixture.client().store_position("metropolis", 61_000).await;
+    assert!(fixture.client().get("/readyz").await.status().is_success());
     fixture.handle.stop_accepting();
-    expect_problem(fixture.get("/readyz").await, 503, "unavailable", "readiness").await;
-    assert!(fixture.get("/healthz").await.status().is_success());
-    let point: serde_json::Value =
-        fixture.get(&resume_point_path("ada", "metropolis")).await.json().await.expect("it is JSON");
+    expect_problem(fixture.client().get("/readyz").await, 503, "unavailable", "readiness").await;
+    assert!(fixture.client().get("/healthz").await.status().is_success());
+    let point = fixture.client().get_json(&resume_point_path("ada", "metropolis")).await;
     assert_eq!(point["position_ms"], 61_000, "reads do not need the driver");
 
+    let client = fixture.client();
     with_timeout(fixture.node.shut_down()).await.expect("the store is sound");
-    let (handle, address) = (fixture.handle, fixture.address);
-    let client = Client::new();
-    let url = |path: &str| format!("http://{address}{path}");
-    let heartbeat =
-        client.post(url("/v1/heartbeats")).json(&anonymous_heartbeat("metropolis", 99_000, "playing")).send();
-    expect_problem(with_timeout(heartbeat).await.expect("it answers"), 503, "unavailable", "a heartbeat")
-        .await;
-    let status = with_timeout(client.get(url("/v1/admin/status")).send()).await.expect("it answers");
-    assert!(status.status().is_success(), "operators can read the status");
-    let point = with_timeout(client.get(url(&resume_point_path("ada", "metropolis"))).send())
-        .await
-        .expect("it answers");
+    let heartbeat = client.post_heartbeat(&anonymous_heartbeat("metropolis", 99_000, "playing")).await;
+    expect_problem(heartbeat, 503, "unavailable", "a heartbeat").await;
+    assert!(client.get("/v1/admin/status").await.status().is_success(), "operators can read the status");
+    let point = client.get_resume_point("metropolis").await;
     expect_problem(point, 503, "unavailable", "a read after the store was closed").await;
-    assert!(!handle.is_ready());
+    assert!(!fixture.handle.is_ready());
     drop(fixture.stop);
     with_timeout(fixture.server).await.expect("it ends in order");
 }
@@ -117,12 +88,12 @@ async fn node_shutting_down_stays_live_and_readable_but_rejects_writes() {
 async fn stream_over_the_limit_is_rejected_until_another_ends() {
     let fixture = InProcessNode::start_with_streams(64, 1).await;
     let path = "/v1/profiles/ada/events";
-    let first = fixture.get(path).await;
+    let first = fixture.client().get(path).await;
     assert!(first.status().is_success());
-    expect_problem(fixture.get(path).await, 503, "unavailable", "a second stream").await;
-    assert!(fixture.get("/readyz").await.status().is_success());
+    expect_problem(fixture.client().get(path).await, 503, "unavailable", "a second stream").await;
+    assert!(fixture.client().get("/readyz").await.status().is_success());
     drop(first);
-    wait_until(async || fixture.get(path).await.status().is_success()).await;
+    wait_until(async || fixture.client().get(path).await.status().is_success()).await;
 }
 
 #[tokio::test]
@@ -138,11 +109,11 @@ async fn health_checks_succeed_at_the_connection_limit() {
             clients.push(client);
         }
         for path in ["/healthz", "/readyz", "/metrics"] {
-            assert_eq!(fixture.get(path).await.status(), 200, "{path} beside {partial_request:.20}");
+            assert_eq!(fixture.client().get(path).await.status(), 200, "{path} beside {partial_request:.20}");
         }
         drop(clients);
     }
-    let metrics = fixture.get("/metrics").await.text().await.expect("it is text");
+    let metrics = fixture.client().get_text("/metrics").await;
     let closed = "playmark_connections_closed_total{reason=\"server-limit\"} ";
     let closed = metrics.lines().find_map(|line| line.strip_prefix(closed)).expect("a metric");
     assert_ne!(closed, "0", "the limit was never reached");

@@ -10,8 +10,8 @@ use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 
 use crate::harness::{
-    Authority, HttpClient, Node, TokenSigner, anonymous_heartbeat, claims, expect_problem, parse_problem,
-    session_heartbeat, title_path,
+    Authority, HttpClient, Node, TokenSigner, anonymous_heartbeat, claims, expect_invalid, expect_problem,
+    parse_problem, session_heartbeat, title_path,
 };
 
 const FILM: &str = "metropolis";
@@ -21,7 +21,7 @@ const HOUR_MS: u64 = 3_600_000;
 const PHONE: &str = "0f8fad5b-d9cb-469f-a165-70867728950e";
 
 async fn post_sync(node: &HttpClient, body: &Value) -> Response {
-    node.post("/v1/sync", "application/json", body.to_string()).await
+    node.post_json("/v1/sync", body).await
 }
 
 /// Sends a sync request for `ada`, and returns the response.
@@ -122,10 +122,7 @@ async fn marks_made_together_keep_the_order_of_the_request() {
     let tokens = sync(&node, json!({ "sessions": sessions })).await;
     let command = |number: usize| json!({"token": tokens["sessions"][number]["token"], "seq": 1, "elapsed_ms": 0, "watched": true});
     sync(&node, json!({"commands": (0..12).map(command).collect::<Vec<_>>()})).await;
-    let history = node.get_profile_path("history").await;
-    let titles = history["titles"].as_array().expect("a list").iter();
-    let titles: Vec<_> = titles.map(|title| title["content"].as_str().expect("a text")).collect();
-    assert_eq!(titles, episodes.iter().rev().collect::<Vec<_>>());
+    assert_eq!(node.history_titles().await, episodes.into_iter().rev().collect::<Vec<_>>());
 }
 
 #[tokio::test]
@@ -200,7 +197,7 @@ async fn offline_command_loses_to_a_later_command() {
     assert_eq!(send_watched(true).await["commands"][0]["result"], "stored");
     assert_eq!(node.resume_point(FILM).await["watched"], true);
     let path = title_path("watched", "ada", FILM);
-    let response = node.put(&path, &[], &json!({"watched": false})).await;
+    let response = node.put(&path, &json!({"watched": false})).await;
     assert_eq!(response.status(), StatusCode::NO_CONTENT);
     assert_eq!(
         send_watched(true).await["commands"][0]["result"],
@@ -212,7 +209,7 @@ async fn offline_command_loses_to_a_later_command() {
     let dismissed = json!({"token": token, "seq": 3, "elapsed_ms": HOUR_MS, "dismissed": true});
     sync(&node, json!({ "commands": [dismissed] })).await;
     assert_eq!(node.resume_point(FILM).await["dismissed"], true);
-    node.store_heartbeat(&session_heartbeat(&node.open_session(FILM).await, 1, 620_000, "playing")).await;
+    node.store_in_new_session(FILM, 620_000, "playing").await;
     sync(&node, json!({ "commands": [dismissed] })).await;
     assert_eq!(node.resume_point(FILM).await["dismissed"], false);
 }
@@ -299,11 +296,7 @@ async fn invalid_sync_is_rejected_before_anything_is_stored() {
         let mut body = json!({"profile": "ada", "heartbeats": good});
         body[field] = wrong;
         let of = body.to_string();
-        assert_eq!(
-            expect_problem(post_sync(&node, &body).await, 422, "invalid", &of).await["field"],
-            field,
-            "{of}"
-        );
+        expect_invalid(post_sync(&node, &body).await, field, &of).await;
     }
     for (list, max) in [("sessions", 64), ("commands", 64), ("heartbeats", 512)] {
         let body = json!({"profile": "ada", list: vec![json!({}); max + 1]});
@@ -337,18 +330,18 @@ async fn response_has_the_durability_that_was_reached() {
         // There is no peer to replicate to.
         ("?durability=replicated", "synced"),
     ] {
-        let response = node.post(&format!("/v1/sync{query}"), "application/json", body.to_string()).await;
+        let response = node.post_json(&format!("/v1/sync{query}"), &body).await;
         assert_eq!(response.status(), StatusCode::OK, "{query}");
         assert_eq!(response.headers()["playmark-durability"], durability, "{query}");
     }
-    let response = node.post("/v1/sync?durability=forever", "application/json", body.to_string()).await;
-    assert_eq!(expect_problem(response, 422, "invalid", "no durability").await["field"], "durability");
+    let response = node.post_json("/v1/sync?durability=forever", &body).await;
+    expect_invalid(response, "durability", "no durability").await;
 }
 
 #[tokio::test]
 async fn cursor_returns_later_changes_including_those_of_the_request() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    node.store_heartbeat(&anonymous_heartbeat("nosferatu", 5_000, "playing")).await;
+    node.store_position("nosferatu", 5_000).await;
     let mut others = anonymous_heartbeat("faust", 5_000, "playing");
     others["profile"] = json!("eve");
     node.store_heartbeat(&others).await;
@@ -381,7 +374,7 @@ async fn first_sync_returns_every_title() {
         node.post("/v1/heartbeats", "application/x-ndjson", lines.join("\n")).await;
     }
     // Written last, so later pages would not cover them.
-    node.put("/v1/profiles/ada/settings", &[], &json!({"recording": true})).await;
+    node.put("/v1/profiles/ada/settings", &json!({"recording": true})).await;
     let first = sync(&node, json!({"cursor": ""})).await;
     assert_eq!(contents(&first).into_iter().collect::<BTreeSet<_>>().len(), 300);
     assert_eq!(sync(&node, json!({"cursor": first["cursor"]})).await["changes"], json!([]));

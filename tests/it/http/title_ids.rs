@@ -3,7 +3,7 @@
 use reqwest::StatusCode;
 use serde_json::Value;
 
-use crate::harness::{Node, expect_problem, resume_point_path, title_json};
+use crate::harness::{Node, expect_invalid, expect_problem, resume_point_path, title_json};
 
 async fn store_position(node: &Node, profile: &str, content: &str, position_ms: u64) {
     let mut heartbeat = title_json(profile, content);
@@ -58,7 +58,7 @@ async fn path_with_an_invalid_id_is_rejected() {
         } else {
             resume_point_path(id, "metropolis")
         };
-        assert_eq!(expect_problem(node.get(&path).await, 422, "invalid", &path).await["field"], *field);
+        expect_invalid(node.get(&path).await, field, &path).await;
     }
     for path in ["/v1/profiles/ada/resume-points/%FF", "/v1/profiles/ada/resume-points/a%00b"] {
         expect_problem(node.get(path).await, 422, "invalid", path).await;

@@ -8,7 +8,7 @@ use playmark::{
 use reqwest::{StatusCode, header};
 use serde_json::{Value, json};
 
-use crate::harness::{Node, TokenSigner, claims, days_ms, expect_problem, session_heartbeat};
+use crate::harness::{Node, TokenSigner, claims, days_ms, expect_invalid, expect_problem, session_heartbeat};
 
 /// A heartbeat with this token.
 fn heartbeat_with_token(token: &str, elapsed_ms: u64) -> Value {
@@ -86,8 +86,7 @@ async fn heartbeat_fields_must_match_the_token() {
     for (field, other) in [("profile", "eve"), ("content", "nosferatu"), ("session", "another")] {
         let mut heartbeat = session_heartbeat(&opened, 1, 61_000, "playing");
         heartbeat[field] = json!(other);
-        let problem = expect_problem(node.post_heartbeat(&heartbeat).await, 422, "invalid", field).await;
-        assert_eq!(problem["field"], field);
+        expect_invalid(node.post_heartbeat(&heartbeat).await, field, field).await;
     }
     node.assert_no_writes("contradictions").await;
     let mut heartbeat = session_heartbeat(&opened, 1, 61_000, "playing");

@@ -58,12 +58,7 @@ async fn recording_that_grows_is_not_completed() {
 async fn live_stream_never_ends() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let opened = json!({"profile": "ada", "content": "metropolis", "live": true});
-    let opened: Value = node
-        .post("/v1/sessions", "application/json", opened.to_string())
-        .await
-        .json()
-        .await
-        .expect("it is JSON");
+    let opened: Value = node.post_json("/v1/sessions", &opened).await.json().await.expect("it is JSON");
     let ended = json!({"token": opened["token"], "position_ms": 3_600_000, "duration_ms": 3_600_000, "event": "ended"});
     node.post_heartbeat(&ended).await;
     let point = node.resume_point("metropolis").await;
@@ -133,7 +128,7 @@ async fn next_episode_follows_in_continue_watching() {
 #[tokio::test]
 async fn next_episode_follows_one_that_was_marked_as_watched() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    let mark = async |content, body| node.put(&title_path("watched", "ada", content), &[], &body).await;
+    let mark = async |content, body| node.put(&title_path("watched", "ada", content), &body).await;
     mark("e3", json!({ "watched": true, "next": "e4" })).await;
     let row = node.get_profile_path("continue-watching").await;
     assert_eq!(

@@ -191,7 +191,7 @@ async fn soft_limit_of_open_files_is_raised() {
     let home = TempDir::new().expect("a directory can be made");
     let limited = ["sh", "-c", "ulimit -Hn 20000; ulimit -Sn 1024; exec \"$@\"", "sh"];
     let node = ServeCommand::new(home.path()).run_under(&limited).start().await;
-    let metrics = node.get("/metrics").await.text().await.expect("it is text");
+    let metrics = node.get_text("/metrics").await;
     assert!(
         metrics.contains(&format!("playmark_connections_max {}\n", playmark::server::CONNECTIONS_MAX)),
         "{metrics}"

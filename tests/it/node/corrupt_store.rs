@@ -2,20 +2,15 @@
 
 use std::fs;
 
-use playmark::admin::StatusView;
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::{
-    harness::{Node, ServeCommand, anonymous_heartbeat, corrupt_log, corrupt_table, resume_point_path},
+    harness::{Node, ServeCommand, corrupt_log, corrupt_table, resume_point_path},
     wait::wait_for,
 };
 
 const VIEWERS: usize = 300;
-
-async fn status(node: &Node) -> StatusView {
-    serde_json::from_value(node.status().await).expect("it is a status")
-}
 
 #[tokio::test]
 async fn single_node_with_a_corrupt_table_serves_the_rest_and_reports_damage() {
@@ -34,10 +29,10 @@ async fn single_node_with_a_corrupt_table_serves_the_rest_and_reports_damage() {
     corrupt_table(&serve.store());
 
     let node = serve.start().await;
-    let damage = wait_for(async || status(&node).await.damage).await;
+    let damage = wait_for(async || node.status_view().await.damage).await;
     assert!(damage.contains("restore a backup"), "{damage}");
     node.wait_until_ready().await;
-    let ready = node.get("/readyz").await.text().await.expect("it is text");
+    let ready = node.get_text("/readyz").await;
     assert!(ready.contains("damaged"), "{ready}");
     let mut readable = 0;
     for viewer in 0..VIEWERS {
@@ -51,12 +46,12 @@ async fn single_node_with_a_corrupt_table_serves_the_rest_and_reports_damage() {
     node.kill().await;
     let node = serve.start().await;
     assert!(
-        status(&node).await.damage.is_some(),
+        node.status_view().await.damage.is_some(),
         "the status reports it until an operator has removed the damaged store"
     );
     fs::remove_dir_all(serve.store().with_extension("damaged")).expect("it is there");
     node.kill().await;
-    assert_eq!(status(&serve.start().await).await.damage, None);
+    assert_eq!(serve.start().await.status_view().await.damage, None);
 }
 
 #[tokio::test]
@@ -65,16 +60,16 @@ async fn single_node_reports_damage_after_losing_the_end_of_its_log() {
     let serve = ServeCommand::new(home.path());
     let node = serve.start().await;
     for position in 1..100 {
-        node.store_heartbeat(&anonymous_heartbeat("film", position * 1_000, "playing")).await;
+        node.store_position("film", position * 1_000).await;
     }
     node.kill().await;
     let node = serve.start().await;
-    assert_eq!(status(&node).await.damage, None, "a process that is killed loses nothing");
+    assert_eq!(node.status_view().await.damage, None, "a process that is killed loses nothing");
     for position in 100..200 {
-        node.store_heartbeat(&anonymous_heartbeat("film", position * 1_000, "playing")).await;
+        node.store_position("film", position * 1_000).await;
     }
     node.kill().await;
     corrupt_log(&serve.store());
-    let damage = status(&serve.start().await).await.damage.expect("the log had an end");
+    let damage = serve.start().await.status_view().await.damage.expect("the log had an end");
     assert!(damage.contains("write-ahead log"), "{damage}");
 }

@@ -6,7 +6,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 use crate::{
-    harness::{Node, ServeCommand, anonymous_heartbeat, playmark_in, session_heartbeat},
+    harness::{Node, ServeCommand, playmark_in, session_heartbeat},
     store::disk::Disk,
     wait::with_timeout,
 };
@@ -17,12 +17,12 @@ const STATUS_CALLS: u64 = 8;
 #[tokio::test]
 async fn data_directory_in_use_is_rejected_until_the_other_node_exits() {
     let (home, node) = Node::start_in_temp_dir().await;
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
+    node.store_position("metropolis", 61_000).await;
     let serve = ServeCommand::new(home.path());
     expect_rejected(&serve, 1, "another process has it open").await;
     let published = fs::read_to_string(home.path().join("data/http.addr")).expect("it is published");
     assert_eq!(published.trim(), node.address.to_string(), "it is still the address of the first node");
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 99_000, "playing")).await;
+    node.store_position("metropolis", 99_000).await;
     node.kill().await;
     assert_eq!(serve.start().await.position("metropolis").await, Some(99_000));
 }
@@ -30,7 +30,7 @@ async fn data_directory_in_use_is_rejected_until_the_other_node_exits() {
 #[tokio::test]
 async fn data_directory_of_another_format_is_rejected_and_left_unchanged() {
     let (home, node) = Node::start_in_temp_dir().await;
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
+    node.store_position("metropolis", 61_000).await;
     node.kill().await;
     let format = home.path().join("data/store/FORMAT");
     let original = fs::read_to_string(&format).expect("every store has one");
@@ -58,7 +58,7 @@ async fn file_as_data_directory_is_rejected() {
 #[tokio::test]
 async fn start_on_a_full_disk_exits_with_a_code_that_triggers_a_restart() {
     let (home, node) = Node::start_in_temp_dir().await;
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
+    node.store_position("metropolis", 61_000).await;
     node.kill().await;
     let serve = ServeCommand::new(home.path());
     // Limits files to 512 bytes.

@@ -85,7 +85,7 @@ async fn invalid_file_is_reported_until_it_is_fixed() {
         (!errors.is_empty()).then_some(errors)
     });
     assert!(errors.await[0].as_str().expect("a text").contains("cluster.secret"), "it names the file");
-    let metrics = node.get("/metrics").await.text().await.expect("it is text");
+    let metrics = node.get_text("/metrics").await;
     assert!(metrics.contains("playmark_reload_errors 1\n"), "{metrics}");
     let output = node.run_command(&["status"]).await.expect_success();
     assert!(output.contains("would not start again"), "{output}");

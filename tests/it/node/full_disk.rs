@@ -22,7 +22,7 @@ async fn node_with_a_full_disk_still_reads_and_erases_and_recovers_later() {
     let mount = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c", MOUNT_256_MB];
     let mount = [&mount[..], &[data.to_str().expect("temporary directories have plain names")]].concat();
     let node = ServeCommand::with_config(home.path(), "disk_reserve_mb = 64").run_under(&mount).start().await;
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
+    node.store_position("metropolis", 61_000).await;
     let before = node.status().await;
 
     // The file system as the process sees it.
@@ -43,7 +43,7 @@ async fn node_with_a_full_disk_still_reads_and_erases_and_recovers_later() {
 
     fs::remove_file(&ballast).expect("it is there");
     wait_until(async || node.status().await["disk_full"] == false).await;
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 99_000, "playing")).await;
+    node.store_position("metropolis", 99_000).await;
     assert_eq!(node.position("metropolis").await, Some(99_000));
     assert_eq!(node.status().await["origin"], before["origin"], "it is the same incarnation");
 }

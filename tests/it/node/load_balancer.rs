@@ -224,7 +224,7 @@ async fn operations_cost_no_request_and_no_position() {
 
     for (content, position) in players.stop().await {
         for member in [&eu, &us, &ap] {
-            wait_until(async || member.node.position(&content).await == Some(position)).await;
+            member.node.wait_until_position(&content, position).await;
         }
     }
 }

@@ -3,9 +3,7 @@
 use tempfile::TempDir;
 
 use crate::{
-    harness::{
-        FaultInjection, HttpClient, Node, RawConnection, ServeCommand, anonymous_heartbeat, raw_request,
-    },
+    harness::{FaultInjection, HttpClient, Node, RawConnection, ServeCommand, raw_request},
     wait::{wait_until, with_timeout},
 };
 
@@ -23,7 +21,7 @@ async fn node_serves_requests_and_exits_if_its_log_has_no_reader() {
     for _ in 0..REQUESTS {
         assert!(with_timeout(node.get("/v1/profiles/ada/history")).await.status().is_success());
     }
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
+    node.store_position("metropolis", 61_000).await;
     node.signal("TERM").await;
     node.wait_until_exited().await;
 }
@@ -37,7 +35,7 @@ async fn node_without_file_descriptors_serves_open_connections_and_accepts_later
     let (start, end) = request.split_at(5);
     open.send(start).await;
     wait_until(async || {
-        let metrics = node.get("/metrics").await.text().await.expect("it is text");
+        let metrics = node.get_text("/metrics").await;
         metrics.lines().any(|line| line.starts_with("playmark_connections 2"))
     })
     .await;

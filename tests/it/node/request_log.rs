@@ -64,7 +64,7 @@ async fn errors_of_a_request_are_logged_with_its_id() {
     let home = TempDir::new().expect("a directory can be made");
     let serve = ServeCommand::new(home.path());
     let node = serve.start().await;
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
+    node.store_position("metropolis", 61_000).await;
     node.kill().await;
     // Opening the store flushes the log to a table, which the next node has not read yet.
     serve.start().await.kill().await;

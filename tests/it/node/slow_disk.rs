@@ -16,7 +16,7 @@ async fn node_accepts_heartbeats_and_reports_the_stall_if_syncs_are_slow() {
     let mut position_ms = 0;
     wait_until(async || {
         position_ms += 5_000;
-        node.store_heartbeat(&anonymous_heartbeat("metropolis", position_ms, "playing")).await;
+        node.store_position("metropolis", position_ms).await;
         let status = node.status().await;
         status["stalled"]["phase"] == "syncing"
     })

@@ -53,14 +53,14 @@ async fn node_reports_failed_syncs_and_recovers_in_the_same_process() {
     expect_problem(rejected, 503, "unavailable", "write to another node").await;
     expect_problem(node.get("/readyz").await, 503, "unavailable", "readiness").await;
     assert!(node.get("/healthz").await.status().is_success(), "the process runs");
-    assert!(node.get("/metrics").await.text().await.expect("it is text").contains("playmark_ready 0"));
+    assert!(node.get_text("/metrics").await.contains("playmark_ready 0"));
     let status = node.status().await;
     assert!(status["last_failure"]["reason"].to_string().contains("Input/output error"), "{status}");
 
     faults.stop().await;
     node.wait_until_ready().await;
     load.assert_nothing_lost(&node).await;
-    node.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
+    node.store_position("metropolis", 61_000).await;
     let after = node.status().await;
     assert_ne!(after["origin"], before["origin"], "it is another incarnation");
     assert_eq!(after["replica"], before["replica"], "of the same replica");

@@ -7,8 +7,8 @@ use playmark::{
     store::{Batch, CommitMode, Read, RocksOptions, RocksStore, Store},
 };
 
-use super::three_regions::{ThreeRegions, status};
-use crate::{harness::anonymous_heartbeat, wait::wait_until};
+use super::three_regions::ThreeRegions;
+use crate::wait::wait_until;
 
 /// Deletes a title's rows, but not its index entries, from the store of a stopped node.
 pub(super) fn delete_rows(store: &Path, content: &str) {
@@ -26,12 +26,7 @@ pub(super) fn delete_rows(store: &Path, content: &str) {
 #[tokio::test]
 async fn lost_rows_are_detected_by_anti_entropy_and_restored() {
     let cluster = ThreeRegions::start().await;
-    for number in 0..20_u64 {
-        cluster
-            .eu
-            .store_heartbeat(&anonymous_heartbeat(&format!("film {number}"), 61_000 + number, "playing"))
-            .await;
-    }
+    cluster.eu.store_films(20).await;
     cluster.wait_until_converged().await;
     let ThreeRegions { authority: _authority, eu, us, ap, serve_ap, .. } = cluster;
     ap.signal("TERM").await;
@@ -40,11 +35,11 @@ async fn lost_rows_are_detected_by_anti_entropy_and_restored() {
 
     let ap = serve_ap.start().await;
     ap.wait_until_ready().await;
-    wait_until(async || ap.position("film 7").await == Some(61_007)).await;
+    ap.wait_until_position("film 7", 61_007).await;
     wait_until(async || {
         let mut mismatches = 0;
         for node in [&eu, &us, &ap] {
-            mismatches += status(node).await.anti_entropy_mismatches_total;
+            mismatches += node.status_view().await.anti_entropy_mismatches_total;
         }
         mismatches > 0
     })

@@ -10,13 +10,12 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::Command;
 
-use super::three_regions::status;
 use crate::{
     harness::{
         Authority, CommandOutput, Node, ServeCommand, anonymous_heartbeat, playmark, playmark_in,
         session_heartbeat,
     },
-    wait::{wait_for, wait_until, with_timeout},
+    wait::{wait_for, with_timeout},
 };
 
 /// Makes a backup, and returns its path.
@@ -28,10 +27,6 @@ async fn create_backup(node: &Node) -> PathBuf {
 async fn restore(from: &Path, data: &Path, extra_args: &[&str]) -> CommandOutput {
     let [from, data] = [from, data].map(|path| path.to_str().expect("a plain name"));
     playmark([&["restore", "--from", from, "--data-dir", data], extra_args].concat()).await
-}
-
-async fn wait_until_position(node: &Node, content: &str, position_ms: u64) {
-    wait_until(async || node.position(content).await == Some(position_ms)).await;
 }
 
 /// Two nodes. The first one makes backups.
@@ -76,18 +71,16 @@ async fn files_restored_by_root_belong_to_the_owner_of_the_parent_directory() {
 async fn cluster_recovers_from_one_backup_and_resent_heartbeats() {
     let backups = TempDir::new().expect("a directory can be made");
     let Pair { authority, serve_eu, eu, serve_us, us, .. } = Pair::start(&backups).await;
-    for number in 0..20_u64 {
-        us.store_heartbeat(&anonymous_heartbeat(&format!("film {number}"), 61_000 + number, "playing")).await;
-    }
+    us.store_films(20).await;
     let session: Value = us.open_session("film 3").await;
-    wait_until_position(&eu, "film 19", 61_019).await;
-    let replica = status(&eu).await.replica;
+    eu.wait_until_position("film 19", 61_019).await;
+    let replica = eu.status_view().await.replica;
     let backup = create_backup(&eu).await;
 
     // All disks are lost. Only the players have the heartbeats that came after the backup.
     let last_heartbeat = session_heartbeat(&session, 1, 300_000, "paused");
     us.store_heartbeat(&last_heartbeat).await;
-    wait_until_position(&eu, "film 3", 300_000).await;
+    eu.wait_until_position("film 3", 300_000).await;
     eu.kill().await;
     us.kill().await;
     for serve in [&serve_eu, &serve_us] {
@@ -103,10 +96,10 @@ async fn cluster_recovers_from_one_backup_and_resent_heartbeats() {
     ap.wait_until_ready().await;
     ap.store_heartbeat(&last_heartbeat).await;
     for node in [&eu, &ap] {
-        wait_until_position(node, "film 3", 300_000).await;
+        node.wait_until_position("film 3", 300_000).await;
         assert_eq!(node.position("film 19").await, Some(61_019));
     }
-    assert_ne!(status(&eu).await.replica, replica, "the original replica may still run");
+    assert_ne!(eu.status_view().await.replica, replica, "the original replica may still run");
 }
 
 #[tokio::test]
@@ -114,9 +107,9 @@ async fn restored_node_serves_only_after_it_has_caught_up_with_its_peers() {
     let (authority, backups) = (Authority::create().await, TempDir::new().expect("a directory can be made"));
     let serve_eu = authority.prepare_node("eu", &[]).await.with_flag("--backup-dir", backups.path());
     let eu = serve_eu.start().await;
-    eu.store_heartbeat(&anonymous_heartbeat("film", 61_000, "playing")).await;
+    eu.store_position("film", 61_000).await;
     let backup = create_backup(&eu).await;
-    eu.store_heartbeat(&anonymous_heartbeat("film", 75_000, "playing")).await;
+    eu.store_position("film", 75_000).await;
 
     let serve_us = authority.prepare_node("us", &[("eu", serve_eu.replication_address())]).await;
     let serve_us = serve_us.with_flag("--backup-dir", backups.path());
@@ -137,7 +130,7 @@ async fn restored_node_serves_only_after_it_has_caught_up_with_its_peers() {
 async fn restore_rejects_corrupt_backups_and_existing_data() {
     let [home, backups, other_home] = [(); 3].map(|()| TempDir::new().expect("a directory can be made"));
     let node = ServeCommand::new(home.path()).with_flag("--backup-dir", backups.path()).start().await;
-    node.store_heartbeat(&anonymous_heartbeat("film", 61_000, "playing")).await;
+    node.store_position("film", 61_000).await;
     let backup = create_backup(&node).await;
 
     let output = restore(&backup, &home.path().join("data"), &[]).await.expect_failure(1);
@@ -214,7 +207,7 @@ async fn node_backs_itself_up_and_removes_old_backups() {
     assert_eq!([other, old, erasures], ["eu-1-1000", "node-1100000000000", "node.erasures"]);
     let made_at_ms: u64 = new.strip_prefix("node-").expect("its own").parse().expect("a time");
     wait_for(async || {
-        let metrics = node.get("/metrics").await.text().await.expect("it is text");
+        let metrics = node.get_text("/metrics").await;
         let name = "playmark_backup_last_success_timestamp_seconds ";
         let seconds: f64 = metrics.lines().find_map(|line| line.strip_prefix(name))?.parse().ok()?;
         (format!("{:.0}", seconds * 1e3) == made_at_ms.to_string()).then_some(())
@@ -247,12 +240,12 @@ async fn restore_applies_erasures_that_are_newer_than_the_backup() {
     let backups = TempDir::new().expect("a directory can be made");
     let Pair { authority: _authority, serve_eu, eu, us, .. } = Pair::start(&backups).await;
     for film in ["kept", "erased", "sentinel"] {
-        us.store_heartbeat(&anonymous_heartbeat(film, 61_000, "playing")).await;
+        us.store_position(film, 61_000).await;
     }
     let mut bob_heartbeat = anonymous_heartbeat("kept", 75_000, "playing");
     bob_heartbeat["profile"] = "bob".into();
     us.store_heartbeat(&bob_heartbeat).await;
-    wait_until_position(&eu, "sentinel", 61_000).await;
+    eu.wait_until_position("sentinel", 61_000).await;
     let backup = create_backup(&eu).await;
 
     // Erase at the node without backups. The other one must still record the erasures.
@@ -278,7 +271,6 @@ async fn restore_applies_erasures_that_are_newer_than_the_backup() {
     eu.wait_until_ready().await;
     assert_eq!(eu.position("kept").await, Some(61_000));
     assert_eq!(eu.position("erased").await, None, "it was erased after the backup was made");
-    let bobs_point: Value =
-        eu.get("/v1/profiles/bob/resume-points/kept").await.json().await.expect("it is JSON");
+    let bobs_point = eu.get_json("/v1/profiles/bob/resume-points/kept").await;
     assert_eq!(bobs_point.get("position_ms"), Some(&Value::Null), "the profile was erased: {bobs_point}");
 }

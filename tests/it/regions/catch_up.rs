@@ -3,16 +3,15 @@
 use std::{net::SocketAddr, time::Duration};
 
 use playmark::{
-    node::{self, Clock, GcOptions, Readiness, Replication},
-    store::{RocksOptions, TITLE_CACHE_BYTES},
-    transport::{Advertise, NodeName, PeerAddress, TlsPaths},
+    node::{self, Clock, Readiness, Replication},
+    transport::{Advertise, PeerAddress},
 };
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::net::UdpSocket;
 
-use super::three_regions::{established_links, status};
+use super::three_regions::established_links;
 use crate::{
-    harness::{Authority, Node, anonymous_heartbeat, expect_problem, resume_point_path},
+    harness::{Authority, Node, anonymous_heartbeat, expect_problem, single_node_options},
     wait::{wait_until, with_timeout},
 };
 
@@ -25,32 +24,19 @@ async fn unreachable_address() -> (UdpSocket, SocketAddr) {
 
 /// Expects the node to reject players with this reason, and to answer operators.
 async fn assert_not_ready(node: &Node, readiness: &str) {
-    let check_readiness = |document: Value| assert_eq!(document["readiness"], readiness, "{document}");
-    check_readiness(expect_problem(node.get("/readyz").await, 503, "unavailable", "readiness").await);
-    check_readiness(
-        expect_problem(node.get(&resume_point_path("ada", "metropolis")).await, 503, "unavailable", "a read")
-            .await,
-    );
-    check_readiness(
-        expect_problem(node.get("/v1/profiles/ada/events").await, 503, "unavailable", "a stream").await,
-    );
     let heartbeat = anonymous_heartbeat("metropolis", 61_000, "playing").to_string();
-    check_readiness(
-        expect_problem(
-            node.post("/v1/heartbeats", "text/plain", heartbeat).await,
-            503,
-            "unavailable",
-            "a heartbeat",
-        )
-        .await,
-    );
-    let sync = json!({"profile": "ada"}).to_string();
-    check_readiness(
-        expect_problem(node.post("/v1/sync", "application/json", sync).await, 503, "unavailable", "a sync")
-            .await,
-    );
+    for (request, response) in [
+        ("readiness", node.get("/readyz").await),
+        ("a read", node.get_resume_point("metropolis").await),
+        ("a stream", node.get("/v1/profiles/ada/events").await),
+        ("a heartbeat", node.post("/v1/heartbeats", "text/plain", heartbeat).await),
+        ("a sync", node.post_json("/v1/sync", &json!({"profile": "ada"})).await),
+    ] {
+        let problem = expect_problem(response, 503, "unavailable", request).await;
+        assert_eq!(problem["readiness"], readiness, "{problem}");
+    }
     assert!(node.get("/healthz").await.status().is_success());
-    assert_eq!(status(node).await.readiness, readiness);
+    assert_eq!(node.status_view().await.readiness, readiness);
 }
 
 #[tokio::test]
@@ -61,18 +47,16 @@ async fn fresh_node_rejects_requests_until_it_has_caught_up() {
     for number in 0..300_u64 {
         let film = format!("film {number}");
         // The new node must not get the first report, which the second one replaces.
-        eu.store_heartbeat(&anonymous_heartbeat(&film, 31_000, "playing")).await;
-        eu.store_heartbeat(&anonymous_heartbeat(&film, 61_000 + number, "playing")).await;
+        eu.store_position(&film, 31_000).await;
+        eu.store_position(&film, 61_000 + number).await;
     }
     eu.signal("STOP").await;
     let us = authority.prepare_node("us", &[("eu", serve_eu.replication_address())]).await.start().await;
     assert_not_ready(&us, "uninitialized").await;
     eu.signal("CONT").await;
     us.wait_until_ready().await;
-    for number in 0..300_u64 {
-        assert_eq!(us.position(&format!("film {number}")).await, Some(61_000 + number));
-    }
-    assert_eq!(status(&us).await.readiness, "caught-up");
+    us.assert_has_films(300).await;
+    assert_eq!(us.status_view().await.readiness, "caught-up");
 }
 
 #[tokio::test]
@@ -82,7 +66,7 @@ async fn fresh_nodes_ask_for_playmark_init_and_serve_afterwards() {
     let serve_eu = authority.prepare_node("eu", &[("ap", address)]).await;
     let eu = serve_eu.start().await;
     let us = authority.prepare_node("us", &[("eu", serve_eu.replication_address())]).await.start().await;
-    wait_until(async || established_links(&status(&us).await) == 1).await;
+    wait_until(async || established_links(&us.status_view().await) == 1).await;
     for node in [&eu, &us] {
         assert_not_ready(node, "uninitialized").await;
         let problem = expect_problem(node.get("/readyz").await, 503, "unavailable", "readiness").await;
@@ -101,31 +85,17 @@ async fn restarted_node_without_peers_serves_its_data_after_a_timeout() {
     let authority = Authority::create().await;
     let serve = authority.prepare_node("eu", &[]).await;
     let (_socket, address) = unreachable_address().await;
-    let file = |name: &str| authority.certs_dir().join(name);
-    let name = |region: &str| {
-        NodeName::new(&format!("{region}-1"), region.parse().expect("a region"), "demo").expect("a name")
-    };
+
     let home = tempfile::TempDir::new().expect("a directory can be made");
     let start = |init_cluster, solo_timeout| {
-        let identity = TlsPaths { ca: file("ca.crt"), certificate: file("eu-1.crt"), key: file("eu-1.key") };
-        let peers = vec![PeerAddress { name: name("us"), address: address.to_string() }];
+        let identity = authority.identity("eu");
+        let peers = vec![PeerAddress { name: Authority::name("us"), address: address.to_string() }];
         let listen = SocketAddr::from(([127, 0, 0, 1], 0));
         let (advertise, join) = (Advertise::Listen, Vec::new());
         let replication =
             Some(Replication { listen, identity, advertise, peers, join, init_cluster, solo_timeout });
-        let store = home.path().join("store");
-        let (members, rocks) = (store.with_extension("members"), RocksOptions::default());
-        let options = node::Options {
-            name: name("eu"),
-            store,
-            members,
-            erasures: None,
-            reserve_bytes: 0,
-            title_cache_bytes: TITLE_CACHE_BYTES,
-            rocks,
-            replication,
-            gc: GcOptions::default(),
-        };
+        let options =
+            node::Options { name: Authority::name("eu"), replication, ..single_node_options(&home) };
         node::Node::start(options, Clock::start()).expect("the directory is ours")
     };
     drop(serve);

@@ -4,7 +4,7 @@ use std::fs;
 
 use tempfile::TempDir;
 
-use super::three_regions::{ThreeRegions, status};
+use super::three_regions::ThreeRegions;
 use crate::{
     harness::{Authority, Node, ServeCommand, anonymous_heartbeat, expect_problem},
     wait::{wait_for, wait_until},
@@ -22,13 +22,13 @@ fn clock_offset(ms: i64) -> String {
 
 /// Waits until the node's clock offset is as expected.
 async fn wait_until_offset(node: &Node, is_expected: impl Fn(Option<i64>) -> bool) {
-    wait_until(async || is_expected(status(node).await.clock_offset_ms)).await;
+    wait_until(async || is_expected(node.status_view().await.clock_offset_ms)).await;
 }
 
 #[tokio::test]
 async fn node_an_hour_ahead_of_two_others_rejects_writes_until_it_is_fixed() {
     let cluster = ThreeRegions::start().await;
-    cluster.eu.store_heartbeat(&anonymous_heartbeat("film", 61_000, "playing")).await;
+    cluster.eu.store_position("film", 61_000).await;
     cluster.wait_until_converged().await;
     let ThreeRegions { authority: _authority, eu, us, ap, serve_ap, .. } = cluster;
     ap.signal("TERM").await;
@@ -48,21 +48,21 @@ async fn node_an_hour_ahead_of_two_others_rejects_writes_until_it_is_fixed() {
     expect_problem(ap.get("/readyz").await, 503, "unavailable", "load balancers use another node").await;
     assert!(ap.get("/readyz/reads").await.status().is_success());
     for correct_node in [&eu, &us] {
-        assert_eq!(status(correct_node).await.clock_offset_ms, None);
-        correct_node.store_heartbeat(&anonymous_heartbeat("another", 5_000, "playing")).await;
+        assert_eq!(correct_node.status_view().await.clock_offset_ms, None);
+        correct_node.store_position("another", 5_000).await;
     }
-    let dot = us.store_heartbeat(&anonymous_heartbeat("film", 95_000, "playing")).await;
+    let dot = us.store_position("film", 95_000).await;
     assert!(!dot.is_empty());
-    wait_until(async || ap.position("film").await == Some(95_000)).await;
+    ap.wait_until_position("film", 95_000).await;
 
     ap.signal("TERM").await;
     assert_eq!(ap.wait_for_exit().await.0, Some(0));
     fs::write(&file, clock_offset(0)).expect("a file can be written");
     let ap = serve_ap.start().await;
     ap.wait_until_ready().await;
-    ap.store_heartbeat(&anonymous_heartbeat("film", 99_000, "playing")).await;
+    ap.store_position("film", 99_000).await;
     wait_until_offset(&ap, |offset_ms| offset_ms.is_none()).await;
-    wait_until(async || eu.position("film").await == Some(99_000)).await;
+    eu.wait_until_position("film", 99_000).await;
 }
 
 #[tokio::test]
@@ -77,13 +77,13 @@ async fn two_nodes_with_clocks_months_apart_keep_all_acked_writes() {
     let serve_us = serve_us.with_flag("--config", &file);
     let us = serve_us.start().await;
     us.wait_until_ready().await;
-    us.store_heartbeat(&anonymous_heartbeat("film", 61_000, "playing")).await;
-    eu.store_heartbeat(&anonymous_heartbeat("series", 62_000, "playing")).await;
+    us.store_position("film", 61_000).await;
+    eu.store_position("series", 62_000).await;
     for node in [&eu, &us] {
-        wait_for(async || node.position("film").await.filter(|position_ms| *position_ms == 61_000)).await;
-        wait_for(async || node.position("series").await.filter(|position_ms| *position_ms == 62_000)).await;
-        wait_for(async || status(node).await.clock_unconfirmed_ms).await;
-        assert!(node.get("/readyz").await.text().await.expect("a text").contains("the clock may be off by"));
+        node.wait_until_position("film", 61_000).await;
+        node.wait_until_position("series", 62_000).await;
+        wait_for(async || node.status_view().await.clock_unconfirmed_ms).await;
+        assert!(node.get_text("/readyz").await.contains("the clock may be off by"));
     }
 
     us.signal("TERM").await;
@@ -91,10 +91,10 @@ async fn two_nodes_with_clocks_months_apart_keep_all_acked_writes() {
     fs::write(&file, clock_offset(0)).expect("a file can be written");
     let us = serve_us.start().await;
     us.wait_until_ready().await;
-    us.store_heartbeat(&anonymous_heartbeat("film", 99_000, "playing")).await;
+    us.store_position("film", 99_000).await;
     for node in [&eu, &us] {
-        wait_for(async || node.position("film").await.filter(|position_ms| *position_ms == 99_000)).await;
-        wait_until(async || status(node).await.clock_unconfirmed_ms.is_none()).await;
+        node.wait_until_position("film", 99_000).await;
+        wait_until(async || node.status_view().await.clock_unconfirmed_ms.is_none()).await;
     }
 }
 
@@ -106,7 +106,7 @@ async fn single_node_warns_if_its_clock_is_behind_its_data() {
     for (offset_ms, warns) in [(0, false), (0, false), (-HOUR_MS, true)] {
         fs::write(&file, clock_offset(offset_ms)).expect("a file can be written");
         let node = serve.start().await;
-        node.store_heartbeat(&anonymous_heartbeat("film", 61_000, "playing")).await;
+        node.store_position("film", 61_000).await;
         node.signal("TERM").await;
         let (_, log) = node.wait_for_exit().await;
         assert_eq!(log.iter().any(|line| line.contains("the system clock is behind")), warns, "{offset_ms}");

@@ -1,22 +1,17 @@
 //! Corrupt files: a node restores the lost data from its peers.
 
-use super::three_regions::{ThreeRegions, status};
+use super::three_regions::ThreeRegions;
 use crate::{
-    harness::{anonymous_heartbeat, corrupt_log, corrupt_table},
+    harness::{corrupt_log, corrupt_table},
     wait::wait_for,
 };
 
 #[tokio::test]
 async fn writes_lost_to_a_corrupt_log_are_recovered_from_peers() {
     let cluster = ThreeRegions::start().await;
-    for number in 0..200_u64 {
-        cluster
-            .ap
-            .store_heartbeat(&anonymous_heartbeat(&format!("film {number}"), 61_000 + number, "playing"))
-            .await;
-    }
+    cluster.ap.store_films(200).await;
     cluster.wait_until_converged().await;
-    let before = status(&cluster.ap).await.origin;
+    let before = cluster.ap.status_view().await.origin;
     let ThreeRegions { authority, eu, us, ap, serve_ap, eu_address } = cluster;
     ap.kill().await;
     corrupt_log(&serve_ap.store());
@@ -25,16 +20,10 @@ async fn writes_lost_to_a_corrupt_log_are_recovered_from_peers() {
     ap.wait_until_ready().await;
     let cluster = ThreeRegions { authority, eu, us, ap, eu_address, serve_ap };
     cluster.wait_until_converged().await;
-    assert_ne!(status(&cluster.ap).await.origin, before, "it is another incarnation");
-    for number in 0..200_u64 {
-        assert_eq!(
-            cluster.ap.position(&format!("film {number}")).await,
-            Some(61_000 + number),
-            "film {number}"
-        );
-    }
+    assert_ne!(cluster.ap.status_view().await.origin, before, "it is another incarnation");
+    cluster.ap.assert_has_films(200).await;
     // Newer than everything it has lost, so it replaces no other write.
-    cluster.ap.store_heartbeat(&anonymous_heartbeat("film 7", 99_000, "playing")).await;
+    cluster.ap.store_position("film 7", 99_000).await;
     cluster.wait_until_converged().await;
     assert_eq!(cluster.eu.position("film 7").await, Some(99_000));
 }
@@ -42,12 +31,7 @@ async fn writes_lost_to_a_corrupt_log_are_recovered_from_peers() {
 #[tokio::test]
 async fn node_with_a_corrupt_table_is_repaired_from_its_peers() {
     let cluster = ThreeRegions::start().await;
-    for number in 0..200_u64 {
-        cluster
-            .ap
-            .store_heartbeat(&anonymous_heartbeat(&format!("film {number}"), 61_000 + number, "playing"))
-            .await;
-    }
+    cluster.ap.store_films(200).await;
     cluster.wait_until_converged().await;
     let ThreeRegions { authority, eu, us, ap, serve_ap, eu_address } = cluster;
     ap.kill().await;
@@ -56,18 +40,12 @@ async fn node_with_a_corrupt_table_is_repaired_from_its_peers() {
     corrupt_table(&serve_ap.store());
 
     let ap = serve_ap.start().await;
-    wait_for(async || status(&ap).await.damage).await;
+    wait_for(async || ap.status_view().await.damage).await;
     ap.wait_until_ready().await;
     let cluster = ThreeRegions { authority, eu, us, ap, eu_address, serve_ap };
     cluster.wait_until_converged().await;
-    for number in 0..200_u64 {
-        assert_eq!(
-            cluster.ap.position(&format!("film {number}")).await,
-            Some(61_000 + number),
-            "film {number}"
-        );
-    }
-    cluster.ap.store_heartbeat(&anonymous_heartbeat("film 7", 99_000, "playing")).await;
+    cluster.ap.assert_has_films(200).await;
+    cluster.ap.store_position("film 7", 99_000).await;
     cluster.wait_until_converged().await;
     assert_eq!(cluster.eu.position("film 7").await, Some(99_000));
 }

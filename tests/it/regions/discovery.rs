@@ -5,9 +5,9 @@ use std::{fs, path::Path};
 use playmark::{admin::PeerStatusView, node::SOLO_TIMEOUT};
 use tokio::time::Instant;
 
-use super::three_regions::{established_links, status};
+use super::three_regions::established_links;
 use crate::{
-    harness::{Authority, HttpClient, Node, ServeCommand, anonymous_heartbeat},
+    harness::{Authority, HttpClient, Node, ServeCommand},
     wait::{wait_for, wait_until},
 };
 
@@ -43,18 +43,18 @@ impl DiscoveredCluster {
 }
 
 async fn wait_until_linked(node: &HttpClient, others: usize) {
-    wait_until(async || established_links(&status(node).await) == others).await;
+    wait_until(async || established_links(&node.status_view().await) == others).await;
 }
 
 async fn find_peer(node: &HttpClient, name: &str) -> Option<PeerStatusView> {
-    status(node).await.peers.into_iter().find(|peer| peer.name == name)
+    node.status_view().await.peers.into_iter().find(|peer| peer.name == name)
 }
 
 #[tokio::test]
 async fn nodes_discover_all_members_from_one_address_and_save_them() {
     let cluster = DiscoveredCluster::start().await;
     for node in [&cluster.eu, &cluster.us, &cluster.ap] {
-        let peers = status(node).await.peers;
+        let peers = node.status_view().await.peers;
         assert!(peers.len() == 2 && peers.iter().all(|peer| peer.address.is_some()), "{peers:?}");
     }
     // The seed node stops, and another node restarts on a new port.
@@ -63,7 +63,7 @@ async fn nodes_discover_all_members_from_one_address_and_save_them() {
     let us = cluster.serve_us.start().await;
     wait_until_linked(&us, 1).await;
     let peer = find_peer(&cluster.ap, "us-1").await.expect("it is a member");
-    assert_eq!(peer.replica, Some(status(&us).await.replica), "the same replica at another address");
+    assert_eq!(peer.replica, Some(us.status_view().await.replica), "the same replica at another address");
     wait_for(async || (find_peer(&cluster.ap, "eu-1").await?.state != "up").then_some(())).await;
 }
 
@@ -71,7 +71,7 @@ async fn nodes_discover_all_members_from_one_address_and_save_them() {
 async fn nodes_that_restart_together_need_not_wait_for_a_ready_peer() {
     let cluster = DiscoveredCluster::start().await;
     cluster.us.kill().await;
-    cluster.eu.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
+    cluster.eu.store_position("metropolis", 61_000).await;
     cluster.eu.kill().await;
     cluster.ap.kill().await;
     let began = Instant::now();
@@ -93,7 +93,7 @@ async fn removed_node_disappears_at_all_nodes() {
     assert_eq!(output, "removed ap-1.ap at us-1.us, eu-1.eu\n");
     for node in [&cluster.eu, &cluster.us] {
         assert!(find_peer(node, "ap-1").await.is_none());
-        let metrics = node.get("/metrics").await.text().await.expect("it is text");
+        let metrics = node.get_text("/metrics").await;
         assert!(!metrics.contains("ap-1"), "{metrics}");
     }
     let error = cluster.us.run_command(&["remove", "eu-1"]).await.expect_failure(1);
@@ -119,7 +119,7 @@ async fn first_of_two_nodes_on_copies_of_one_directory_gets_an_error() {
     let second = cluster.serve_us.clone().replace_flag("--data-dir", &copy).start().await;
     wait_until_linked(&second, 2).await;
     wait_for(async || {
-        let errors = status(&first).await.peers.into_iter().filter_map(|peer| peer.last_error);
+        let errors = first.status_view().await.peers.into_iter().filter_map(|peer| peer.last_error);
         errors.filter(|error| error.contains("stop one of two nodes")).nth(1)
     })
     .await;
@@ -132,11 +132,11 @@ async fn second_node_with_the_same_name_is_rejected_with_a_reason() {
     let empty = cluster.authority.home_dir("us").join("another");
     let second = cluster.serve_us.clone().replace_flag("--data-dir", &empty).start().await;
     wait_for(async || {
-        let errors = status(&second).await.peers.into_iter().filter_map(|peer| peer.last_error);
+        let errors = second.status_view().await.peers.into_iter().filter_map(|peer| peer.last_error);
         errors.into_iter().find(|error| error.contains("two nodes have the same name"))
     })
     .await;
-    assert_eq!(established_links(&status(&second).await), 0);
+    assert_eq!(established_links(&second.status_view().await), 0);
     wait_until_linked(&cluster.us, 2).await;
 }
 

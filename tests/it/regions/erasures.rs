@@ -73,14 +73,14 @@ async fn settings_and_erasures_of_a_profile_apply_in_all_regions() {
     let played = cluster.us.store_heartbeat(&session_heartbeat(&session, 1, 61_000, "playing")).await;
     resume_point_after(&cluster.eu, "metropolis", &played).await;
     let paused = json!({ "recording": false });
-    let response = cluster.eu.put("/v1/profiles/ada/settings", &[], &paused).await;
+    let response = cluster.eu.put("/v1/profiles/ada/settings", &paused).await;
     assert_eq!(response.status(), StatusCode::OK);
     let erased = cluster.eu.delete("/v1/profiles/ada").await;
     let dot = erased.headers()["playmark-dot"].to_str().expect("it is ASCII").to_owned();
     for (region, node) in cluster.nodes() {
         wait_until_complete(node, &dot).await;
         assert!(node.position("metropolis").await.is_none(), "{region}");
-        let settings: Value = node.get("/v1/profiles/ada/settings").await.json().await.expect("it is JSON");
+        let settings = node.get_json("/v1/profiles/ada/settings").await;
         assert_eq!(settings["recording"], false, "{region}");
         let new_session = node.open_session("metropolis").await;
         let acknowledged = node.post_heartbeat(&session_heartbeat(&new_session, 1, 5_000, "playing")).await;

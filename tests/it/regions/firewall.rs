@@ -1,10 +1,7 @@
 //! A firewall on the machine of a node rejects its packets.
 
 use super::three_regions::{ThreeRegions, resume_point_after};
-use crate::{
-    harness::{FaultInjection, anonymous_heartbeat},
-    wait::wait_until,
-};
+use crate::{harness::FaultInjection, wait::wait_until};
 
 #[tokio::test]
 async fn node_whose_packets_are_rejected_by_a_firewall_serves_players_and_converges_later() {
@@ -16,7 +13,7 @@ async fn node_whose_packets_are_rejected_by_a_firewall_serves_players_and_conver
         peers.iter().all(|peer| peer["state"] != "up")
     })
     .await;
-    let dot = cluster.eu.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
+    let dot = cluster.eu.store_position("metropolis", 61_000).await;
     assert_eq!(cluster.eu.position("metropolis").await, Some(61_000));
     faults.stop().await;
     assert_eq!(resume_point_after(&cluster.us, "metropolis", &dot).await["position_ms"], 61_000);

@@ -8,11 +8,7 @@ use playmark::{
     store::{Batch, CommitMode, RocksOptions, RocksStore, Store},
 };
 
-use super::three_regions::status;
-use crate::{
-    harness::{Authority, anonymous_heartbeat},
-    wait::{wait_for, wait_until},
-};
+use crate::{harness::Authority, wait::wait_until};
 
 /// More origins than fit into a frame.
 const INCARNATIONS: u64 = 3_000;
@@ -42,9 +38,9 @@ async fn node_with_thousands_of_incarnations_sends_and_receives_writes() {
     add_incarnations(&serve_us.store());
     let us = serve_us.start().await;
     us.wait_until_ready().await;
-    wait_until(async || status(&eu).await.vector.len() as u64 >= INCARNATIONS).await;
-    eu.store_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
-    us.store_heartbeat(&anonymous_heartbeat("nosferatu", 62_000, "playing")).await;
-    wait_for(async || us.position("metropolis").await.filter(|position_ms| *position_ms == 61_000)).await;
-    wait_for(async || eu.position("nosferatu").await.filter(|position_ms| *position_ms == 62_000)).await;
+    wait_until(async || eu.status_view().await.vector.len() as u64 >= INCARNATIONS).await;
+    eu.store_position("metropolis", 61_000).await;
+    us.store_position("nosferatu", 62_000).await;
+    us.wait_until_position("metropolis", 61_000).await;
+    eu.wait_until_position("nosferatu", 62_000).await;
 }

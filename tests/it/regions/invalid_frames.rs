@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use playmark::{
     crdt::{Origin, ReplicaId},
-    transport::{LinkEvent, NodeName, Priority, SendError, TlsPaths, Transport, TransportOptions},
+    transport::{LinkEvent, Priority, SendError, Transport, TransportOptions},
 };
 use tokio::{sync::mpsc, task::yield_now};
 
-use super::three_regions::status;
 use crate::{
-    harness::{Authority, anonymous_heartbeat},
+    harness::Authority,
     wait::{wait_for, wait_until, with_timeout},
 };
 
@@ -48,28 +47,19 @@ async fn invalid_frames_close_the_link_and_do_not_affect_clients() {
 
     let mut heartbeats = 0_u64;
     wait_until(async || {
-        node.store_heartbeat(&anonymous_heartbeat(
-            &format!("film {heartbeats}"),
-            61_000 + heartbeats,
-            "playing",
-        ))
-        .await;
+        node.store_position(&format!("film {heartbeats}"), 61_000 + heartbeats).await;
         heartbeats += 1;
-        status(&node).await.protocol_violations_total >= VIOLATIONS
+        node.status_view().await.protocol_violations_total >= VIOLATIONS
     })
     .await;
-    for number in 0..heartbeats {
-        assert_eq!(node.position(&format!("film {number}")).await, Some(61_000 + number));
-    }
+    node.assert_has_films(heartbeats).await;
     wait_for(async || transport.status().iter().find_map(|peer| peer.last_error.clone())).await;
     with_timeout(transport.close("enough")).await;
     sending.abort();
 }
 
 fn transport_options(authority: &Authority) -> TransportOptions {
-    let file = |name: &str| authority.certs_dir().join(name);
-    let identity = TlsPaths { ca: file("ca.crt"), certificate: file("us-1.crt"), key: file("us-1.key") };
-    let name = NodeName::new("us-1", "us".parse().expect("a region"), "demo").expect("a name");
+    let (name, identity) = (Authority::name("us"), authority.identity("us"));
     let (replica, origin) = (ReplicaId::from_random(7), Origin::from_random(7));
     let listen = ([127, 0, 0, 1], 0).into();
     TransportOptions {

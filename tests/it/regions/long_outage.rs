@@ -4,9 +4,8 @@ use std::fs;
 
 use reqwest::StatusCode;
 
-use super::three_regions::status;
 use crate::{
-    harness::{Authority, Node, ServeCommand, anonymous_heartbeat, title_path},
+    harness::{Authority, Node, ServeCommand, title_path},
     wait::{wait_for, wait_until},
 };
 
@@ -38,7 +37,7 @@ async fn node_offline_for_months_loses_no_writes_and_restores_no_deleted_title()
     for node in [&us, &ap] {
         node.wait_until_ready().await;
     }
-    eu.store_heartbeat(&anonymous_heartbeat("deleted", 61_000, "playing")).await;
+    eu.store_position("deleted", 61_000).await;
     wait_for(async || ap.position("deleted").await).await;
     stop(ap).await;
     let response =
@@ -54,15 +53,15 @@ async fn node_offline_for_months_loses_no_writes_and_restores_no_deleted_title()
     let ap = with_clock_ahead(&serve_ap, 50).start().await;
     ap.wait_until_ready().await;
     assert_eq!(ap.position("deleted").await, Some(61_000));
-    ap.store_heartbeat(&anonymous_heartbeat("alone", 62_000, "playing")).await;
+    ap.store_position("alone", 62_000).await;
     stop(ap).await;
 
     let eu = with_clock_ahead(&serve_eu.with_replication_address(eu_address), 300).start().await;
     let us = with_clock_ahead(&serve_us, 300).start().await;
     let ap = with_clock_ahead(&serve_ap, 300).start().await;
     for node in [&eu, &us, &ap] {
-        wait_for(async || node.position("alone").await.filter(|position_ms| *position_ms == 62_000)).await;
+        node.wait_until_position("alone", 62_000).await;
         wait_until(async || node.position("deleted").await.is_none()).await;
-        assert_eq!(status(node).await.incarnations_total, 1, "its store never had to be reset");
+        assert_eq!(node.status_view().await.incarnations_total, 1, "its store never had to be reset");
     }
 }

@@ -1,15 +1,15 @@
 //! The alerts and the dashboard, with a real Prometheus.
 
-use std::{collections::BTreeSet, fmt::Write, fs, path::Path, process::Stdio, time::Duration};
+use std::{collections::BTreeSet, fs, path::Path, process::Stdio, time::Duration};
 
 use reqwest::Client;
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
-use super::three_regions::{ThreeRegions, status};
+use super::three_regions::ThreeRegions;
 use crate::{
-    harness::anonymous_heartbeat,
+    harness::percent_encode,
     wait::{wait_for, wait_until, with_timeout},
 };
 
@@ -51,10 +51,7 @@ impl Prometheus {
 
     /// Whether a query returns data.
     async fn has_data(&self, query: &str) -> bool {
-        let mut encoded = String::new();
-        for byte in query.bytes() {
-            write!(encoded, "%{byte:02X}").expect("text can grow");
-        }
+        let encoded = percent_encode(query);
         let Some(answer) = self.get(&format!("/query?query={encoded}")).await else { return false };
         assert_eq!(answer["status"], "success", "{query}: {answer}");
         answer["data"]["result"].as_array().is_some_and(|result| !result.is_empty())
@@ -93,7 +90,7 @@ async fn all_queries_of_the_dashboard_and_the_alerts_return_data() {
     let mut position_ms = 0;
     wait_for(async || {
         position_ms += 100;
-        cluster.us.store_heartbeat(&anonymous_heartbeat("metropolis", position_ms, "playing")).await;
+        cluster.us.store_position("metropolis", position_ms).await;
         cluster.us.get("/nowhere").await;
         let Some(query) = missing.first().cloned() else { return Some(()) };
         if prometheus.has_data(&query).await {
@@ -138,12 +135,12 @@ async fn lag_grows_while_a_region_is_cut_off() {
     let wait_for_log = async |text: &str| {
         wait_until(async || fs::read_to_string(&log).expect("there is a log").contains(text)).await;
     };
-    assert_eq!(status(&cluster.eu).await.region_lag_ms["ap"], 0);
+    assert_eq!(cluster.eu.status_view().await.region_lag_ms["ap"], 0);
     // It answers nobody, like a node behind a cut line.
     cluster.ap.signal("STOP").await;
-    let lag = async || Duration::from_millis(status(&cluster.eu).await.region_lag_ms["ap"]);
+    let lag = async || Duration::from_millis(cluster.eu.status_view().await.region_lag_ms["ap"]);
     wait_until(async || lag().await > Duration::from_secs(1)).await;
-    assert_eq!(status(&cluster.eu).await.region_lag_ms["us"], 0);
+    assert_eq!(cluster.eu.status_view().await.region_lag_ms["us"], 0);
     wait_for_log("region cut off").await;
     cluster.ap.signal("CONT").await;
     wait_until(async || lag().await.is_zero()).await;

@@ -4,9 +4,9 @@ use std::fs;
 
 use tokio::net::UdpSocket;
 
-use super::three_regions::{ThreeRegions, established_links, resume_point_after, status};
+use super::three_regions::{ThreeRegions, established_links, resume_point_after};
 use crate::{
-    harness::{Authority, anonymous_heartbeat, expect_problem},
+    harness::{Authority, expect_problem},
     transport::raw_client::RawClient,
     wait::{wait_for, wait_until},
 };
@@ -16,12 +16,12 @@ impl ThreeRegions {
     async fn assert_unaffected(&self, content: &str) {
         for (region, node) in self.nodes() {
             let content = format!("{content} in {region}");
-            let dot = node.store_heartbeat(&anonymous_heartbeat(&content, 61_000, "playing")).await;
+            let dot = node.store_position(&content, 61_000).await;
             for (other, reader) in self.nodes() {
                 let point = resume_point_after(reader, &content, &dot).await;
                 assert_eq!(point["position_ms"], 61_000, "{content} as read in {other}");
             }
-            let status = status(node).await;
+            let status = node.status_view().await;
             assert_eq!(
                 (established_links(&status), status.protocol_violations_total),
                 (2, 0),
@@ -38,21 +38,21 @@ async fn node_with_a_certificate_of_another_ca_is_rejected() {
     let other_authority = Authority::create().await;
     let foreign_node = other_authority.prepare_node("sa", &[("eu", cluster.eu_address)]).await;
     let foreign_node = foreign_node.with_switch("--init-cluster").start().await;
-    foreign_node.store_heartbeat(&anonymous_heartbeat("foreign", 61_000, "playing")).await;
+    foreign_node.store_position("foreign", 61_000).await;
     let error = wait_for(async || {
-        let status = status(&foreign_node).await;
+        let status = foreign_node.status_view().await;
         status.peers.into_iter().find_map(|peer| peer.last_error)
     })
     .await;
     assert!(error.contains("UnknownIssuer"), "{error}");
     cluster.assert_unaffected("with a foreign node").await;
-    let origin = status(&foreign_node).await.origin;
+    let origin = foreign_node.status_view().await.origin;
     for (region, node) in cluster.nodes() {
-        let status = status(node).await;
+        let status = node.status_view().await;
         assert!(status.vector.iter().all(|entry| entry.origin != origin), "{region} has its write");
         assert_eq!(node.position("foreign").await, None, "{region}");
     }
-    assert_eq!(established_links(&status(&foreign_node).await), 0);
+    assert_eq!(established_links(&foreign_node.status_view().await), 0);
 }
 
 #[tokio::test]
@@ -109,8 +109,7 @@ async fn node_that_a_peer_refuses_cannot_initialise_a_second_cluster() {
 #[tokio::test]
 async fn client_without_a_certificate_is_rejected() {
     let cluster = ThreeRegions::start().await;
-    let name = playmark::transport::NodeName::new("eu-1", "eu".parse().expect("a region"), "demo");
-    let name = name.expect("a name");
+    let name = Authority::name("eu");
     let ca = cluster.authority.certs_dir().join("ca.crt");
     // The client has completed its side of the handshake when the server rejects it.
     let rejection = match RawClient::bind().connect_without_certificate(cluster.eu_address, &name, &ca).await

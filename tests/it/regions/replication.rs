@@ -4,10 +4,7 @@ use reqwest::StatusCode;
 use serde_json::json;
 
 use super::three_regions::{ThreeRegions, resume_point_after};
-use crate::{
-    harness::{anonymous_heartbeat, session_heartbeat},
-    wait::with_timeout,
-};
+use crate::{harness::session_heartbeat, wait::with_timeout};
 
 #[tokio::test]
 async fn session_continues_at_any_node_and_a_retry_elsewhere_is_idempotent() {
@@ -75,12 +72,7 @@ async fn region_replicates_its_last_writes_before_it_shuts_down() {
     let cluster = ThreeRegions::start().await;
     let mut dots = Vec::new();
     for number in 0..50_u64 {
-        dots.push(
-            cluster
-                .ap
-                .store_heartbeat(&anonymous_heartbeat(&format!("film {number}"), 5_000, "playing"))
-                .await,
-        );
+        dots.push(cluster.ap.store_position(&format!("film {number}"), 5_000).await);
     }
     let ThreeRegions { eu, us, ap, .. } = cluster;
     ap.signal("TERM").await;

@@ -4,7 +4,7 @@ use playmark::playback::HEARTBEATS_MAX;
 use reqwest::StatusCode;
 use serde_json::json;
 
-use super::three_regions::{ThreeRegions, status};
+use super::three_regions::ThreeRegions;
 use crate::{harness::FaultInjection, wait::wait_until};
 
 /// Delay of each read from the socket, shorter than the idle timeout.
@@ -30,7 +30,7 @@ async fn slow_peer_does_not_delay_the_others_and_catches_up() {
         let response = cluster.eu.post("/v1/heartbeats", "text/plain", heartbeats).await;
         assert_eq!(response.status(), StatusCode::OK);
     }
-    wait_until(async || status(&cluster.us).await.digest == status(&cluster.eu).await.digest).await;
+    wait_until(async || cluster.us.status_view().await.digest == cluster.eu.status_view().await.digest).await;
     let growth_kb = cluster.eu.peak_memory_kb() - before_kb;
     assert!(growth_kb < GROWTH_KB_MAX, "memory use of the sender grew by {growth_kb} kB");
     faults.stop().await;

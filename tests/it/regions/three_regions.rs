@@ -48,7 +48,7 @@ impl ThreeRegions {
     /// Waits until all nodes are connected.
     pub(super) async fn wait_until_linked(&self) {
         for (_, node) in self.nodes() {
-            wait_until(async || established_links(&status(node).await) == 2).await;
+            wait_until(async || established_links(&node.status_view().await) == 2).await;
         }
     }
 
@@ -56,13 +56,9 @@ impl ThreeRegions {
     pub(super) async fn wait_until_converged(&self) {
         let [(_, first), others @ ..] = self.nodes();
         for (_, other) in others {
-            wait_until(async || status(first).await.digest == status(other).await.digest).await;
+            wait_until(async || first.status_view().await.digest == other.status_view().await.digest).await;
         }
     }
-}
-
-pub(crate) async fn status(node: &HttpClient) -> StatusView {
-    serde_json::from_value(node.status().await).expect("it is a status")
 }
 
 /// Number of established links.
@@ -74,7 +70,7 @@ pub(super) fn established_links(status: &StatusView) -> usize {
 pub(crate) async fn resume_point_after(node: &HttpClient, content: &str, dot: &str) -> Value {
     let path = format!("{}?after={dot}", resume_point_path("ada", content));
     wait_for(async || {
-        let point: Value = node.get(&path).await.json().await.expect("it is JSON");
+        let point = node.get_json(&path).await;
         (point["stale"] != true).then_some(point)
     })
     .await

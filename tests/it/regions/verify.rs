@@ -6,7 +6,7 @@ use tempfile::TempDir;
 use tokio::process::Command;
 
 use super::{anti_entropy::delete_rows, three_regions::ThreeRegions};
-use crate::harness::{CommandOutput, Node, ServeCommand, anonymous_heartbeat, playmark};
+use crate::harness::{CommandOutput, Node, ServeCommand, playmark};
 
 /// Runs `playmark verify`.
 async fn verify(nodes: &[&Node]) -> CommandOutput {
@@ -17,12 +17,7 @@ async fn verify(nodes: &[&Node]) -> CommandOutput {
 #[tokio::test]
 async fn verify_reports_equal_nodes() {
     let cluster = ThreeRegions::start().await;
-    for number in 0..20_u64 {
-        cluster
-            .eu
-            .store_heartbeat(&anonymous_heartbeat(&format!("film {number}"), 61_000 + number, "playing"))
-            .await;
-    }
+    cluster.eu.store_films(20).await;
     // Writes that are still being replicated are not reported.
     let output = verify(&[&cluster.eu, &cluster.us, &cluster.ap]).await.expect_success();
     assert!(
@@ -36,11 +31,7 @@ async fn verify_names_a_row_that_one_node_has_lost() {
     let (homes, content) = ([(); 2].map(|()| TempDir::new().expect("a directory can be made")), "film 7");
     let [serve_first, serve_second] = [&homes[0], &homes[1]].map(|home| ServeCommand::new(home.path()));
     let first = serve_first.start().await;
-    for number in 0..20_u64 {
-        first
-            .store_heartbeat(&anonymous_heartbeat(&format!("film {number}"), 61_000 + number, "playing"))
-            .await;
-    }
+    first.store_films(20).await;
     first.signal("TERM").await;
     assert_eq!(first.wait_for_exit().await.0, Some(0));
     copy(homes[0].path(), homes[1].path()).await;
