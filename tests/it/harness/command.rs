@@ -55,3 +55,9 @@ impl HttpClient {
         playmark([args, &["--http", &self.address.to_string()]].concat()).await
     }
 }
+
+/// Copies a directory, such as the data of a stopped node.
+pub(crate) async fn copy_directory(from: &Path, to: &Path) {
+    let copied = Command::new("cp").arg("-r").arg(from).arg(to).status().await;
+    assert!(copied.expect("every system copies").success());
+}

@@ -22,7 +22,7 @@ mod tokens;
 
 pub(crate) use authority::Authority;
 pub(crate) use certificate::{Certificate, trust};
-pub(crate) use command::{CommandOutput, playmark, playmark_in};
+pub(crate) use command::{CommandOutput, copy_directory, playmark, playmark_in};
 pub(crate) use corruption::{corrupt_log, corrupt_table};
 pub(crate) use event_stream::EventStream;
 pub(crate) use fault_injection::FaultInjection;

@@ -19,7 +19,7 @@ use tokio::{
 };
 
 use super::HttpClient;
-use crate::wait::with_timeout;
+use crate::wait::{wait_until, with_timeout};
 
 /// Time for a node to catch up. One that has all data needs a few milliseconds.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
@@ -196,6 +196,38 @@ impl Node {
         let home = TempDir::new().expect("a directory can be made");
         let node = Self::start_in(home.path()).await;
         (home, node)
+    }
+
+    /// The same with these lines of configuration.
+    pub(crate) async fn start_with_config(lines: &str) -> (TempDir, Self) {
+        let home = TempDir::new().expect("a directory can be made");
+        let node = ServeCommand::with_config(home.path(), lines).start().await;
+        (home, node)
+    }
+
+    /// Shuts the node down, which must succeed.
+    pub(crate) async fn stop(mut self) {
+        self.signal("TERM").await;
+        self.wait_until_exited().await;
+    }
+
+    /// The log of this process, after those of earlier ones with the same home.
+    pub(crate) fn log(&self) -> String {
+        read(&self.log)
+    }
+
+    /// Waits until a line of the log has all of these words.
+    pub(crate) async fn wait_until_logged(&self, words: &[&str]) {
+        wait_until(async || self.log().lines().any(|line| words.iter().all(|word| line.contains(word))))
+            .await;
+    }
+
+    /// Changes a file, sends SIGHUP, and waits until the node logs this event once more.
+    pub(crate) async fn reload(&self, file: &Path, text: &str, event: &str) {
+        let before = self.log().matches(event).count();
+        fs::write(file, text).expect("a file can be written");
+        self.signal("HUP").await;
+        wait_until(async || self.log().matches(event).count() > before).await;
     }
 
     /// Kills the process, and waits until it is gone.

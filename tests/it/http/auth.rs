@@ -254,8 +254,7 @@ async fn key_file_is_reloaded_unless_it_is_invalid() {
     wait_for_status(200).await;
     let good = fs::read_to_string(&keys.file).expect("it is there");
     fs::write(&keys.file, "[[key]]\nname = \"half\"").expect("a file can be written");
-    let log = || fs::read_to_string(home.path().join("log")).unwrap_or_default();
-    wait_until(async || log().contains("keeping its last valid content")).await;
+    node.wait_until_logged(&["keeping its last valid content"]).await;
     assert_eq!(admin.get("/v1/admin/status").await.status(), StatusCode::OK);
     fs::write(&keys.file, "").expect("a file can be written");
     wait_for_status(401).await;
@@ -351,14 +350,7 @@ async fn unauthenticated_node_accepts_only_local_and_allowed_hosts() {
         assert_eq!((status, parse_problem(&body)), (403, (403, "forbidden")), "{host}");
         assert_eq!(get(host, "/healthz").await.0, 200, "{host}");
     }
-    let home = TempDir::new().expect("a directory can be made");
-    let file = home.path().join("playmark.toml");
-    let text = format!(
-        "data_dir = {:?}\n[http]\nlisten = \"127.0.0.1:0\"\nallowed_hosts = [\"tv.example\"]\n",
-        home.path().join("data")
-    );
-    fs::write(&file, text).expect("a file can be written");
-    let node = ServeCommand::with_config_file(home.path(), &file).start().await;
+    let (_home, node) = Node::start_with_config("http.allowed_hosts = ['tv.example']").await;
     let mut line = RawConnection::connect(&node).await;
     line.send(format!("GET {path} HTTP/1.1\r\nHost: tv.example\r\nConnection: close\r\n\r\n")).await;
     assert_eq!(split_response(&line.read_to_end().await).0, 200);
@@ -367,14 +359,9 @@ async fn unauthenticated_node_accepts_only_local_and_allowed_hosts() {
 #[tokio::test]
 async fn unauthenticated_node_can_be_public_and_logs_a_warning() {
     let home = TempDir::new().expect("a directory can be made");
-    let file = home.path().join("playmark.toml");
-    let text = format!(
-        "data_dir = {:?}\n[http]\nlisten = \"0.0.0.0:0\"\nunauthenticated = true\n",
-        home.path().join("data")
-    );
-    fs::write(&file, text).expect("a file can be written");
-    let node = ServeCommand::with_config_file(home.path(), &file).start().await;
-    let log = fs::read_to_string(home.path().join("log")).expect("it is there");
+    let serve = ServeCommand::with_config(home.path(), "http.unauthenticated = true");
+    let node = serve.replace_flag("--http-listen", "0.0.0.0:0").start().await;
+    let log = node.log();
     assert!(log.contains("WARN") && log.contains("http.unauthenticated"), "{log}");
     let response =
         HttpClient::new(([127, 0, 0, 1], node.address.port()).into()).get("/v1/admin/status").await;

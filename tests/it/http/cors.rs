@@ -2,46 +2,39 @@
 
 use reqwest::{Client, Method, Response, StatusCode, header};
 use serde_json::Value;
-use tempfile::TempDir;
 
 use crate::{
-    harness::{Node, ServeCommand, anonymous_heartbeat, expect_problem, session_heartbeat},
+    harness::{Node, anonymous_heartbeat, expect_problem, session_heartbeat},
     wait::with_timeout,
 };
 
 const ALLOWED_ORIGIN: &str = "https://tv.example";
+const CONFIGURATION: &str = "http.cors_origins = ['https://tv.example']";
 
-async fn request_from_page(
-    node: &Node,
-    origin: &str,
-    method: Method,
-    path: &str,
-    headers: &[(&str, &str)],
-    body: String,
-) -> Response {
-    let request = Client::new().request(method, format!("http://{}{path}", node.address));
-    let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
-    with_timeout(request.header(header::ORIGIN, origin).body(body).send()).await.expect("it answers")
+/// Sends a request without a body, as a page of this origin does.
+async fn request(node: &Node, origin: &str, method: Method, path: &str) -> Response {
+    let mut request = Client::new().request(method.clone(), format!("http://{}{path}", node.address));
+    if method == Method::OPTIONS {
+        request = request
+            .header(header::ACCESS_CONTROL_REQUEST_METHOD, "POST")
+            .header(header::ACCESS_CONTROL_REQUEST_HEADERS, "authorization,content-type,if-none-match");
+    }
+    with_timeout(request.header(header::ORIGIN, origin).send()).await.expect("it answers")
 }
 
-async fn start_with_origins(origins: &str) -> (TempDir, Node) {
-    let home = TempDir::new().expect("a directory can be made");
-    let node =
-        ServeCommand::with_config(home.path(), &format!("[http]\ncors_origins = {origins}\n")).start().await;
-    (home, node)
+async fn post_heartbeat(node: &Node, origin: &str, content_type: &str, heartbeat: &Value) -> Response {
+    let request = Client::new()
+        .post(format!("http://{}/v1/heartbeats", node.address))
+        .header(header::ORIGIN, origin)
+        .header(header::CONTENT_TYPE, content_type);
+    with_timeout(request.body(heartbeat.to_string()).send()).await.expect("it answers")
 }
 
 #[tokio::test]
 async fn allowed_origin_passes_preflight_and_reads_exposed_headers() {
-    let (_home, node) = start_with_origins("[\"https://tv.example\"]").await;
-    let preflight_headers = [
-        ("access-control-request-method", "POST"),
-        ("access-control-request-headers", "authorization,content-type,if-none-match"),
-    ];
+    let (_home, node) = Node::start_with_config(CONFIGURATION).await;
     let path = "/v1/heartbeats";
-    let response =
-        request_from_page(&node, ALLOWED_ORIGIN, Method::OPTIONS, path, &preflight_headers, String::new())
-            .await;
+    let response = request(&node, ALLOWED_ORIGIN, Method::OPTIONS, path).await;
     assert!(response.status().is_success());
     let headers = response.headers();
     assert_eq!(headers["access-control-allow-origin"], ALLOWED_ORIGIN);
@@ -54,9 +47,8 @@ async fn allowed_origin_passes_preflight_and_reads_exposed_headers() {
     }
     assert!(headers.contains_key(header::ACCESS_CONTROL_MAX_AGE));
 
-    let json = [("content-type", "application/json")];
-    let heartbeat = anonymous_heartbeat("metropolis", 61_000, "playing").to_string();
-    let response = request_from_page(&node, ALLOWED_ORIGIN, Method::POST, path, &json, heartbeat).await;
+    let heartbeat = anonymous_heartbeat("metropolis", 61_000, "playing");
+    let response = post_heartbeat(&node, ALLOWED_ORIGIN, "application/json", &heartbeat).await;
     assert_eq!(response.status(), StatusCode::NO_CONTENT);
     assert_eq!(response.headers()["access-control-allow-origin"], ALLOWED_ORIGIN);
     let exposed = response.headers()["access-control-expose-headers"].to_str().expect("it is ASCII");
@@ -72,60 +64,42 @@ async fn allowed_origin_passes_preflight_and_reads_exposed_headers() {
         assert!(exposed.split(',').any(|value| value.trim().eq_ignore_ascii_case(name)), "{name}: {exposed}");
     }
     // Pages must be able to read error responses.
-    let response =
-        request_from_page(&node, ALLOWED_ORIGIN, Method::GET, "/v1/erasures/metropolis", &[], String::new())
-            .await;
+    let response = request(&node, ALLOWED_ORIGIN, Method::GET, "/v1/erasures/metropolis").await;
     assert_eq!(response.headers()["access-control-allow-origin"], ALLOWED_ORIGIN);
     expect_problem(response, 422, "invalid", "no erasure").await;
 }
 
 #[tokio::test]
 async fn heartbeat_of_a_closing_page_needs_no_preflight() {
-    let (_home, node) = start_with_origins("[\"https://tv.example\"]").await;
+    let (_home, node) = Node::start_with_config(CONFIGURATION).await;
     let opened: Value = node.open_session("metropolis").await;
-    let text = [("content-type", "text/plain;charset=UTF-8")];
-    let heartbeat = session_heartbeat(&opened, 1, 61_000, "stopped").to_string();
-    let response =
-        request_from_page(&node, ALLOWED_ORIGIN, Method::POST, "/v1/heartbeats", &text, heartbeat).await;
+    let heartbeat = session_heartbeat(&opened, 1, 61_000, "stopped");
+    let response = post_heartbeat(&node, ALLOWED_ORIGIN, "text/plain;charset=UTF-8", &heartbeat).await;
     assert_eq!(response.status(), StatusCode::NO_CONTENT);
     assert_eq!(node.position("metropolis").await, Some(61_000));
 }
 
 #[tokio::test]
 async fn unauthenticated_node_rejects_pages_of_other_origins() {
-    let (_home, node) = start_with_origins("[\"https://tv.example\"]").await;
-    let text = [("content-type", "text/plain")];
+    let (_home, node) = Node::start_with_config(CONFIGURATION).await;
     for origin in ["https://evil.example", "null", "http://tv.example", "https://tv.example.evil.example"] {
-        let preflight_headers = [("access-control-request-method", "POST")];
-        let response = request_from_page(
-            &node,
-            origin,
-            Method::OPTIONS,
-            "/v1/heartbeats",
-            &preflight_headers,
-            String::new(),
-        )
-        .await;
+        let response = request(&node, origin, Method::OPTIONS, "/v1/heartbeats").await;
         assert!(!response.headers().contains_key(header::ACCESS_CONTROL_ALLOW_ORIGIN), "{origin}");
-        let heartbeat = anonymous_heartbeat("metropolis", 61_000, "playing").to_string();
-        let response =
-            request_from_page(&node, origin, Method::POST, "/v1/heartbeats", &text, heartbeat).await;
+        let heartbeat = anonymous_heartbeat("metropolis", 61_000, "playing");
+        let response = post_heartbeat(&node, origin, "text/plain", &heartbeat).await;
         expect_problem(response, 403, "forbidden", origin).await;
     }
     node.assert_no_writes("pages of anyone's").await;
-    let heartbeat = anonymous_heartbeat("metropolis", 61_000, "playing").to_string();
-    let local =
-        request_from_page(&node, "http://localhost:3000", Method::POST, "/v1/heartbeats", &text, heartbeat)
-            .await;
+    let heartbeat = anonymous_heartbeat("metropolis", 61_000, "playing");
+    let local = post_heartbeat(&node, "http://localhost:3000", "text/plain", &heartbeat).await;
     assert_eq!(local.status(), StatusCode::NO_CONTENT, "a page of this machine");
 }
 
 #[tokio::test]
 async fn wildcard_allows_every_origin() {
-    let (_home, node) = start_with_origins("\"*\"").await;
+    let (_home, node) = Node::start_with_config("http.cors_origins = '*'").await;
     for origin in ["https://evil.example", "null"] {
-        let response =
-            request_from_page(&node, origin, Method::GET, "/v1/admin/status", &[], String::new()).await;
+        let response = request(&node, origin, Method::GET, "/v1/admin/status").await;
         assert_eq!(response.status(), StatusCode::OK, "{origin}");
         assert_eq!(response.headers()["access-control-allow-origin"], "*", "{origin}");
     }

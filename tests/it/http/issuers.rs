@@ -58,15 +58,9 @@ async fn bearer_tokens_are_verified_by_secret_or_public_key() {
 }
 
 async fn start_with_issuer(home: &TempDir, published: &JwksServer) -> Node {
-    let file = home.path().join("playmark.toml");
-    let text = format!(
-        "data_dir = \"{}\"\n[http]\nlisten = \"127.0.0.1:0\"\n[auth]\njwks_url = {:?}\njwks_ca_file = \"{}\"\naudience = \"playmark\"\n",
-        home.path().join("data").display(),
-        published.url(),
-        published.ca.display(),
-    );
-    fs::write(&file, text).expect("a file can be written");
-    ServeCommand::with_config_file(home.path(), &file).start().await
+    let (url, ca) = (published.url(), published.ca.display());
+    let lines = format!("auth = {{ jwks_url = '{url}', jwks_ca_file = '{ca}', audience = 'playmark' }}");
+    ServeCommand::with_config(home.path(), &lines).start().await
 }
 
 #[tokio::test]

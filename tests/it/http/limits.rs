@@ -12,12 +12,6 @@ use crate::harness::{
 /// The burst, in seconds. At one request per second it runs out before it refills.
 const BURST_S: usize = 6;
 
-async fn start_with_config(lines: &str) -> (TempDir, Node) {
-    let home = TempDir::new().expect("a directory can be made");
-    let node = ServeCommand::with_config(home.path(), lines).start().await;
-    (home, node)
-}
-
 async fn open(player: &HttpClient, profile: &str, content: &str) -> Response {
     player.post_json("/v1/sessions", &title_json(profile, content)).await
 }
@@ -29,7 +23,7 @@ async fn get_forwarded(node: &Node, forwarded_for: &str) -> Response {
 #[tokio::test]
 async fn address_over_its_rate_limit_gets_429_with_retry_after() {
     let lines = "[http]\ntrusted_proxies = [\"127.0.0.1\"]\n[limits]\naddress_requests_per_s = 1\n";
-    let (_home, node) = start_with_config(lines).await;
+    let (_home, node) = Node::start_with_config(lines).await;
     let mut refused = None;
     for _ in 0..100 {
         let response = get_forwarded(&node, "198.51.100.7, 203.0.113.9").await;
@@ -54,7 +48,7 @@ async fn address_over_its_rate_limit_gets_429_with_retry_after() {
 
 #[tokio::test]
 async fn loopback_is_not_limited_and_its_forwarded_addresses_are_ignored() {
-    let (_home, node) = start_with_config("[limits]\naddress_requests_per_s = 1\n").await;
+    let (_home, node) = Node::start_with_config("[limits]\naddress_requests_per_s = 1\n").await;
     for _ in 0..4 * BURST_S {
         assert_eq!(get_forwarded(&node, "203.0.113.9").await.status(), 200);
     }
@@ -92,7 +86,7 @@ async fn request_limit_applies_to_each_subject() {
 
 #[tokio::test]
 async fn full_profile_forgets_what_is_older_than_its_latest_titles() {
-    let (_home, node) = start_with_config("[limits]\ntitles_per_profile = 2\n").await;
+    let (_home, node) = Node::start_with_config("[limits]\ntitles_per_profile = 2\n").await;
     let metropolis = node.open_session("metropolis").await;
     node.store_heartbeat(&session_heartbeat(&metropolis, 1, 610_000, "ended")).await;
     node.store_position("nosferatu", 610_000).await;
@@ -119,7 +113,7 @@ async fn full_profile_forgets_what_is_older_than_its_latest_titles() {
 
 #[tokio::test]
 async fn heartbeats_of_a_batch_share_the_title_quota() {
-    let (_home, node) = start_with_config("[limits]\ntitles_per_profile = 2\n").await;
+    let (_home, node) = Node::start_with_config("[limits]\ntitles_per_profile = 2\n").await;
     let films = ["faust", "faust", "metropolis", "nosferatu", "sunrise"];
     let many =
         node.post_heartbeat(&json!(films.map(|film| anonymous_heartbeat(film, 5_000, "playing")))).await;

@@ -6,7 +6,7 @@ use reqwest::StatusCode;
 use tempfile::TempDir;
 
 use crate::{
-    harness::{Issuer, Node, ServeCommand, ada_claims, session_heartbeat, title_json},
+    harness::{Issuer, ServeCommand, ada_claims, session_heartbeat, title_json},
     wait::{wait_for, wait_until},
 };
 
@@ -17,17 +17,6 @@ const SECRETS: [&str; 2] = [
 
 fn write(path: &Path, lines: &[&str]) {
     fs::write(path, lines.join("\n")).expect("a file can be written");
-}
-
-/// Requests a reload, and waits until the node has logged it `times` times.
-async fn reload(home: &Path, node: &Node, times: usize) {
-    node.signal("HUP").await;
-    let log = home.join("log");
-    wait_until(async || {
-        let log = fs::read_to_string(&log).expect("there is a log");
-        log.matches("file reloaded").count() >= times
-    })
-    .await;
 }
 
 #[tokio::test]
@@ -41,12 +30,10 @@ async fn secret_of_session_tokens_is_replaced_without_errors() {
         let response = node.post_heartbeat(&session_heartbeat(session, seq, 61_000, "playing")).await;
         assert_eq!(response.status(), status, "heartbeat {seq}");
     };
-    write(&file, &[SECRETS[1], SECRETS[0]]);
-    reload(home.path(), &node, 1).await;
+    node.reload(&file, &[SECRETS[1], SECRETS[0]].join("\n"), "file reloaded").await;
     let new = node.open_session("nosferatu").await;
     report(&old, 1, StatusCode::NO_CONTENT).await;
-    write(&file, &SECRETS[1..]);
-    reload(home.path(), &node, 2).await;
+    node.reload(&file, SECRETS[1], "file reloaded").await;
     report(&old, 2, StatusCode::UNAUTHORIZED).await;
     report(&new, 1, StatusCode::NO_CONTENT).await;
 }

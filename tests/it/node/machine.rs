@@ -17,13 +17,12 @@ async fn node_serves_requests_and_exits_if_its_log_has_no_reader() {
     // The node itself keeps the pipe open for reading. Otherwise each write would fail immediately.
     let unread = ["sh", "-c", "mkfifo \"$0\"; exec \"$@\" 2<>\"$0\"", &pipe];
     let serve = ServeCommand::with_config(home.path(), "log.filter = \"info,access=debug\"");
-    let mut node = serve.run_under(&unread).start().await;
+    let node = serve.run_under(&unread).start().await;
     for _ in 0..REQUESTS {
         assert!(with_timeout(node.get("/v1/profiles/ada/history")).await.status().is_success());
     }
     node.store_position("metropolis", 61_000).await;
-    node.signal("TERM").await;
-    node.wait_until_exited().await;
+    node.stop().await;
 }
 
 #[tokio::test]

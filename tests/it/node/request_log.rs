@@ -1,52 +1,31 @@
 //! Request ids, and logs of requests that can be switched on while the node runs.
 
-use std::{fs, path::Path};
+use std::fs;
 
 use tempfile::TempDir;
 
-use crate::{
-    harness::{FaultInjection, Node, ServeCommand, anonymous_heartbeat, playmark},
-    wait::wait_until,
-};
-
-/// Replaces the configuration, and waits until the node applies it.
-async fn set_filter(home: &Path, node: &Node, filter: &str) {
-    let before = read_log(home).matches("log.filter applied").count();
-    fs::write(home.join("playmark.toml"), format!("log.filter = \"{filter}\"")).expect("it is ours");
-    node.signal("HUP").await;
-    wait_until(async || read_log(home).matches("log.filter applied").count() > before).await;
-}
-
-fn read_log(home: &Path) -> String {
-    fs::read_to_string(home.join("log")).expect("there is a log")
-}
-
-/// Waits for a line with all of these words.
-async fn wait_for_line(home: &Path, words: &[&str]) {
-    wait_until(async || read_log(home).lines().any(|line| words.iter().all(|word| line.contains(word))))
-        .await;
-}
+use crate::harness::{FaultInjection, Node, ServeCommand, anonymous_heartbeat, playmark};
 
 #[tokio::test]
 async fn requests_are_logged_with_their_id_while_the_filter_says_so() {
-    let home = TempDir::new().expect("a directory can be made");
-    let node = ServeCommand::with_config(home.path(), "log.filter = \"info\"").start().await;
+    let (home, node) = Node::start_with_config("log.filter = 'info'").await;
+    let file = home.path().join("playmark.toml");
     let get = async |id: &str| {
         let path = "/v1/profiles/ada/history";
         let response = node.get_with_header(path, "X-Request-Id", id).await;
         assert_eq!(response.headers()["x-request-id"], id);
     };
     get("before").await;
-    set_filter(home.path(), &node, "info,access=debug").await;
+    node.reload(&file, "log.filter = 'info,access=debug'", "log.filter applied").await;
     get("during").await;
-    wait_for_line(home.path(), &["during", "/v1/profiles/ada/history", "200"]).await;
-    set_filter(home.path(), &node, "info,audit=debug").await;
+    node.wait_until_logged(&["during", "/v1/profiles/ada/history", "200"]).await;
+    node.reload(&file, "log.filter = 'info,audit=debug'", "log.filter applied").await;
     get("after").await;
     assert!(node.delete("/v1/profiles/ada/titles/metropolis").await.status().is_success());
     let _ = node.post("/v1/admin/backups", "application/json", "").await;
-    wait_for_line(home.path(), &["audit", "DELETE", "/v1/profiles/ada/titles/metropolis"]).await;
-    wait_for_line(home.path(), &["audit", "POST", "/v1/admin/backups", "409"]).await;
-    let log = read_log(home.path());
+    node.wait_until_logged(&["audit", "DELETE", "/v1/profiles/ada/titles/metropolis"]).await;
+    node.wait_until_logged(&["audit", "POST", "/v1/admin/backups", "409"]).await;
+    let log = node.log();
     assert!(!log.contains("before") && !log.contains("request_id=\"after\""), "{log}");
 }
 
@@ -72,18 +51,18 @@ async fn errors_of_a_request_are_logged_with_its_id() {
     let faults = FaultInjection::start(&node, "pread64", "error=EIO").await;
     node.get_with_header("/v1/profiles/ada/resume-points/metropolis", "X-Request-Id", "complaint").await;
     faults.stop().await;
-    wait_for_line(home.path(), &["cannot read store", "complaint"]).await;
+    node.wait_until_logged(&["cannot read store", "complaint"]).await;
 }
 
 #[tokio::test]
 async fn slow_requests_are_logged_without_ids_of_profiles() {
-    let (home, node) = Node::start_in_temp_dir().await;
+    let (_home, node) = Node::start_in_temp_dir().await;
     let faults = FaultInjection::start(&node, "fdatasync", "delay_enter=1500000").await;
     let heartbeat = anonymous_heartbeat("metropolis", 61_000, "playing").to_string();
     node.post("/v1/heartbeats?durability=synced", "application/json", heartbeat).await;
     faults.stop().await;
-    wait_for_line(home.path(), &["slow request", "/v1/heartbeats", "request_id"]).await;
-    assert!(!read_log(home.path()).contains("ada"));
+    node.wait_until_logged(&["slow request", "/v1/heartbeats", "request_id"]).await;
+    assert!(!node.log().contains("ada"));
 }
 
 #[tokio::test]

@@ -29,8 +29,7 @@ async fn lost_rows_are_detected_by_anti_entropy_and_restored() {
     cluster.eu.store_films(20).await;
     cluster.wait_until_converged().await;
     let ThreeRegions { authority: _authority, eu, us, ap, serve_ap, .. } = cluster;
-    ap.signal("TERM").await;
-    assert_eq!(ap.wait_for_exit().await.0, Some(0));
+    ap.stop().await;
     delete_rows(&serve_ap.store(), "film 7");
 
     let ap = serve_ap.start().await;

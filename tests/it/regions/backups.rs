@@ -192,10 +192,8 @@ async fn node_backs_itself_up_and_removes_old_backups() {
         fs::write(file, "").expect("it is ours");
     }
     fs::write(backups.path().join("node.erasures"), "").expect("it is ours");
-    let file = home.path().join("playmark.toml");
     let configuration = format!("backup = {{ dir = {:?}, interval_h = 1, keep = 2 }}", backups.path());
-    fs::write(&file, configuration).expect("it is ours");
-    let node = ServeCommand::new(home.path()).with_flag("--config", file).start().await;
+    let node = ServeCommand::with_config(home.path(), &configuration).start().await;
     let names = wait_for(async || {
         let entries = fs::read_dir(backups.path()).expect("it is there").flatten();
         let mut names: Vec<_> = entries.map(|entry| entry.file_name().into_string().expect("text")).collect();
@@ -218,9 +216,8 @@ async fn node_backs_itself_up_and_removes_old_backups() {
 #[tokio::test]
 async fn backups_on_request_are_all_kept() {
     let [home, backups] = [(); 2].map(|()| TempDir::new().expect("a directory can be made"));
-    let file = home.path().join("playmark.toml");
-    fs::write(&file, format!("backup = {{ dir = {:?}, keep = 1 }}", backups.path())).expect("it is ours");
-    let node = ServeCommand::new(home.path()).with_flag("--config", file).start().await;
+    let configuration = format!("backup = {{ dir = {:?}, keep = 1 }}", backups.path());
+    let node = ServeCommand::with_config(home.path(), &configuration).start().await;
     for _ in 0..2 {
         node.run_command(&["backup"]).await.expect_success();
     }

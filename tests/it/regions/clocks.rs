@@ -31,8 +31,7 @@ async fn node_an_hour_ahead_of_two_others_rejects_writes_until_it_is_fixed() {
     cluster.eu.store_position("film", 61_000).await;
     cluster.wait_until_converged().await;
     let ThreeRegions { authority: _authority, eu, us, ap, serve_ap, .. } = cluster;
-    ap.signal("TERM").await;
-    assert_eq!(ap.wait_for_exit().await.0, Some(0));
+    ap.stop().await;
     let file = serve_ap.store().with_file_name("wrong.toml");
     fs::write(&file, clock_offset(HOUR_MS)).expect("a file can be written");
     let serve_ap = serve_ap.with_flag("--config", &file);
@@ -55,8 +54,7 @@ async fn node_an_hour_ahead_of_two_others_rejects_writes_until_it_is_fixed() {
     assert!(!dot.is_empty());
     ap.wait_until_position("film", 95_000).await;
 
-    ap.signal("TERM").await;
-    assert_eq!(ap.wait_for_exit().await.0, Some(0));
+    ap.stop().await;
     fs::write(&file, clock_offset(0)).expect("a file can be written");
     let ap = serve_ap.start().await;
     ap.wait_until_ready().await;
@@ -86,8 +84,7 @@ async fn two_nodes_with_clocks_months_apart_keep_all_acked_writes() {
         assert!(node.get_text("/readyz").await.contains("the clock may be off by"));
     }
 
-    us.signal("TERM").await;
-    assert_eq!(us.wait_for_exit().await.0, Some(0));
+    us.stop().await;
     fs::write(&file, clock_offset(0)).expect("a file can be written");
     let us = serve_us.start().await;
     us.wait_until_ready().await;

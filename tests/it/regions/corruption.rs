@@ -8,17 +8,17 @@ use crate::{
 
 #[tokio::test]
 async fn writes_lost_to_a_corrupt_log_are_recovered_from_peers() {
-    let cluster = ThreeRegions::start().await;
+    let mut cluster = ThreeRegions::start().await;
     cluster.ap.store_films(200).await;
     cluster.wait_until_converged().await;
     let before = cluster.ap.status_view().await.origin;
-    let ThreeRegions { authority, eu, us, ap, serve_ap, eu_address } = cluster;
-    ap.kill().await;
-    corrupt_log(&serve_ap.store());
 
-    let ap = serve_ap.start().await;
-    ap.wait_until_ready().await;
-    let cluster = ThreeRegions { authority, eu, us, ap, eu_address, serve_ap };
+    cluster.ap.kill().await;
+    corrupt_log(&cluster.serve_ap.store());
+
+    cluster.ap = cluster.serve_ap.start().await;
+    cluster.ap.wait_until_ready().await;
+
     cluster.wait_until_converged().await;
     assert_ne!(cluster.ap.status_view().await.origin, before, "it is another incarnation");
     cluster.ap.assert_has_films(200).await;
@@ -30,19 +30,19 @@ async fn writes_lost_to_a_corrupt_log_are_recovered_from_peers() {
 
 #[tokio::test]
 async fn node_with_a_corrupt_table_is_repaired_from_its_peers() {
-    let cluster = ThreeRegions::start().await;
+    let mut cluster = ThreeRegions::start().await;
     cluster.ap.store_films(200).await;
     cluster.wait_until_converged().await;
-    let ThreeRegions { authority, eu, us, ap, serve_ap, eu_address } = cluster;
-    ap.kill().await;
-    // Opening the store flushes the log to tables.
-    serve_ap.start().await.kill().await;
-    corrupt_table(&serve_ap.store());
 
-    let ap = serve_ap.start().await;
-    wait_for(async || ap.status_view().await.damage).await;
-    ap.wait_until_ready().await;
-    let cluster = ThreeRegions { authority, eu, us, ap, eu_address, serve_ap };
+    cluster.ap.kill().await;
+    // Opening the store flushes the log to tables.
+    cluster.serve_ap.start().await.kill().await;
+    corrupt_table(&cluster.serve_ap.store());
+
+    cluster.ap = cluster.serve_ap.start().await;
+    wait_for(async || cluster.ap.status_view().await.damage).await;
+    cluster.ap.wait_until_ready().await;
+
     cluster.wait_until_converged().await;
     cluster.ap.assert_has_films(200).await;
     cluster.ap.store_position("film 7", 99_000).await;

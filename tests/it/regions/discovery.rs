@@ -1,13 +1,11 @@
 //! Discovery: nodes know one seed address or their saved members, and find all others.
 
-use std::{fs, path::Path};
-
 use playmark::{admin::PeerStatusView, node::SOLO_TIMEOUT};
 use tokio::time::Instant;
 
 use super::three_regions::established_links;
 use crate::{
-    harness::{Authority, HttpClient, Node, ServeCommand},
+    harness::{Authority, HttpClient, Node, ServeCommand, copy_directory},
     wait::{wait_for, wait_until},
 };
 
@@ -113,7 +111,7 @@ async fn first_of_two_nodes_on_copies_of_one_directory_gets_an_error() {
     cluster.us.kill().await;
     let (data, copy) =
         (cluster.authority.home_dir("us").join("data"), cluster.authority.home_dir("us").join("copy"));
-    copy_directory(&data, &copy);
+    copy_directory(&data, &copy).await;
     let first = cluster.serve_us.start().await;
     wait_until_linked(&first, 2).await;
     let second = cluster.serve_us.clone().replace_flag("--data-dir", &copy).start().await;
@@ -138,16 +136,4 @@ async fn second_node_with_the_same_name_is_rejected_with_a_reason() {
     .await;
     assert_eq!(established_links(&second.status_view().await), 0);
     wait_until_linked(&cluster.us, 2).await;
-}
-
-fn copy_directory(from: &Path, to: &Path) {
-    fs::create_dir(to).expect("it is new");
-    for entry in fs::read_dir(from).expect("it is a directory").flatten() {
-        let target = to.join(entry.file_name());
-        if entry.path().is_dir() {
-            copy_directory(&entry.path(), &target);
-        } else {
-            fs::copy(entry.path(), target).expect("a file can be copied");
-        }
-    }
 }

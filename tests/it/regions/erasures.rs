@@ -29,21 +29,22 @@ fn is_confirmed(erasure: &Value, region: &str) -> Option<bool> {
 
 #[tokio::test]
 async fn erasure_completes_after_an_offline_region_has_returned() {
-    let cluster = ThreeRegions::start().await;
+    let mut cluster = ThreeRegions::start().await;
     let session = cluster.ap.open_session("metropolis").await;
     let played = cluster.ap.store_heartbeat(&session_heartbeat(&session, 1, 61_000, "playing")).await;
     for (_, node) in cluster.nodes() {
         assert_eq!(resume_point_after(node, "metropolis", &played).await["position_ms"], 61_000);
     }
-    let ThreeRegions { authority, eu, us, ap, eu_address, serve_ap } = cluster;
-    ap.kill().await;
+    cluster.ap.kill().await;
 
-    let response =
-        eu.delete(&format!("{}?durability=replicated", title_path("titles", "ada", "metropolis"))).await;
+    let response = cluster
+        .eu
+        .delete(&format!("{}?durability=replicated", title_path("titles", "ada", "metropolis")))
+        .await;
     assert_eq!(response.headers()["playmark-durability"], "replicated");
     let dot = response.headers()["playmark-dot"].to_str().expect("it is ASCII").to_owned();
     let erasure = wait_for(async || {
-        let erasure = get_erasure(&eu, &dot).await?;
+        let erasure = get_erasure(&cluster.eu, &dot).await?;
         (is_confirmed(&erasure, "us") == Some(true)).then_some(erasure)
     })
     .await;
@@ -53,9 +54,9 @@ async fn erasure_completes_after_an_offline_region_has_returned() {
         (Some(false), &Value::Bool(false)),
         "{erasure}"
     );
-    assert!(us.position("metropolis").await.is_none());
+    assert!(cluster.us.position("metropolis").await.is_none());
 
-    let cluster = ThreeRegions { ap: serve_ap.start().await, authority, eu, us, eu_address, serve_ap };
+    cluster.ap = cluster.serve_ap.start().await;
     cluster.ap.wait_until_ready().await;
     for (region, node) in cluster.nodes() {
         let erasure = wait_until_complete(node, &dot).await;

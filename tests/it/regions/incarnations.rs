@@ -33,8 +33,7 @@ async fn node_with_thousands_of_incarnations_sends_and_receives_writes() {
     let serve_us = authority.prepare_node("us", &[("eu", serve_eu.replication_address())]).await;
     let us = serve_us.start().await;
     us.wait_until_ready().await;
-    us.signal("TERM").await;
-    assert_eq!(us.wait_for_exit().await.0, Some(0));
+    us.stop().await;
     add_incarnations(&serve_us.store());
     let us = serve_us.start().await;
     us.wait_until_ready().await;

@@ -5,7 +5,7 @@ use std::fs;
 use reqwest::StatusCode;
 
 use crate::{
-    harness::{Authority, Node, ServeCommand, title_path},
+    harness::{Authority, ServeCommand, title_path},
     wait::{wait_for, wait_until},
 };
 
@@ -17,11 +17,6 @@ fn with_clock_ahead(serve: &ServeCommand, days: u64) -> ServeCommand {
     fs::write(&file, format!("[testing]\nclock_offset_ms = {}\n", days * DAY_MS))
         .expect("a file can be written");
     serve.clone().with_flag("--config", &file)
-}
-
-async fn stop(node: Node) {
-    node.signal("TERM").await;
-    assert_eq!(node.wait_for_exit().await.0, Some(0));
 }
 
 #[tokio::test]
@@ -39,22 +34,22 @@ async fn node_offline_for_months_loses_no_writes_and_restores_no_deleted_title()
     }
     eu.store_position("deleted", 61_000).await;
     wait_for(async || ap.position("deleted").await).await;
-    stop(ap).await;
+    ap.stop().await;
     let response =
         eu.delete(&format!("{}?durability=replicated", title_path("titles", "ada", "deleted"))).await;
     assert_eq!(
         (response.status(), &response.headers()["playmark-durability"]),
         (StatusCode::ACCEPTED, &"replicated".parse().expect("a value"))
     );
-    stop(us).await;
-    stop(eu).await;
+    us.stop().await;
+    eu.stop().await;
 
     // It reaches no peer, and serves its own data.
     let ap = with_clock_ahead(&serve_ap, 50).start().await;
     ap.wait_until_ready().await;
     assert_eq!(ap.position("deleted").await, Some(61_000));
     ap.store_position("alone", 62_000).await;
-    stop(ap).await;
+    ap.stop().await;
 
     let eu = with_clock_ahead(&serve_eu.with_replication_address(eu_address), 300).start().await;
     let us = with_clock_ahead(&serve_us, 300).start().await;

@@ -131,18 +131,15 @@ fn each_alert_has_a_severity_and_a_section_in_the_documentation() {
 #[tokio::test]
 async fn lag_grows_while_a_region_is_cut_off() {
     let cluster = ThreeRegions::start().await;
-    let log = cluster.authority.home_dir("eu").join("log");
-    let wait_for_log = async |text: &str| {
-        wait_until(async || fs::read_to_string(&log).expect("there is a log").contains(text)).await;
-    };
+
     assert_eq!(cluster.eu.status_view().await.region_lag_ms["ap"], 0);
     // It answers nobody, like a node behind a cut line.
     cluster.ap.signal("STOP").await;
     let lag = async || Duration::from_millis(cluster.eu.status_view().await.region_lag_ms["ap"]);
     wait_until(async || lag().await > Duration::from_secs(1)).await;
     assert_eq!(cluster.eu.status_view().await.region_lag_ms["us"], 0);
-    wait_for_log("region cut off").await;
+    cluster.eu.wait_until_logged(&["region cut off"]).await;
     cluster.ap.signal("CONT").await;
     wait_until(async || lag().await.is_zero()).await;
-    wait_for_log("region reachable again").await;
+    cluster.eu.wait_until_logged(&["region reachable again"]).await;
 }

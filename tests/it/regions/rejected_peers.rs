@@ -1,14 +1,12 @@
 //! Peers that the cluster must reject, without effect on its members.
 
-use std::fs;
-
 use tokio::net::UdpSocket;
 
 use super::three_regions::{ThreeRegions, established_links, resume_point_after};
 use crate::{
     harness::{Authority, expect_problem},
     transport::raw_client::RawClient,
-    wait::{wait_for, wait_until},
+    wait::wait_for,
 };
 
 impl ThreeRegions {
@@ -84,10 +82,7 @@ async fn node_that_a_peer_refuses_cannot_initialise_a_second_cluster() {
     us.wait_until_ready().await;
     let same_name = serve_us.replace_flag("--data-dir", authority.home_dir("us").join("other"));
     let other_ca = other_authority.prepare_joining_node("us", address).await;
-    for (serve, home, reason) in [
-        (same_name, authority.home_dir("us"), "is in use"),
-        (other_ca, other_authority.home_dir("us"), "UnknownIssuer"),
-    ] {
+    for (serve, reason) in [(same_name, "is in use"), (other_ca, "UnknownIssuer")] {
         let node = serve.start().await;
         wait_for(async || {
             let problem = expect_problem(node.get("/readyz").await, 503, "unavailable", "readiness").await;
@@ -96,12 +91,8 @@ async fn node_that_a_peer_refuses_cannot_initialise_a_second_cluster() {
         .await;
         let output = node.run_command(&["init"]).await.expect_failure(1);
         assert!(output.contains(reason) && output.contains("(conflict)"), "{output}");
-        wait_until(async || {
-            let log = fs::read_to_string(home.join("log")).expect("there is a log");
-            assert!(!log.contains("playmark init"), "{log}");
-            log.contains("a peer has refused it")
-        })
-        .await;
+        node.wait_until_logged(&["a peer has refused it"]).await;
+        assert!(!node.log().contains("playmark init"));
         assert!(!node.get("/readyz").await.status().is_success());
     }
 }

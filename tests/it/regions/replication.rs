@@ -4,7 +4,7 @@ use reqwest::StatusCode;
 use serde_json::json;
 
 use super::three_regions::{ThreeRegions, resume_point_after};
-use crate::{harness::session_heartbeat, wait::with_timeout};
+use crate::harness::session_heartbeat;
 
 #[tokio::test]
 async fn session_continues_at_any_node_and_a_retry_elsewhere_is_idempotent() {
@@ -75,9 +75,7 @@ async fn region_replicates_its_last_writes_before_it_shuts_down() {
         dots.push(cluster.ap.store_position(&format!("film {number}"), 5_000).await);
     }
     let ThreeRegions { eu, us, ap, .. } = cluster;
-    ap.signal("TERM").await;
-    let (code, log) = with_timeout(ap.wait_for_exit()).await;
-    assert_eq!(code, Some(0), "{log:?}");
+    ap.stop().await;
     for node in [&eu, &us] {
         for (number, dot) in dots.iter().enumerate() {
             assert_eq!(resume_point_after(node, &format!("film {number}"), dot).await["position_ms"], 5_000);

@@ -1,12 +1,9 @@
 //! `playmark verify`: comparing the stores of nodes.
 
-use std::path::Path;
-
 use tempfile::TempDir;
-use tokio::process::Command;
 
 use super::{anti_entropy::delete_rows, three_regions::ThreeRegions};
-use crate::harness::{CommandOutput, Node, ServeCommand, playmark};
+use crate::harness::{CommandOutput, Node, ServeCommand, copy_directory, playmark};
 
 /// Runs `playmark verify`.
 async fn verify(nodes: &[&Node]) -> CommandOutput {
@@ -32,9 +29,8 @@ async fn verify_names_a_row_that_one_node_has_lost() {
     let [serve_first, serve_second] = [&homes[0], &homes[1]].map(|home| ServeCommand::new(home.path()));
     let first = serve_first.start().await;
     first.store_films(20).await;
-    first.signal("TERM").await;
-    assert_eq!(first.wait_for_exit().await.0, Some(0));
-    copy(homes[0].path(), homes[1].path()).await;
+    first.stop().await;
+    copy_directory(&homes[0].path().join("data"), &homes[1].path().join("data")).await;
     delete_rows(&serve_second.store(), content);
 
     let (first, second) = (serve_first.start().await, serve_second.start().await);
@@ -61,9 +57,8 @@ async fn verify_compares_large_shards_in_pages() {
         let response = first.post("/v1/import", "application/x-ndjson", lines.join("\n")).await;
         assert_eq!(response.status(), 200);
     }
-    first.signal("TERM").await;
-    assert_eq!(first.wait_for_exit().await.0, Some(0));
-    copy(homes[0].path(), homes[1].path()).await;
+    first.stop().await;
+    copy_directory(&homes[0].path().join("data"), &homes[1].path().join("data")).await;
     // The last one in the order of ids.
     delete_rows(&serve_second.store(), "film 9999");
 
@@ -84,10 +79,4 @@ async fn verify_names_a_setting_that_differs() {
     let third = third.with_flag("--playback-completed-percent", "90").start().await;
     let output = verify(&[&first, &third]).await.expect_failure(1);
     assert!(output.contains("playback.completed_percent differs"), "{output}");
-}
-
-/// Copies the data directory of a stopped node, like a restored backup.
-async fn copy(from: &Path, to: &Path) {
-    let copied = Command::new("cp").arg("-r").arg(from.join("data")).arg(to).status().await;
-    assert!(copied.expect("every system copies").success());
 }
