@@ -2,6 +2,7 @@
 
 use std::{fs, process::Stdio};
 
+use tempfile::NamedTempFile;
 use tokio::process::{Child, Command};
 
 use super::{Node, process::send_signal};
@@ -16,24 +17,37 @@ impl FaultInjection {
     /// Injects a fault into these comma-separated system calls. Examples for `fault` are `error=EIO`,
     /// and `delay_enter=1000000` with a delay in microseconds.
     pub(crate) async fn start(node: &Node, calls: &str, fault: &str) -> Self {
-        let mut strace = Command::new("strace");
+        Self::attach(&[node.pid().to_string()], &["--follow-forks"], calls, fault).await
+    }
+
+    /// Like `start`, but only for the threads that handle requests. The node must have answered one.
+    pub(crate) async fn start_in_requests(node: &Node, calls: &str, fault: &str) -> Self {
+        let mut workers = Vec::new();
+        for thread in fs::read_dir(format!("/proc/{}/task", node.pid())).expect("the node runs").flatten() {
+            if fs::read_to_string(thread.path().join("comm"))
+                .is_ok_and(|name| name.starts_with("http_worker"))
+            {
+                workers.push(thread.file_name().into_string().expect("it is a number"));
+            }
+        }
+        Self::attach(&workers, &[], calls, fault).await
+    }
+
+    async fn attach(ids: &[String], options: &[&str], calls: &str, fault: &str) -> Self {
+        let messages = NamedTempFile::new().expect("a file can be made");
+        let mut command = Command::new("strace");
         // So that a signal ends strace, and it detaches from the node properly.
-        strace.args(["--interruptible=anywhere", "--follow-forks", "--output=/dev/null"]);
-        strace.arg(format!("--trace={calls}")).arg(format!("--inject={calls}:{fault}"));
-        strace.arg(format!("--attach={}", node.pid()));
-        let strace = strace.stdin(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true).spawn();
-        let faults = Self { strace: strace.expect("strace is installed") };
-        let threads = format!("/proc/{}/task", node.pid());
-        let is_traced = |thread: &fs::DirEntry| {
-            let status = fs::read_to_string(thread.path().join("status")).unwrap_or_default();
-            status.lines().any(|line| line.starts_with("TracerPid:") && !line.ends_with("\t0"))
-        };
+        command.args(["--interruptible=anywhere", "--output=/dev/null"]).args(options);
+        command.arg(format!("--trace={calls}")).arg(format!("--inject={calls}:{fault}"));
+        command.arg(format!("--attach={}", ids.join(",")));
+        command.stdin(Stdio::null()).stderr(messages.reopen().expect("it exists")).kill_on_drop(true);
+        let strace = command.spawn().expect("strace is installed");
+        // `TracerPid` in /proc changes earlier, before strace stops the thread.
         wait_until(async || {
-            let mut threads = fs::read_dir(&threads).expect("the node runs").flatten();
-            threads.all(|thread| is_traced(&thread))
+            fs::read_to_string(&messages).expect("it is text").matches(" attached").count() >= ids.len()
         })
         .await;
-        faults
+        Self { strace }
     }
 
     /// Ends the fault injection.
