@@ -2,9 +2,12 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
-use playmark::transport::certs::{CertsError, make_ca, make_node, make_secret};
+use playmark::{
+    node::Clock,
+    transport::certs::{CertsError, make_ca, make_node, make_secret},
+};
 
-use super::fixtures::{create_directory, wall_now};
+use super::fixtures::create_directory;
 
 fn mode(path: &Path) -> u32 {
     fs::metadata(path).expect("a file").permissions().mode() & 0o777
@@ -13,8 +16,9 @@ fn mode(path: &Path) -> u32 {
 #[test]
 fn keys_and_secrets_are_readable_only_by_their_owner() {
     let out = create_directory().join("made/if/missing");
-    let ca = make_ca("demo", &out, wall_now()).expect("an authority");
-    let node = make_node(&out, "eu-1", &"eu".parse().expect("a region"), &out, wall_now()).expect("a node");
+    let ca = make_ca("demo", &out, Clock::wall()).expect("an authority");
+    let node =
+        make_node(&out, "eu-1", &"eu".parse().expect("a region"), &out, Clock::wall()).expect("a node");
     let secret = create_directory().join("cluster.secret");
     make_secret(&secret).expect("a secret");
     for private in [&ca.key, &ca.secret, &node.key, &secret] {
@@ -34,23 +38,23 @@ fn keys_and_secrets_are_readable_only_by_their_owner() {
 fn existing_files_are_not_overwritten() {
     let out = create_directory();
     let region = "eu".parse().expect("a region");
-    make_ca("demo", &out, wall_now()).expect("an authority");
-    make_node(&out, "eu-1", &region, &out, wall_now()).expect("a node");
+    make_ca("demo", &out, Clock::wall()).expect("an authority");
+    make_node(&out, "eu-1", &region, &out, Clock::wall()).expect("a node");
     let read_files = || {
         let files = fs::read_dir(&out).expect("a directory").map(|file| file.expect("a file").path());
         files.map(|path| (fs::read(&path).expect("a file"), path)).collect::<Vec<_>>()
     };
     let before = read_files();
     for error in [
-        make_ca("demo", &out, wall_now()).expect_err("it is there"),
-        make_node(&out, "eu-1", &region, &out, wall_now()).expect_err("it is there"),
+        make_ca("demo", &out, Clock::wall()).expect_err("it is there"),
+        make_node(&out, "eu-1", &region, &out, Clock::wall()).expect_err("it is there"),
         make_secret(&out.join("cluster.secret")).expect_err("it is there"),
     ] {
         assert!(matches!(error, CertsError::Exists { .. }), "{error}");
     }
     // One existing file is enough to refuse the whole set.
     fs::remove_file(out.join("ca.key")).expect("a file");
-    make_ca("demo", &out, wall_now()).expect_err("the others are there");
+    make_ca("demo", &out, Clock::wall()).expect_err("the others are there");
     assert!(!out.join("ca.key").exists());
     assert_eq!(read_files().len(), before.len() - 1);
     assert!(read_files().iter().all(|file| before.contains(file)));
@@ -60,17 +64,17 @@ fn existing_files_are_not_overwritten() {
 fn invalid_names_and_ca_files_are_rejected_with_a_short_error() {
     let region = "eu".parse().expect("a region");
     let (out, empty, wrong) = (create_directory(), create_directory(), create_directory());
-    make_ca("demo", &out, wall_now()).expect("an authority");
-    let node = make_node(&out, "eu-1", &region, &empty, wall_now()).expect("a node");
+    make_ca("demo", &out, Clock::wall()).expect("an authority");
+    let node = make_node(&out, "eu-1", &region, &empty, Clock::wall()).expect("a node");
     // A node's certificate is not a CA, even in place of the CA file.
     fs::copy(&node.certificate, wrong.join("ca.crt")).expect("a file");
     fs::copy(&node.key, wrong.join("ca.key")).expect("a file");
     for (error, expected) in [
-        (make_ca("two words", &create_directory(), wall_now()).map(|_| ()), "cluster \"two words\""),
-        (make_ca("42", &create_directory(), wall_now()).map(|_| ()), "letter"),
-        (make_node(&out, "EU", &region, &out, wall_now()).map(|_| ()), "name \"EU\""),
-        (make_node(&empty, "a", &region, &out, wall_now()).map(|_| ()), "ca.crt"),
-        (make_node(&wrong, "a", &region, &out, wall_now()).map(|_| ()), "not a CA certificate"),
+        (make_ca("two words", &create_directory(), Clock::wall()).map(|_| ()), "cluster \"two words\""),
+        (make_ca("42", &create_directory(), Clock::wall()).map(|_| ()), "letter"),
+        (make_node(&out, "EU", &region, &out, Clock::wall()).map(|_| ()), "name \"EU\""),
+        (make_node(&empty, "a", &region, &out, Clock::wall()).map(|_| ()), "ca.crt"),
+        (make_node(&wrong, "a", &region, &out, Clock::wall()).map(|_| ()), "not a CA certificate"),
     ] {
         let error = error.expect_err("it cannot work").to_string();
         assert!(error.contains(expected) && !error.contains('\n'), "{error}");

@@ -1,15 +1,14 @@
 //! Transports on the loopback, and a CA for them.
-#![expect(clippy::disallowed_methods, reason = "certificates are made for the present day")]
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
     sync::atomic::{AtomicU32, Ordering},
-    time::SystemTime,
 };
 
 use playmark::{
     crdt::{Origin, ReplicaId, WallTime},
+    node::Clock,
     transport::{
         CloseReason, Link, LinkEvent, LinkId, NodeName, PeerAddress, PeerHello, PeerState, PeerStatus,
         TlsPaths, Transport, TransportOptions, certs,
@@ -18,14 +17,10 @@ use playmark::{
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tokio::sync::mpsc;
 
+use super::relay::Relay;
 use crate::wait::{TEST_TIMEOUT, wait_for, with_timeout};
 
 pub(crate) const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-
-pub(crate) fn wall_now() -> WallTime {
-    let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("after 1970");
-    WallTime::from_ms(u64::try_from(since_epoch.as_millis()).expect("before the year 584 million"))
-}
 
 /// Incompressible bytes, different for each seed.
 pub(crate) fn noise(seed: u64, length: usize) -> Vec<u8> {
@@ -52,7 +47,7 @@ pub(crate) struct Authority {
 impl Authority {
     pub(crate) fn new(cluster: &str) -> Self {
         let directory = create_directory();
-        certs::make_ca(cluster, &directory, wall_now()).expect("an authority");
+        certs::make_ca(cluster, &directory, Clock::wall()).expect("an authority");
         Self { directory, cluster: cluster.to_owned() }
     }
 
@@ -61,7 +56,7 @@ impl Authority {
     }
 
     pub(crate) fn certify(&self, name: &str) -> TlsPaths {
-        self.certify_at(name, wall_now())
+        self.certify_at(name, Clock::wall())
     }
 
     pub(crate) fn certify_at(&self, name: &str, now: WallTime) -> TlsPaths {
@@ -86,6 +81,24 @@ impl Authority {
     }
 }
 
+/// Starts `a`, which dials the running `b`. Returns it with the links to `b` and to `a`.
+pub(crate) async fn link_to(b: &mut Node, demo: &Authority) -> (Node, Link, Link) {
+    let mut a = Node::dial(demo.options("a", 1), demo.peer("b", b.address()));
+    let ((_, to_b), (_, to_a)) = (a.wait_up().await, b.wait_up().await);
+    (a, to_b, to_a)
+}
+
+/// Starts two nodes that dial each other at the same moment.
+pub(crate) async fn pair(a: TransportOptions, b: TransportOptions) -> (Node, Node, [Relay; 2]) {
+    let (before_a, before_b) = (Relay::bind().await, Relay::bind().await);
+    let peer_a = PeerAddress { name: a.name.clone(), address: before_a.address.to_string() };
+    let peer_b = PeerAddress { name: b.name.clone(), address: before_b.address.to_string() };
+    let (a, b) = (Node::dial(a, peer_b), Node::dial(b, peer_a));
+    before_a.set_target(&a);
+    before_b.set_target(&b);
+    (a, b, [before_a, before_b])
+}
+
 /// A transport and the events it has sent.
 pub(crate) struct Node {
     pub(crate) transport: Transport,
@@ -95,6 +108,10 @@ pub(crate) struct Node {
 impl Node {
     pub(crate) fn start(options: TransportOptions) -> Self {
         Self::start_with(options, 1_024)
+    }
+
+    pub(crate) fn dial(options: TransportOptions, peer: PeerAddress) -> Self {
+        Self::start(TransportOptions { peers: vec![peer], ..options })
     }
 
     pub(crate) fn start_with(options: TransportOptions, events_max: usize) -> Self {

@@ -5,13 +5,13 @@ use std::{net::SocketAddr, time::Duration};
 use playmark::{
     crdt::{ReplicaId, Timestamp},
     transport::{
-        CloseReason, FRAME_BYTES_MAX, LinkEvent, PeerState, Priority, QUEUE_FRAMES_MAX, RemoveError,
+        CloseReason, FRAME_BYTES_MAX, Link, LinkEvent, PeerState, Priority, QUEUE_FRAMES_MAX, RemoveError,
         SendError, TransportOptions,
     },
 };
 
 use super::{
-    fixtures::{Authority, Node, noise},
+    fixtures::{Authority, Node, link_to, noise, pair},
     relay::Relay,
 };
 use crate::wait::{TEST_TIMEOUT, wait_for, wait_until, with_timeout};
@@ -20,9 +20,7 @@ use crate::wait::{TEST_TIMEOUT, wait_for, wait_until, with_timeout};
 async fn frames_of_each_priority_arrive_in_order_in_both_directions() {
     let demo = Authority::new("demo");
     let mut b = Node::start(demo.options("b", 2));
-    let mut options = demo.options("a", 1);
-    options.peers = vec![demo.peer("b", b.address())];
-    let mut a = Node::start(options);
+    let mut a = Node::dial(demo.options("a", 1), demo.peer("b", b.address()));
 
     let ((hello_b, to_b), (hello_a, to_a)) = (a.wait_up().await, b.wait_up().await);
     assert_eq!((hello_a.name, hello_b.name), (demo.name("a"), demo.name("b")));
@@ -60,10 +58,7 @@ async fn frames_of_each_priority_arrive_in_order_in_both_directions() {
 async fn frames_up_to_the_size_limit_are_sent() {
     let demo = Authority::new("demo");
     let mut b = Node::start(demo.options("b", 2));
-    let mut options = demo.options("a", 1);
-    options.peers = vec![demo.peer("b", b.address())];
-    let mut a = Node::start(options);
-    let ((_, to_b), (_, _to_a)) = (a.wait_up().await, b.wait_up().await);
+    let (_a, to_b, _to_a) = link_to(&mut b, &demo).await;
 
     for length in [0, 1, FRAME_BYTES_MAX] {
         to_b.send(vec![7; length], Priority::Bulk).expect("there is room");
@@ -77,15 +72,8 @@ async fn frames_up_to_the_size_limit_are_sent() {
 async fn nodes_that_dial_each_other_concurrently_keep_one_link() {
     let demo = Authority::new("demo");
     for round in 0..8 {
-        let (before_a, before_b) = (Relay::bind().await, Relay::bind().await);
         let ids = if round % 2 == 0 { (1, 2) } else { (2, 1) };
-        let mut options = demo.options("a", ids.0);
-        options.peers = vec![demo.peer("b", before_b.address)];
-        let mut a = Node::start(options);
-        let mut options = demo.options("b", ids.1);
-        options.peers = vec![demo.peer("a", before_a.address)];
-        let mut b = Node::start(options);
-        tokio::join!(before_a.set_target(&a), before_b.set_target(&b));
+        let (mut a, mut b, _relays) = pair(demo.options("a", ids.0), demo.options("b", ids.1)).await;
 
         let ((_, to_b), (_, to_a)) = (a.wait_up().await, b.wait_up().await);
         // Enough round trips for another dial by either side. Only frames may arrive.
@@ -106,10 +94,7 @@ async fn nodes_that_dial_each_other_concurrently_keep_one_link() {
 async fn full_queue_rejects_frames_until_the_peer_reads() {
     let demo = Authority::new("demo");
     let mut b = Node::start_with(demo.options("b", 2), 1);
-    let mut options = demo.options("a", 1);
-    options.peers = vec![demo.peer("b", b.address())];
-    let mut a = Node::start(options);
-    let ((_, to_b), (_, to_a)) = (a.wait_up().await, b.wait_up().await);
+    let (mut a, to_b, to_a) = link_to(&mut b, &demo).await;
 
     // Capacity of the stream's window and of the queue behind it.
     let window = 2 * 1_024 * 1_024 / FRAME_BYTES_MAX;
@@ -157,26 +142,14 @@ async fn control_frames_go_first_if_bandwidth_is_low() {
     let relay = Relay::in_front_of(&b).await;
     // 16 frames per second: slow enough for any machine to queue the other frames in time.
     relay.limit_bandwidth(1_000_000);
-    let mut options = with_long_timeout(demo.options("a", 1));
-    options.peers = vec![demo.peer("b", relay.address)];
-    let mut a = Node::start(options);
+    let mut a = Node::dial(with_long_timeout(demo.options("a", 1)), demo.peer("b", relay.address));
     let ((_, to_b), (_, _to_a)) = (a.wait_up().await, b.wait_up().await);
 
-    let frame = |priority: Priority, number: u64| {
-        let rest = noise(number * 3 + priority as u64, FRAME_BYTES_MAX - 1);
-        ([vec![priority as u8], rest].concat(), priority)
-    };
-    let frames = |priority, count| (0..count).map(|number| frame(priority, number)).collect::<Vec<_>>();
-    let send = |frames: Vec<(Vec<u8>, Priority)>| {
-        for (frame, priority) in frames {
-            to_b.send(frame, priority).expect("there is room");
-        }
-    };
     // Enqueue control frames first. Otherwise deltas may fill the window before them.
-    let urgent = [frames(Priority::Control, 20), frames(Priority::Delta, 20)].concat();
-    send(frames(Priority::Bulk, 60));
+    let urgent = [full_frames(Priority::Control, 20), full_frames(Priority::Delta, 20)].concat();
+    send_all(&to_b, full_frames(Priority::Bulk, 60));
     assert_eq!(b.next_frame().await.1[0], Priority::Bulk as u8);
-    send(urgent);
+    send_all(&to_b, urgent);
     let mut arrived = [0; 3];
     while arrived[Priority::Control as usize] < 20 {
         arrived[usize::from(b.next_frame().await.1[0])] += 1;
@@ -186,14 +159,28 @@ async fn control_frames_go_first_if_bandwidth_is_low() {
     assert!(deltas < 10 && bulk < 15, "{deltas} deltas and {bulk} of bulk before 20 of control");
 }
 
+/// Frames of the maximum size. The first byte of each is its priority.
+fn full_frames(priority: Priority, count: u64) -> Vec<(Vec<u8>, Priority)> {
+    let mut frames = Vec::new();
+    for number in 0..count {
+        let mut frame = noise(number * 3 + priority as u64, FRAME_BYTES_MAX);
+        frame[0] = priority as u8;
+        frames.push((frame, priority));
+    }
+    frames
+}
+
+fn send_all(link: &Link, frames: Vec<(Vec<u8>, Priority)>) {
+    for (frame, priority) in frames {
+        link.send(frame, priority).expect("there is room");
+    }
+}
+
 #[tokio::test]
 async fn peer_shutdown_is_reported_as_the_close_reason() {
     let demo = Authority::new("demo");
     let mut b = Node::start(demo.options("b", 2));
-    let mut options = demo.options("a", 1);
-    options.peers = vec![demo.peer("b", b.address())];
-    let mut a = Node::start(options);
-    let ((_, to_b), (_, to_a)) = (a.wait_up().await, b.wait_up().await);
+    let (mut a, to_b, to_a) = link_to(&mut b, &demo).await;
 
     with_timeout(b.transport.close("upgrade")).await;
     assert_eq!(to_a.send("late", Priority::Control), Err(SendError::Closed));
@@ -210,10 +197,7 @@ async fn peer_shutdown_is_reported_as_the_close_reason() {
 async fn link_is_reestablished_after_its_owner_closed_it() {
     let demo = Authority::new("demo");
     let mut b = Node::start(demo.options("b", 2));
-    let mut options = demo.options("a", 1);
-    options.peers = vec![demo.peer("b", b.address())];
-    let mut a = Node::start(options);
-    let ((_, to_b), (_, to_a)) = (a.wait_up().await, b.wait_up().await);
+    let (mut a, to_b, to_a) = link_to(&mut b, &demo).await;
 
     to_a.close("a span ends before it starts");
     assert!(matches!(b.wait_down().await, (id, CloseReason::ClosedLocally(_)) if id == to_a.id()));
@@ -227,14 +211,7 @@ async fn link_is_reestablished_after_its_owner_closed_it() {
 #[tokio::test]
 async fn dial_backoff_grows_while_links_are_closed_at_once() {
     let demo = Authority::new("demo");
-    let (before_a, before_b) = (Relay::bind().await, Relay::bind().await);
-    let mut options = demo.options("a", 1);
-    options.peers = vec![demo.peer("b", before_b.address)];
-    let mut a = Node::start(options);
-    let mut options = demo.options("b", 2);
-    options.peers = vec![demo.peer("a", before_a.address)];
-    let mut b = Node::start(options);
-    tokio::join!(before_a.set_target(&a), before_b.set_target(&b));
+    let (mut a, mut b, _relays) = pair(demo.options("a", 1), demo.options("b", 2)).await;
 
     let mut links = 0;
     let close_all = async {
@@ -254,10 +231,9 @@ async fn dial_backoff_grows_while_links_are_closed_at_once() {
 #[tokio::test]
 async fn removed_node_disappears_everywhere_and_is_rejected() {
     let demo = Authority::new("demo");
-    let join = |name, replica, address: SocketAddr| {
-        let mut options = demo.options(name, replica);
-        options.join = vec![address.to_string()];
-        options
+    let join = |name, replica, address: SocketAddr| TransportOptions {
+        join: vec![address.to_string()],
+        ..demo.options(name, replica)
     };
     let a = Node::start(demo.options("a", 1));
     let b = Node::start(join("b", 2, a.address()));

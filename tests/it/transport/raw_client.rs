@@ -74,6 +74,10 @@ pub(crate) fn encode_hello_after(name: &NodeName, replica: u128, uptime: Duratio
     encode(1, &(name.cluster(), name.region(), name.name(), id, origin, 1, uptime_ms, None::<&str>))
 }
 
+pub(crate) async fn send_hello(connection: &quinn::Connection, hello: &[u8]) -> quinn::SendStream {
+    send_frame(connection, hello.len(), hello).await
+}
+
 /// Opens a stream and writes one frame that claims to have `length` bytes.
 pub(crate) async fn send_frame(
     connection: &quinn::Connection,

@@ -4,6 +4,7 @@ use std::{fs, time::Duration};
 
 use playmark::{
     crdt::{Timestamp, WallTime},
+    node::Clock,
     transport::{
         CloseReason, HANDSHAKES_MAX, LinkEvent, PeerState, ProtocolViolation, Transport, TransportError,
         TransportOptions, UNCONFIGURED_PEERS_MAX,
@@ -12,27 +13,10 @@ use playmark::{
 use tokio::sync::mpsc;
 
 use super::{
-    fixtures::{Authority, Node, create_directory, wall_now},
-    raw_client::{RawClient, encode_hello, encode_hello_after, send_frame, wait_closed},
-    relay::Relay,
+    fixtures::{Authority, Node, create_directory, pair},
+    raw_client::{RawClient, encode_hello, encode_hello_after, send_frame, send_hello, wait_closed},
 };
 use crate::wait::{wait_for, with_timeout};
-
-/// Two nodes that dial each other.
-async fn pair(a: TransportOptions, b: TransportOptions) -> (Node, Node, [Relay; 2]) {
-    let relays = [Relay::bind().await, Relay::bind().await];
-    let start = |mut options: TransportOptions, peer: &TransportOptions, relay: &Relay| {
-        options.peers = vec![playmark::transport::PeerAddress {
-            name: peer.name.clone(),
-            address: relay.address.to_string(),
-        }];
-        Node::start(options)
-    };
-    let (node_a, node_b) = (start(a.clone(), &b, &relays[1]), start(b, &a, &relays[0]));
-    relays[0].set_target(&node_a).await;
-    relays[1].set_target(&node_b).await;
-    (node_a, node_b, relays)
-}
 
 #[tokio::test]
 async fn certificate_of_another_ca_is_rejected_and_reported_by_both_sides() {
@@ -46,9 +30,8 @@ async fn certificate_of_another_ca_is_rejected_and_reported_by_both_sides() {
 async fn rejected_client_is_reported_for_the_peer_with_its_address() {
     let (demo, other_ca) = (Authority::new("demo"), Authority::new("demo"));
     let client = RawClient::bind();
-    let mut options = demo.options("a", 1);
-    options.peers = vec![demo.peer("b", client.endpoint.local_addr().expect("an address"))];
-    let a = Node::start(options);
+    let a =
+        Node::dial(demo.options("a", 1), demo.peer("b", client.endpoint.local_addr().expect("an address")));
     wait_for(async || a.status(&demo.name("b")).filter(|status| status.state == PeerState::Dialing)).await;
 
     let mut paths = other_ca.certify("b");
@@ -67,11 +50,11 @@ async fn rejected_client_is_reported_for_the_peer_with_its_address() {
 async fn expired_certificate_is_rejected_and_reported_by_both_sides() {
     let demo = Authority::new("demo");
     let mut expired = demo.options("b", 2);
-    let two_years_ago = wall_now().minus_ms(2 * 365 * 24 * 60 * 60 * 1_000);
+    let two_years_ago = Clock::wall().minus_ms(2 * 365 * 24 * 60 * 60 * 1_000);
     expired.identity = demo.certify_at("b", two_years_ago);
     let (a, b, _relays) = pair(demo.options("a", 1), expired).await;
-    assert!(b.transport.certificate_expires() < wall_now());
-    assert!(a.transport.certificate_expires() > wall_now());
+    assert!(b.transport.certificate_expires() < Clock::wall());
+    assert!(a.transport.certificate_expires() > Clock::wall());
     a.wait_for_error(&demo.name("b"), &["rejected the handshake", "xpired"]).await;
     b.wait_for_error(&demo.name("a"), &["the peer rejected the handshake", "expired"]).await;
 }
@@ -80,7 +63,7 @@ async fn expired_certificate_is_rejected_and_reported_by_both_sides() {
 async fn renewed_certificate_is_loaded_without_a_restart() {
     let demo = Authority::new("demo");
     let mut expired = demo.options("b", 2);
-    let paths = demo.certify_at("b", wall_now().minus_ms(2 * 365 * 24 * 60 * 60 * 1_000));
+    let paths = demo.certify_at("b", Clock::wall().minus_ms(2 * 365 * 24 * 60 * 60 * 1_000));
     expired.identity = paths.clone();
     let (mut a, mut b, _relays) = pair(demo.options("a", 1), expired).await;
     a.wait_for_error(&demo.name("b"), &["rejected the handshake", "xpired"]).await;
@@ -91,7 +74,7 @@ async fn renewed_certificate_is_loaded_without_a_restart() {
     fs::copy(renewed.key, &paths.key).expect("a file");
     a.wait_up().await;
     b.wait_up().await;
-    assert!(b.transport.certificate_expires() > wall_now());
+    assert!(b.transport.certificate_expires() > Clock::wall());
 }
 
 #[tokio::test]
@@ -108,14 +91,10 @@ async fn second_replica_with_a_name_is_rejected_before_its_link_is_up() {
     // The node with the lower id selects the connection.
     for second in [0, 3] {
         let mut a = Node::start(demo.options("a", 1));
-        let mut options = demo.options("b", 2);
-        options.peers = vec![demo.peer("a", a.address())];
-        let b = Node::start(options);
+        let b = Node::dial(demo.options("b", 2), demo.peer("a", a.address()));
         let (_, to_b) = a.wait_up().await;
 
-        let mut options = demo.options("b", second);
-        options.peers = vec![demo.peer("a", a.address())];
-        let clone = Node::start(options);
+        let clone = Node::dial(demo.options("b", second), demo.peer("a", a.address()));
         clone.wait_for_error(&demo.name("a"), &["code 21", "two nodes have the same name"]).await;
         to_b.send("still here", playmark::transport::Priority::Control)
             .expect("the first link is established");
@@ -140,8 +119,7 @@ async fn second_replica_with_a_name_is_rejected_while_the_first_restarts() {
     let minute = Duration::from_mins(1);
     let connection =
         client.connect(a.address(), &demo.name("a"), &demo.certify("b")).await.expect("a certificate");
-    let hello = encode_hello_after(&demo.name("b"), 3, minute);
-    let _stream = send_frame(&connection, hello.len(), &hello).await;
+    let _stream = send_hello(&connection, &encode_hello_after(&demo.name("b"), 3, minute)).await;
     assert_eq!(wait_closed(&connection).await.0, 21, "it ran beside the first one");
     connect_peer(&mut a, &demo, &client).await;
 }
@@ -161,8 +139,7 @@ async fn hello_of_another_cluster_is_rejected() {
     paths.ca = both_cas;
     let connection =
         RawClient::bind().connect(a.address(), &demo.name("a"), &paths).await.expect("TLS believes both");
-    let hello = encode_hello(&other.name("b"), 2);
-    let _stream = send_frame(&connection, hello.len(), &hello).await;
+    let _stream = send_hello(&connection, &encode_hello(&other.name("b"), 2)).await;
     let (code, reason) = wait_closed(&connection).await;
     assert_eq!((code, &*reason), (17, "cluster \"other\" is not \"demo\""));
     a.wait_for_error(&other.name("b"), &["\"other\" is not \"demo\""]).await;
@@ -175,8 +152,7 @@ async fn hello_with_a_name_that_is_not_in_the_certificate_is_rejected() {
     let paths = demo.certify("mallory");
     let connection =
         RawClient::bind().connect(a.address(), &demo.name("a"), &paths).await.expect("a certificate");
-    let hello = encode_hello(&demo.name("b"), 2);
-    let _stream = send_frame(&connection, hello.len(), &hello).await;
+    let _stream = send_hello(&connection, &encode_hello(&demo.name("b"), 2)).await;
     let (code, reason) = wait_closed(&connection).await;
     assert_eq!(code, 19);
     assert!(reason.contains("b.eu.demo"), "{reason}");
@@ -246,8 +222,7 @@ async fn node_rejects_a_connection_to_itself() {
     let (client, name) = (RawClient::bind(), demo.name("a"));
     for _ in ["once", "and when that is over"] {
         let connection = client.connect(a.address(), &name, &demo.certify("a")).await.expect("a certificate");
-        let hello = encode_hello(&name, 1);
-        let _stream = send_frame(&connection, hello.len(), &hello).await;
+        let _stream = send_hello(&connection, &encode_hello(&name, 1)).await;
         assert_eq!(wait_closed(&connection).await.0, 25);
     }
     assert_eq!(a.transport.status(), []);
@@ -262,8 +237,7 @@ async fn number_of_stored_rejected_peers_is_limited() {
         let name = demo.name(&format!("n{number}"));
         let paths = demo.certify(name.name());
         let connection = client.connect(a.address(), &demo.name("a"), &paths).await.expect("a certificate");
-        let hello = encode_hello(&name, 1);
-        let _stream = send_frame(&connection, hello.len(), &hello).await;
+        let _stream = send_hello(&connection, &encode_hello(&name, 1)).await;
         assert_eq!(wait_closed(&connection).await.0, 20, "the node's own replica");
         a.wait_for_error(&name, &["same replica id"]).await;
     }
@@ -279,8 +253,7 @@ async fn connect_peer(
 ) -> (quinn::Connection, quinn::SendStream) {
     let connection =
         client.connect(a.address(), &demo.name("a"), &demo.certify("b")).await.expect("a certificate");
-    let hello = encode_hello(&demo.name("b"), 2);
-    let mut stream = send_frame(&connection, hello.len(), &hello).await;
+    let mut stream = send_hello(&connection, &encode_hello(&demo.name("b"), 2)).await;
     let accept = b"\x01\xa11";
     stream.write_all(&[&[0, 0, 0, 3], &accept[..]].concat()).await.expect("it is open");
     a.wait_up().await;
