@@ -8,39 +8,6 @@ use crate::harness::{Node, resume_point_path, session_heartbeat};
 const RESUME_POINT: &str = "/v1/profiles/ada/resume-points/metropolis";
 
 #[tokio::test]
-async fn resume_point_has_a_token_and_an_etag_that_changes_with_it() {
-    let (_home, node) = Node::start_in_temp_dir().await;
-    let opened = node.open_session("metropolis").await;
-    node.store_heartbeat(&session_heartbeat(&opened, 1, 61_000, "playing")).await;
-    let first = node.get_resume_point("metropolis").await;
-    let tag = first.headers()[header::ETAG].to_str().expect("it is ASCII").to_owned();
-    assert_eq!(first.headers()[header::CACHE_CONTROL], "private, no-cache");
-    let point: Value = first.json().await.expect("it is JSON");
-    assert_eq!(point["position_ms"], 61_000);
-    assert!(point["token"].is_string() && point["anchor_ms"].is_u64());
-
-    for tags in [tag.clone(), format!("W/{tag}"), format!("\"other\", {tag}"), "*".to_owned()] {
-        let not_modified = node.get_with_header(RESUME_POINT, "If-None-Match", &tags).await;
-        assert_eq!(not_modified.status(), StatusCode::NOT_MODIFIED, "{tags}");
-        assert_eq!(not_modified.headers()[header::ETAG], tag.as_str(), "{tags}");
-        let has_token = not_modified.headers().keys().any(|name| name.as_str().contains("token"));
-        assert!(!has_token, "{tags}: {:?}", not_modified.headers());
-        assert_eq!(not_modified.bytes().await.expect("nothing").len(), 0, "{tags}");
-    }
-    // After a 304 the client keeps its token.
-    node.store_heartbeat(&session_heartbeat(&point, 1, 61_500, "playing")).await;
-    assert_eq!(node.position("metropolis").await, Some(61_500));
-    assert_eq!(
-        node.get_with_header(RESUME_POINT, "If-None-Match", "\"other\"").await.status(),
-        StatusCode::OK
-    );
-    node.store_heartbeat(&session_heartbeat(&opened, 2, 62_000, "playing")).await;
-    let changed = node.get_with_header(RESUME_POINT, "If-None-Match", &tag).await;
-    assert_eq!(changed.status(), StatusCode::OK);
-    assert_ne!(changed.headers()[header::ETAG], tag.as_str());
-}
-
-#[tokio::test]
 async fn token_of_a_resume_point_authorizes_heartbeats() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let unplayed = node.expect_no_position("metropolis").await;

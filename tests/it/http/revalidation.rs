@@ -30,6 +30,7 @@ async fn matching_etag_returns_304_until_the_response_changes() {
             assert_eq!(not_modified.status(), StatusCode::NOT_MODIFIED, "{path} {tags}");
             assert_eq!(not_modified.headers()[header::ETAG], before.as_str(), "{path}");
             assert_eq!(not_modified.headers()[header::CACHE_CONTROL], "private, no-cache", "{path}");
+            assert!(!not_modified.headers().keys().any(|name| name.as_str().contains("token")), "{path}");
             assert_eq!(not_modified.text().await.expect("it is read"), "", "{path}");
         }
         assert_eq!(
