@@ -71,7 +71,7 @@ async fn has_no_serious_accessibility_violations() {
             .evaluate("document.documentElement.scrollWidth - document.documentElement.clientWidth");
         assert_eq!(wide.await, json!(0), "{name}: the page itself does not scroll sideways");
     }
-    test.stop().await;
+    test.tool.stop().await;
 }
 
 #[tokio::test]
@@ -111,5 +111,5 @@ async fn works_with_a_screen_reader_and_a_keyboard() {
     assert_eq!(test.browser.evaluate("window.animations").await, 0);
     test.press_key("Tab").await;
     test.wait_for_text("#story", "Watch").await;
-    test.stop().await;
+    test.tool.stop().await;
 }

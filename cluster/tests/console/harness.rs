@@ -3,54 +3,31 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Stdio,
-    time::Duration,
 };
 
-use cluster::local::{self, StateDir};
 use serde_json::{Value, json};
-use tokio::{
-    process::{Child, Command},
-    time::{Instant, sleep},
-};
 
-use crate::chromium::Browser;
-
-const TIMEOUT: Duration = Duration::from_mins(1);
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
+use crate::{chromium::Browser, tool::Tool};
 
 /// A running `cluster up`, and a browser with its console.
 pub(crate) struct ConsoleTest {
-    up: Child,
+    pub(crate) tool: Tool,
     pub(crate) browser: Browser,
     screenshots: PathBuf,
-    dir: PathBuf,
-    _state_dir: StateDir,
 }
 
 impl ConsoleTest {
     /// Starts a cluster from a named topology, and opens its console.
-    pub(crate) async fn start((name, topology): (&str, &str), arguments: &[&str]) -> Self {
-        let state_dir = StateDir::temporary().expect("the temporary directory is writable");
-        let dir = state_dir.path().join("cluster");
-        let topology_file = state_dir.path().join(format!("{name}.toml"));
-        fs::write(&topology_file, topology).expect("the test owns the directory");
-        let mut up = Command::new(env!("CARGO_BIN_EXE_cluster"));
-        up.env("PLAYMARK_CLUSTER_DIR", &dir).arg("up").arg(&topology_file).args(arguments);
-        up.arg("--binary").arg(local::binary().expect("the binary is built"));
-        let mut up = up
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .kill_on_drop(true)
-            .spawn()
-            .expect("the tool starts");
+    pub(crate) async fn start(topology: (&str, &str), arguments: &[&str]) -> Self {
+        let tool = Tool::start(topology, arguments).await;
+        let url = fs::read_to_string(tool.dir.join("console.url")).expect("the tool has written it");
         let screenshots = Path::new(env!("CARGO_TARGET_TMPDIR")).join("console");
         fs::create_dir_all(&screenshots).expect("the test owns the directory");
         let browser = Browser::start().await;
         browser.resize(1_280, 1_400).await;
-        browser.open(&wait_for_url(&dir.join("console.url"), &mut up).await).await;
+        browser.open(url.trim()).await;
         browser.wait_until("document.querySelector('#nodes td')").await;
-        Self { up, browser, screenshots, dir, _state_dir: state_dir }
+        Self { tool, browser, screenshots }
     }
 
     /// Sets the size of the page, without the browser's own bars.
@@ -75,14 +52,6 @@ impl ConsoleTest {
             fs::write(directory.join(format!("{name}.png")), &screenshot)
                 .expect("the test owns the directory");
         }
-    }
-
-    /// Runs a subcommand that must succeed.
-    pub(crate) async fn run_command(&self, words: &[&str]) {
-        let mut tool = Command::new(env!("CARGO_BIN_EXE_cluster"));
-        let output = tool.env("PLAYMARK_CLUSTER_DIR", &self.dir).args(words).output().await;
-        let output = output.expect("the tool starts");
-        assert!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stdout));
     }
 
     pub(crate) async fn click(&self, selector: &str) {
@@ -155,31 +124,5 @@ impl ConsoleTest {
                .map((it) => [it.id, it.help, it.nodes.map((node) => node.html.slice(0, 200))])), (error) => done(String(error)));"
         );
         self.browser.run(&script).await
-    }
-
-    pub(crate) async fn stop(mut self) {
-        let pid = self.up.id().expect("the tool runs").to_string();
-        let signalled = Command::new("sh").args(["-c", "kill -s TERM \"$1\"", "sh", &pid]).status().await;
-        assert!(signalled.expect("every system has a shell").success());
-        tokio::time::timeout(TIMEOUT, self.up.wait())
-            .await
-            .expect("the tool exits")
-            .expect("the process is a child of the test");
-    }
-}
-
-/// Waits until `file` contains a URL that responds, and returns it.
-async fn wait_for_url(file: &Path, up: &mut Child) -> String {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        if let Ok(url) = fs::read_to_string(file)
-            && let url = url.trim()
-            && reqwest::get(url).await.is_ok_and(|response| response.status().is_success())
-        {
-            return url.to_owned();
-        }
-        assert!(up.try_wait().expect("the process is a child of the test").is_none(), "the tool exited");
-        assert!(Instant::now() < deadline, "no console within {TIMEOUT:?}");
-        sleep(POLL_INTERVAL).await;
     }
 }

@@ -10,4 +10,6 @@ mod chromium;
 mod harness;
 mod partition;
 mod story;
+#[path = "../processes/tool.rs"]
+mod tool;
 mod tour;

@@ -72,5 +72,5 @@ async fn resumes_on_the_other_side_after_a_partition() {
     assert_eq!(test.accessibility_violations().await, json!([]), "with an inspected viewer");
     assert_eq!(test.browser.evaluate(button_positions).await, before, "buttons stay where they are");
     assert_eq!(test.browser.console_errors().await, Vec::<String>::new());
-    test.stop().await;
+    test.tool.stop().await;
 }

@@ -49,7 +49,7 @@ async fn the_story_ends_with_three_answers() {
     test.browser.evaluate(touch).await;
     test.wait_for_text("#story", "Watch").await;
     assert_eq!(test.browser.console_errors().await, Vec::<String>::new());
-    test.stop().await;
+    test.tool.stop().await;
 }
 
 /// Records the tab.

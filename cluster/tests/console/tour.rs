@@ -46,7 +46,7 @@ async fn the_experiments_of_the_tour_behave_as_documented() {
     wipe_a_disk(&test).await;
     skew_a_clock(&test).await;
     assert_eq!(test.browser.console_errors().await, Vec::<String>::new());
-    test.stop().await;
+    test.tool.stop().await;
 }
 
 async fn change_the_device(test: &ConsoleTest) {
@@ -83,7 +83,7 @@ async fn cut_the_link(test: &ConsoleTest) {
 }
 
 async fn kill_a_region(test: &ConsoleTest) {
-    test.run_command(&["kill", "eu"]).await;
+    test.tool.run_successfully(&["kill", "eu"]).await;
     test.wait_for_node_state("eu-1", "down").await;
     test.wait_for_text("#answer", "eu-1 is down").await;
     test.browser
@@ -94,12 +94,12 @@ async fn kill_a_region(test: &ConsoleTest) {
         .await;
     test.assert_no_wrong_positions().await;
     test.save_tour_screenshot("3-killed").await;
-    test.run_command(&["start", "eu"]).await;
+    test.tool.run_successfully(&["start", "eu"]).await;
     test.wait_for_node_state("eu-1", "up").await;
 }
 
 async fn wipe_a_disk(test: &ConsoleTest) {
-    test.run_command(&["wipe", "us"]).await;
+    test.tool.run_successfully(&["wipe", "us"]).await;
     test.wait_for_node_state("us-1", "up").await;
     test.wait_for_lag("< 4").await;
     test.assert_no_wrong_positions().await;
@@ -107,7 +107,7 @@ async fn wipe_a_disk(test: &ConsoleTest) {
 }
 
 async fn skew_a_clock(test: &ConsoleTest) {
-    test.run_command(&["skew", "ap", "90000"]).await;
+    test.tool.run_successfully(&["skew", "ap", "90000"]).await;
     test.wait_for_node_state("ap-1", "up").await;
     test.browser
         .wait_until(
@@ -116,6 +116,6 @@ async fn skew_a_clock(test: &ConsoleTest) {
         .await;
     test.assert_no_wrong_positions().await;
     test.save_tour_screenshot("5-skewed").await;
-    test.run_command(&["skew", "ap", "0"]).await;
+    test.tool.run_successfully(&["skew", "ap", "0"]).await;
     test.assert_no_wrong_positions().await;
 }

@@ -2,79 +2,24 @@
 
 use std::{
     fs,
-    path::{Path, PathBuf},
-    process::{Output, Stdio},
-    time::Duration,
+    path::Path,
+    process::Stdio,
+    time::{Duration, SystemTime},
 };
 
-use cluster::local::{self, StateDir};
-use tokio::{
-    process::{Child, Command},
-    time::{Instant, interval, timeout},
+use tokio::time::{Instant, interval};
+
+use crate::{
+    harness::{LOW_LATENCY, TIMEOUT},
+    tool::{Tool, command},
 };
 
-use crate::harness::{LOW_LATENCY, TIMEOUT};
-
-/// A running `cluster up` with a few viewers.
-struct Tool {
-    up: Child,
-    dir: PathBuf,
-    _state_dir: StateDir,
-}
-
-const TOOL: &str = env!("CARGO_BIN_EXE_cluster");
-
-fn command(dir: &Path) -> Command {
-    let mut command = Command::new(TOOL);
-    command.env("PLAYMARK_CLUSTER_DIR", dir).stdin(Stdio::null()).kill_on_drop(true);
-    command
+/// Starts three regions with a few viewers.
+async fn start_tool() -> Tool {
+    Tool::start(("topology", LOW_LATENCY), &["--viewers", "12", "--heartbeat-interval-ms", "100"]).await
 }
 
 impl Tool {
-    async fn start() -> Self {
-        let state_dir = StateDir::temporary().expect("the temporary directory is writable");
-        let dir = state_dir.path().join("cluster");
-        let topology = state_dir.path().join("topology.toml");
-        fs::write(&topology, LOW_LATENCY).expect("the test owns the directory");
-        let up = command(&dir)
-            .arg("up")
-            .arg(&topology)
-            .args(["--viewers", "12", "--heartbeat-interval-ms", "100"])
-            .arg("--binary")
-            .arg(local::binary().expect("the binary is built"))
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("the tool starts");
-        let mut tool = Self { up, dir, _state_dir: state_dir };
-        tool.wait_until_responsive().await;
-        tool
-    }
-
-    async fn wait_until_responsive(&mut self) {
-        let deadline = Instant::now() + TIMEOUT;
-        let mut ticks = interval(Duration::from_millis(50));
-        while !self.run(&["status"]).await.status.success() {
-            assert!(
-                self.up.try_wait().expect("the process is a child of the test").is_none(),
-                "the tool exited"
-            );
-            assert!(Instant::now() < deadline, "no response within {TIMEOUT:?}");
-            ticks.tick().await;
-        }
-    }
-
-    async fn run(&self, arguments: &[&str]) -> Output {
-        command(&self.dir).args(arguments).output().await.expect("the tool starts")
-    }
-
-    /// Runs a subcommand that must succeed, and returns its output.
-    async fn run_successfully(&self, arguments: &[&str]) -> String {
-        let output = self.run(arguments).await;
-        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
-        assert!(output.status.success(), "{arguments:?}: {stdout}");
-        stdout
-    }
-
     /// Repeats `check` until a heartbeat makes regions differ, and returns its output.
     async fn wait_until_lagging(&self) -> String {
         let deadline = Instant::now() + TIMEOUT;
@@ -91,24 +36,7 @@ impl Tool {
     /// The process IDs of the nodes, from the output of `status`.
     async fn node_pids(&self) -> Vec<String> {
         let stdout = self.run_successfully(&["status"]).await;
-        let number = |line: &str| Some(line.split_once("process ")?.1.to_owned());
-        stdout.lines().filter_map(number).collect()
-    }
-
-    /// Stops the tool, so that nothing writes to its directory while that is removed.
-    async fn stop(mut self) {
-        self.signal("TERM").await;
-        timeout(TIMEOUT, self.up.wait())
-            .await
-            .expect("the tool exits")
-            .expect("the process is a child of the test");
-    }
-
-    async fn signal(&self, signal: &str) {
-        let pid = self.up.id().expect("the tool runs").to_string();
-        let sent =
-            Command::new("sh").args(["-c", "kill -s \"$1\" \"$2\"", "sh", signal, &pid]).status().await;
-        assert!(sent.expect("every system has a shell").success());
+        stdout.lines().filter_map(|line| Some(line.split_once("process ")?.1.to_owned())).collect()
     }
 }
 
@@ -137,7 +65,7 @@ fn has_threads(pid: &str) -> bool {
 
 #[tokio::test]
 async fn regions_converge_after_cuts_and_crashes() {
-    let tool = Tool::start().await;
+    let tool = start_tool().await;
     assert_eq!(tool.run_successfully(&["cut", "eu", "us", "--one-way"]).await, "cut eu→us\n");
     assert_eq!(tool.run_successfully(&["cut", "eu", "us"]).await, "cut us→eu\n");
     let stdout = tool.run_successfully(&["heal"]).await;
@@ -157,7 +85,7 @@ async fn regions_converge_after_cuts_and_crashes() {
 
 #[tokio::test]
 async fn check_reports_an_isolated_region() {
-    let tool = Tool::start().await;
+    let tool = start_tool().await;
     tool.run_successfully(&["cut", "eu", "us"]).await;
     tool.run_successfully(&["cut", "eu", "ap"]).await;
     let stdout = tool.wait_until_lagging().await;
@@ -168,7 +96,7 @@ async fn check_reports_an_isolated_region() {
 
 #[tokio::test]
 async fn heal_undoes_slow_and_loss() {
-    let tool = Tool::start().await;
+    let tool = start_tool().await;
     assert_eq!(
         tool.run_successfully(&["slow", "eu", "us", "--delay-ms", "80"]).await,
         "slowed eu→us, us→eu\n"
@@ -190,7 +118,7 @@ async fn heal_undoes_slow_and_loss() {
 
 #[tokio::test]
 async fn pauses_wipes_skews_adds_and_removes_single_nodes() {
-    let tool = Tool::start().await;
+    let tool = start_tool().await;
     assert_eq!(tool.run_successfully(&["pause", "us"]).await, "paused us-1\n");
     assert!(tool.run_successfully(&["status"]).await.contains("paused"));
     assert!(tool.run_successfully(&["start", "us"]).await.contains("all regions converged"));
@@ -220,7 +148,7 @@ async fn pauses_wipes_skews_adds_and_removes_single_nodes() {
 
 #[tokio::test]
 async fn all_regions_converge_after_chaos() {
-    let tool = Tool::start().await;
+    let tool = start_tool().await;
     let stdout = tool.run_successfully(&["chaos", "--seed", "3", "--minutes", "0.2"]).await;
     assert!(stdout.starts_with("chaos with seed 3: ") && stdout.contains("chaos has ended"), "{stdout}");
     let end = stdout.rsplit_once("chaos has ended").expect("the output contains the end").1;
@@ -230,14 +158,9 @@ async fn all_regions_converge_after_chaos() {
 
 #[tokio::test]
 async fn ctrl_c_shuts_down_all_nodes() {
-    let mut tool = Tool::start().await;
+    let mut tool = start_tool().await;
     let processes = tool.node_pids().await;
-    tool.signal("INT").await;
-    let status = timeout(TIMEOUT, tool.up.wait())
-        .await
-        .expect("the tool exits")
-        .expect("the process is a child of the test");
-    assert!(status.success());
+    assert!(tool.stop_with("INT").await.success());
     wait_until_exited(&processes).await;
     let result = tool.run(&["heal"]).await;
     assert_eq!(result.status.code(), Some(3));
@@ -245,24 +168,22 @@ async fn ctrl_c_shuts_down_all_nodes() {
 
 #[tokio::test]
 async fn nodes_exit_if_the_tool_is_killed_and_keep_their_data() {
-    let mut tool = Tool::start().await;
+    let mut tool = start_tool().await;
     let processes = tool.node_pids().await;
-    tool.signal("KILL").await;
-    timeout(TIMEOUT, tool.up.wait())
-        .await
-        .expect("the tool exits")
-        .expect("the process is a child of the test");
+    tool.stop_with("KILL").await;
     wait_until_exited(&processes).await;
-    let store_created_at = |dir: &Path| {
-        fs::metadata(dir.join("nodes/eu-1/data/store/IDENTITY")).and_then(|metadata| metadata.created())
-    };
-    let before = store_created_at(&tool.dir).expect("the store remains");
+    let identity = tool.dir.join("nodes/eu-1/data/store/IDENTITY");
+    let before = created_at(&identity);
 
     let topology = tool.dir.with_file_name("topology.toml");
     let restarted = command(&tool.dir).arg("up").arg(topology).arg("--keep").stdout(Stdio::null()).spawn();
     tool.up = restarted.expect("the tool starts");
     tool.wait_until_responsive().await;
-    assert_eq!(store_created_at(&tool.dir).ok(), Some(before), "the node continues with its data");
+    assert_eq!(created_at(&identity), before, "the node continues with its data");
     assert!(tool.run_successfully(&["check"]).await.contains("all regions converged"));
     tool.stop().await;
+}
+
+fn created_at(file: &Path) -> SystemTime {
+    fs::metadata(file).and_then(|metadata| metadata.created()).expect("the store remains")
 }

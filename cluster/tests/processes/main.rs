@@ -7,4 +7,5 @@ mod harness;
 mod regions;
 mod release;
 mod soak;
+mod tool;
 mod watching;
