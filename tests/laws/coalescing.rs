@@ -3,33 +3,25 @@
 use std::sync::Arc;
 
 use playmark_core::{
-    crdt::{Key, Now, Origin, ReplicaId, Slot, Stamp, WallTime, WriteResult},
-    playback::{SessionId, Write, coalesce, retain, slot, slot::TOMBSTONE},
-    replica::{GcOptions, Linger, Replica, ReplicaOptions, RetainRule, SOLO_TIMEOUT, StartMode},
+    crdt::{Key, Now, Slot, Stamp, WallTime, WriteResult},
+    playback::{
+        SessionId, Write, coalesce,
+        slot::{self, TOMBSTONE},
+    },
+    replica::Replica,
     store::{CommitMode, MemoryStore, Read},
 };
 use proptest::{collection::vec, prelude::*, sample::select};
 
 use crate::{
-    fixtures::{id, stamp_ms},
+    fixtures::{id, replica_options, stamp_ms},
     generators::{slot_of_many_sessions, title},
 };
 
 const NOW: Now = Now::at_ms(1_000);
 
 fn replica() -> Replica<MemoryStore> {
-    let options = ReplicaOptions {
-        id: ReplicaId::from_random(1),
-        origin: Origin::from_random(1),
-        boot_id: None,
-        retain_rule: RetainRule { select_removed: retain, tombstone: TOMBSTONE },
-        region: "eu".parse().expect("a region"),
-        linger: Linger::NONE,
-        start_mode: StartMode::Standalone,
-        solo_timeout: SOLO_TIMEOUT,
-        gc: GcOptions::default(),
-    };
-    Replica::open(options, MemoryStore::default(), NOW).expect("memory can be read")
+    Replica::open(replica_options(1), MemoryStore::default(), NOW).expect("memory can be read")
 }
 
 /// A write from a small domain, so that keys and values often repeat.

@@ -1,13 +1,14 @@
-//! Registers of a title with known times and values.
+//! Registers of a title with known times and values, and the options of a replica.
 
 use std::sync::Arc;
 
 use playmark_core::{
-    crdt::{Dot, Register, Slot, Stamp, WallTime},
+    crdt::{Dot, Origin, Register, ReplicaId, Slot, Stamp, WallTime},
     playback::{
-        Completion, Event, ProfileState, Sample, SessionId, TitleState, Write,
-        slot::{completed, session, start},
+        Completion, Event, ProfileState, Sample, SessionId, TitleState, Write, retain,
+        slot::{TOMBSTONE, completed, session, start},
     },
+    replica::{GcOptions, Linger, ReplicaOptions, RetainRule, SOLO_TIMEOUT, StartMode},
 };
 
 use crate::generators::title;
@@ -61,4 +62,19 @@ pub(crate) fn title_state(registers: &[(Slot, Register)]) -> TitleState {
     let mut registers = registers.to_vec();
     registers.sort_by_key(|(slot, _)| *slot);
     TitleState { registers: registers.into(), profile: ProfileState::default() }
+}
+
+/// Options of a standalone replica with the real retain rule.
+pub(crate) fn replica_options(number: u128) -> ReplicaOptions {
+    ReplicaOptions {
+        id: ReplicaId::from_random(number),
+        region: "eu".parse().expect("a region"),
+        origin: Origin::from_random(number),
+        boot_id: None,
+        retain_rule: RetainRule { select_removed: retain, tombstone: TOMBSTONE },
+        linger: Linger::NONE,
+        start_mode: StartMode::Standalone,
+        solo_timeout: SOLO_TIMEOUT,
+        gc: GcOptions::default(),
+    }
 }

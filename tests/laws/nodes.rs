@@ -3,20 +3,17 @@
 use std::sync::Arc;
 
 use playmark_core::{
-    crdt::{
-        ContentId, Monotonic, Now, Origin, ProfileId, Register, ReplicaId, Slot, Stamp, TitleId, WallTime,
-    },
+    crdt::{ContentId, Monotonic, Now, ProfileId, Register, Slot, Stamp, TitleId, WallTime},
     playback::{
         Accepted, Claims, Heartbeat, HeartbeatReply, OfflineCommand, Policy, ProfileState, RejectReason,
-        ResumePoint, Sender, TitleState, Write, accept, fill_defaults, reply, retain, slot::TOMBSTONE,
+        ResumePoint, Sender, TitleState, Write, accept, fill_defaults, reply,
     },
-    replica::{
-        GcOptions, Linger, Replica, ReplicaOptions, RetainRule, SOLO_TIMEOUT, STATUS_INTERVAL, StartMode,
-    },
+    replica::{Replica, STATUS_INTERVAL},
     store::{CommitMode, MemoryStore, Read},
 };
 
 use crate::{
+    fixtures::replica_options,
     generators::title,
     players::{Report, keys, scenario_time},
 };
@@ -37,25 +34,9 @@ pub(crate) struct Node {
 
 impl Node {
     pub(crate) fn new(number: u128, skew_ms: i64) -> Self {
-        let retain = RetainRule { select_removed: retain, tombstone: TOMBSTONE };
-        let (id, origin) = (ReplicaId::from_random(number), Origin::from_random(number));
         let wall = WallTime::from_ms(scenario_time(LATE_MS).as_ms().saturating_add_signed(skew_ms));
         let mono = Monotonic::default();
-        let (start_mode, solo_timeout) = (StartMode::Standalone, SOLO_TIMEOUT);
-        let region = "eu".parse().expect("a region");
-        let (linger, gc, boot_id) = (Linger::NONE, GcOptions::default(), None);
-        let options = ReplicaOptions {
-            id,
-            region,
-            origin,
-            boot_id,
-            retain_rule: retain,
-            linger,
-            start_mode,
-            solo_timeout,
-            gc,
-        };
-        let replica = Replica::open(options, MemoryStore::default(), Now { wall, mono });
+        let replica = Replica::open(replica_options(number), MemoryStore::default(), Now { wall, mono });
         Self { replica: replica.expect("memory can be read"), wall, mono, pending: Vec::new() }
     }
 
@@ -155,11 +136,12 @@ impl Node {
         let store = self.replica.store();
         let titles = store.titles_with_registers(profile, None, usize::MAX).expect("memory can be read");
         let profile = ProfileState::new(&store.title(&profile.profile_entry()).expect("memory can be read"));
-        let state = |registers: Vec<_>| TitleState {
-            registers: profile.deletions.apply(registers.into()),
-            profile: profile.clone(),
-        };
-        titles.into_iter().map(|it| (it.title.content, state(it.registers))).collect()
+        let mut states = Vec::new();
+        for entry in titles {
+            let registers = profile.deletions.apply(entry.registers.into());
+            states.push((entry.title.content, TitleState { registers, profile: profile.clone() }));
+        }
+        states
     }
 
     /// The slots that a title holds.
@@ -170,8 +152,7 @@ impl Node {
 
     /// The registers without their dots, which depend on the node that wrote them.
     pub(crate) fn registers_without_dots(&self) -> Vec<(Slot, Stamp, Arc<[u8]>)> {
-        let value = |(slot, register): (Slot, Register)| (slot, register.stamp, register.value);
-        self.registers().into_iter().map(value).collect()
+        self.registers().into_iter().map(|(slot, register)| (slot, register.stamp, register.value)).collect()
     }
 
     pub(crate) fn title_state(&self) -> TitleState {
@@ -194,8 +175,10 @@ const PAIRS: [(usize, usize); 3] = [(0, 1), (0, 2), (1, 2)];
 impl Nodes {
     /// Three nodes without links.
     pub(crate) fn new(skew_ms: [i64; 3]) -> Self {
-        let node = |number: usize| Node::new(number as u128 + 1, skew_ms[number]);
-        Self { all: [node(0), node(1), node(2)], linked: Default::default() }
+        Self {
+            all: [0, 1, 2].map(|number| Node::new(number as u128 + 1, skew_ms[number])),
+            linked: Default::default(),
+        }
     }
 
     /// Cuts exactly the links whose flag is set.
@@ -233,8 +216,8 @@ impl Nodes {
             let now = self.all[from].now();
             while let Some(transmit) = self.all[from].replica.poll_transmit(now).expect("memory can be read")
             {
-                let is_receiver = |node: &Node| node.replica.id() == transmit.to;
-                let to = self.all.iter().position(is_receiver).expect("all peers are among the three");
+                let receiver = self.all.iter().position(|node| node.replica.id() == transmit.to);
+                let to = receiver.expect("all peers are among the three");
                 if !self.linked[from][to] {
                     continue;
                 }
