@@ -19,7 +19,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use http_client::{Connection, median_and_range};
+use http_client::{Connection, median_and_range, post_request};
 use process::Node;
 
 /// The node's allocator: this program is a server too.
@@ -109,8 +109,5 @@ fn heartbeats(viewers: Range<u64>, position_ms: u128) -> String {
         )
         .expect("there is memory");
     }
-    let length = body.len();
-    format!(
-        "POST /v1/heartbeats HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/x-ndjson\r\nContent-Length: {length}\r\n\r\n{body}"
-    )
+    post_request("/v1/heartbeats", "application/x-ndjson", &body)
 }

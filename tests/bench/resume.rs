@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use http_client::{Connection, HEALTH_CHECK, ResponseTimes, median_and_range};
+use http_client::{Connection, HEALTH_CHECK, ResponseTimes, get_request, median_and_range, post_request};
 use process::Node;
 
 const ROUND: Duration = Duration::from_secs(2);
@@ -31,7 +31,6 @@ const BATCH: usize = 500;
 struct Client {
     connection: Connection,
     viewer: usize,
-    buffer: String,
 }
 
 impl Client {
@@ -42,13 +41,9 @@ impl Client {
     fn resume_point(&mut self) -> Duration {
         // The step has no common divisor with the number of viewers, so it visits all of them.
         self.viewer = (self.viewer + 7_919) % VIEWERS;
-        self.buffer = get(&format!("/v1/profiles/viewer-{}/resume-points/film", self.viewer));
-        self.connection.expect_ok(&self.buffer)
+        let path = format!("/v1/profiles/viewer-{}/resume-points/film", self.viewer);
+        self.connection.expect_ok(&get_request(&path))
     }
-}
-
-fn get(path: &str) -> String {
-    format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n")
 }
 
 /// Heartbeats from two sessions of every viewer.
@@ -63,10 +58,7 @@ fn send_heartbeats(node: &Node) {
             )
         };
         let body: String = batch.iter().map(line).collect();
-        let length = body.len();
-        connection.expect_ok(&format!(
-            "POST /v1/heartbeats HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/x-ndjson\r\nContent-Length: {length}\r\n\r\n{body}"
-        ));
+        connection.expect_ok(&post_request("/v1/heartbeats", "application/x-ndjson", &body));
     }
 }
 
@@ -88,12 +80,13 @@ fn round(clients: &mut [Client], request: fn(&mut Client) -> Duration) -> Respon
 }
 
 fn compare(node: &Node, connections: usize) {
-    let client = |number| Client {
-        connection: Connection::new(node.connect()),
-        viewer: number * VIEWERS / connections,
-        buffer: String::new(),
-    };
-    let mut clients: Vec<_> = (0..connections).map(client).collect();
+    let mut clients = Vec::new();
+    for number in 0..connections {
+        clients.push(Client {
+            connection: Connection::new(node.connect()),
+            viewer: number * VIEWERS / connections,
+        });
+    }
     round(&mut clients, Client::resume_point);
     let mut ratios = [Vec::new(), Vec::new()];
     println!("connections: {connections}");

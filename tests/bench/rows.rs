@@ -16,7 +16,7 @@ mod process;
 use std::{fs, path::Path, process::Command, time::Instant};
 
 use dataset::{TITLES, files, spread, wait_until_idle};
-use http_client::{Connection, HEALTH_CHECK, ResponseTimes};
+use http_client::{Connection, HEALTH_CHECK, ResponseTimes, get_request};
 use process::Node;
 use tempfile::TempDir;
 
@@ -48,7 +48,7 @@ fn measure(node: &Node, state: &str, profiles: std::ops::Range<u64>) {
     for profile in profiles.map(|number| spread(number, PROFILES)) {
         health_checks.push(connection.expect_ok(HEALTH_CHECK));
         let path = format!("/v1/profiles/household-{profile}/continue-watching?limit={TITLES}");
-        rows.push(connection.expect_ok(&format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n")));
+        rows.push(connection.expect_ok(&get_request(&path)));
         let titles = connection.response().matches("\"content\":").count();
         assert_eq!(titles, usize::try_from(TITLES).expect("it is small"), "{}", connection.response());
     }

@@ -17,7 +17,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use http_client::{Connection, ResponseTimes, median_and_range};
+use http_client::{Connection, ResponseTimes, get_request, median_and_range, post_request};
 use process::Node;
 use tempfile::TempDir;
 
@@ -90,7 +90,7 @@ fn start(profiles: u64) -> FilledNode {
 fn started(home: TempDir) -> (Node, Duration) {
     let started_at = Instant::now();
     let node = Node::start_in(home);
-    Connection::new(node.connect()).expect_ok("GET /readyz HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    Connection::new(node.connect()).expect_ok(&get_request("/readyz"));
     (node, started_at.elapsed())
 }
 
@@ -98,18 +98,17 @@ fn started(home: TempDir) -> (Node, Duration) {
 fn round(node: &Node) -> (f64, f64) {
     let started_at = Instant::now();
     let times: Vec<Duration> = thread::scope(|scope| {
-        let viewers: Vec<_> = (0..VIEWERS)
-            .map(|viewer| {
-                let mut connection = Connection::new(node.connect());
-                scope.spawn(move || {
-                    let mut times = Vec::new();
-                    while started_at.elapsed() < ROUND {
-                        times.push(connection.expect_no_content(&heartbeat(viewer, started_at)));
-                    }
-                    times
-                })
-            })
-            .collect();
+        let mut viewers = Vec::new();
+        for viewer in 0..VIEWERS {
+            let mut connection = Connection::new(node.connect());
+            viewers.push(scope.spawn(move || {
+                let mut times = Vec::new();
+                while started_at.elapsed() < ROUND {
+                    times.push(connection.expect_no_content(&heartbeat(viewer, started_at)));
+                }
+                times
+            }));
+        }
         viewers.into_iter().flat_map(|viewer| viewer.join().expect("it is answered")).collect()
     });
     let times = ResponseTimes::new(times);
@@ -123,8 +122,5 @@ fn heartbeat(viewer: usize, started_at: Instant) -> String {
         r#"{{"profile":"household-{viewer}","content":"film","event":"playing","position_ms":{},"played_ms":9000}}"#,
         60_000 + started_at.elapsed().as_millis()
     );
-    let length = body.len();
-    format!(
-        "POST /v1/heartbeats HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
-    )
+    post_request("/v1/heartbeats", "application/json", &body)
 }
