@@ -84,15 +84,13 @@ const REPLACED_WORDS: &[(&str, &str)] = &[
 
 #[test]
 fn identifiers_use_standard_terms() {
-    let folders = ["src", "cluster", "simulations", "tests"].map(|folder| rust_files(&root().join(folder)));
     let mut violations = Vec::new();
-    for file in folders.into_iter().flatten() {
+    for file in all_rust_files() {
         for (number, line) in code_lines(&file) {
             for word in identifier_words(&line) {
-                let replaced = REPLACED_WORDS.iter().find(|&&(old, _)| old == word);
-                violations.extend(
-                    replaced.map(|(old, new)| format!("{}:{number}: not `{old}`, but {new}", show(&file))),
-                );
+                if let Some((old, new)) = REPLACED_WORDS.iter().find(|&&(old, _)| old == word) {
+                    violations.push(format!("{}:{number}: not `{old}`, but {new}", show(&file)));
+                }
             }
         }
     }
@@ -102,9 +100,9 @@ fn identifiers_use_standard_terms() {
 #[test]
 fn public_types_have_unique_names() {
     let mut files = BTreeMap::<_, Vec<_>>::new();
-    for file in rust_files(&root().join("src")) {
+    for file in rust_files("src") {
         for (_, line) in code_lines(&file) {
-            let words: Vec<_> = line.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
+            let words: Vec<_> = line.split(is_separator).collect();
             if let ["pub", "struct" | "enum" | "trait", name, ..] = words[..] {
                 files.entry(name.to_owned()).or_default().push(show(&file));
             }
@@ -117,13 +115,13 @@ fn public_types_have_unique_names() {
 #[test]
 fn structs_have_few_fields() {
     let mut long = BTreeSet::new();
-    for file in rust_files(&root().join("src")) {
+    for file in rust_files("src") {
         // The name of the open struct, its indentation and its number of fields.
         let mut open = None;
         for (_, line) in code_lines(&file) {
             let text = line.trim_start();
             let indent = line.len() - text.len();
-            let words: Vec<_> = text.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
+            let words: Vec<_> = text.split(is_separator).collect();
             if let Some(name) = words.iter().skip_while(|&&word| word != "struct").nth(1)
                 && text.ends_with('{')
             {
@@ -148,7 +146,7 @@ fn structs_have_few_fields() {
 fn layers_use_only_the_layers_that_they_may_use() {
     let mut violations = Vec::new();
     for &(layer, allowed) in LAYERS {
-        for file in rust_files(&root().join("src").join(layer)) {
+        for file in rust_files(Path::new("src").join(layer)) {
             for (number, path) in crate_paths(&file) {
                 let used = LAYERS.iter().map(|(layer, _)| module_of(layer));
                 for name in used.filter(|name| is_in_module(&path, name)) {
@@ -165,18 +163,23 @@ fn layers_use_only_the_layers_that_they_may_use() {
 /// Endpoints share code through files without routes, so that each can be read on its own.
 #[test]
 fn files_with_routes_do_not_use_each_other() {
-    let has_routes = |file: &Path| code_lines(file).iter().any(|(_, line)| line.contains("#[utoipa::path("));
-    let files = rust_files(&root().join("src")).into_iter().filter(|file| has_routes(file));
-    let modules = files.map(|file| (module_path(&file), file));
-    // This file lists the routes of all others.
-    let modules: Vec<_> = modules.filter(|(module, _)| module != "routes").collect();
+    let mut modules = Vec::new();
+    for file in rust_files("src") {
+        let has_routes = code_lines(&file).iter().any(|(_, line)| line.contains("#[utoipa::path("));
+        // The module `routes` lists the routes of all others.
+        if has_routes && module_path(&file) != "routes" {
+            modules.push((module_path(&file), file));
+        }
+    }
     assert!(modules.len() > 15, "{modules:?}");
     let mut violations = Vec::new();
     for (module, file) in &modules {
         for (number, path) in crate_paths(file) {
-            let used = modules.iter().find(|(other, _)| other != module && is_in_module(&path, other));
-            violations
-                .extend(used.map(|(other, _)| format!("{}:{number}: {module} uses {other}", show(file))));
+            for (other, _) in &modules {
+                if other != module && is_in_module(&path, other) {
+                    violations.push(format!("{}:{number}: {module} uses {other}", show(file)));
+                }
+            }
         }
     }
     assert!(violations.is_empty(), "{}", violations.join("\n"));
@@ -212,26 +215,27 @@ fn uses_indirectly(imports: &BTreeMap<String, BTreeSet<String>>, module: &str, s
 
 /// The other modules of a layer that each of its modules uses.
 fn module_imports(layer: &str) -> BTreeMap<String, BTreeSet<String>> {
-    let not_in_word = |c: char| !c.is_alphanumeric() && c != '_';
-    let folder = root().join("src").join(layer);
+    let folder = Path::new("src").join(layer);
     // `mod.rs` exports each name from one module, so the name alone refers to that module.
-    let exports = read(&format!("src/{layer}/mod.rs")).replace("self::", "");
-    let exports =
-        exports.split("pub use ").skip(1).filter_map(|rest| rest.split(';').next()?.split_once("::"));
-    let owners = exports.flat_map(|(module, names)| names.split(not_in_word).map(move |name| (name, module)));
-    let owners: BTreeMap<_, _> = owners.filter(|(name, _)| !name.is_empty()).collect();
+    let exports = read(folder.join("mod.rs")).replace("self::", "");
+    let mut owners = BTreeMap::new();
+    for export in exports.split("pub use ").skip(1) {
+        let Some((module, names)) = export.split(';').next().unwrap_or_default().split_once("::") else {
+            continue;
+        };
+        for name in names.split(is_separator).filter(|name| !name.is_empty()) {
+            owners.insert(name, module);
+        }
+    }
     let mut imports = BTreeMap::<_, BTreeSet<_>>::new();
     for file in rust_files(&folder) {
         let path = file.strip_prefix(&folder).expect("it is in the folder").with_extension("");
         let module = path.iter().next().expect("it has a name").to_string_lossy().into_owned();
         let used = imports.entry(module.clone()).or_default();
         for (_, path) in crate_paths(&file) {
-            let Some(path) = path.strip_prefix(module_of(layer)).and_then(|path| path.strip_prefix("::"))
-            else {
-                continue;
-            };
-            let name = path.split("::").next().unwrap_or_default();
-            let name = owners.get(name).copied().unwrap_or(name);
+            let Some(path) = path.strip_prefix(&format!("{}::", module_of(layer))) else { continue };
+            let first = path.split("::").next().unwrap_or_default();
+            let name = owners.get(first).copied().unwrap_or(first);
             if name != module {
                 used.insert(name.to_owned());
             }
@@ -244,7 +248,7 @@ fn module_imports(layer: &str) -> BTreeMap<String, BTreeSet<String>> {
 #[test]
 fn every_layer_is_in_the_table() {
     let layers: BTreeSet<_> = LAYERS.iter().map(|&(layer, _)| layer.to_owned()).collect();
-    for entry in fs::read_dir(root().join("src")).expect("there is a src").flatten() {
+    for entry in fs::read_dir("src").expect("there is a src").flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
         let is_layer = entry.path().is_dir() && !["cli", "core"].contains(&name.as_str());
         assert!(!is_layer || layers.contains(&name), "src/{name} is no layer of the table in tests/tidy.rs");
@@ -253,9 +257,8 @@ fn every_layer_is_in_the_table() {
 
 #[test]
 fn files_are_not_longer_than_the_limit() {
-    let folders = ["src", "cluster", "simulations", "tests"].map(|folder| rust_files(&root().join(folder)));
-    for file in folders.into_iter().flatten() {
-        let text = fs::read_to_string(&file).expect("a listed file can be read");
+    for file in all_rust_files() {
+        let text = read(&file);
         let lines = text.split("mod tests {").next().unwrap_or_default().lines().count();
         assert!(lines <= FILE_LINES_MAX, "{} has {lines} lines before its tests", show(&file));
     }
@@ -263,10 +266,7 @@ fn files_are_not_longer_than_the_limit() {
 
 #[test]
 fn docs_are_not_longer_than_the_limit() {
-    let mut words = count_words(&read("README.md"));
-    for page in files_in(&root().join("docs"), "md") {
-        words += count_words(&read(&show(&page)));
-    }
+    let words: usize = pages().iter().map(|page| count_words(&read(page))).sum();
     assert!(words <= DOCS_WORDS_MAX, "docs and README have {words} words; the maximum is {DOCS_WORDS_MAX}");
 }
 
@@ -274,20 +274,12 @@ fn docs_are_not_longer_than_the_limit() {
 #[test]
 fn readme_repeats_the_simulated_figures() {
     let (readme, results) = (read("README.md"), read("docs/SIMULATION.md"));
-    let far_off = |question: &str, system: usize| {
-        let row = results.lines().find(|line| line.starts_with(&format!("| {question} |")));
-        let cell = row.expect("the simulator writes this row").split('|').nth(3 + system);
-        let (_, percent) =
-            cell.expect("a row has each system").split_once('/').expect("a cell has two figures");
-        let percent: f64 = percent.trim().parse().expect("it is a number");
-        if percent < 1.0 { format!("{percent:.1} %") } else { format!("{percent:.0} %") }
-    };
+
     let systems = ["Playmark", "Redis, DynamoDB, Cassandra", "Cassandra with timestamps from devices"];
     for (number, system) in systems.into_iter().enumerate() {
-        let all = far_off("start on the next device", number);
-        let informed = far_off("start on the next device, if its node knows all", number);
-        let row = readme.lines().find(|line| line.starts_with(&format!("| {system} |")));
-        let row = row.expect("the README compares these");
+        let all = far_off(&results, "start on the next device", number);
+        let informed = far_off(&results, "start on the next device, if its node knows all", number);
+        let row = find_row(&readme, system);
         assert!(
             row.ends_with(&format!("| {all} | {informed} |")),
             "update the README: {all}, {informed}: {row}"
@@ -295,27 +287,30 @@ fn readme_repeats_the_simulated_figures() {
     }
 }
 
+/// The percentage of a system's answers to a question that are far off, as the README shows it.
+fn far_off(results: &str, question: &str, system: usize) -> String {
+    let cell = find_row(results, question).split('|').nth(3 + system).expect("a row has each system");
+    let (_, figure) = cell.split_once('/').expect("a cell has two figures");
+    let percent: f64 = figure.trim().parse().expect("it is a number");
+    if percent < 1.0 { format!("{percent:.1} %") } else { format!("{percent:.0} %") }
+}
+
+fn find_row<'a>(page: &'a str, name: &str) -> &'a str {
+    page.lines().find(|line| line.starts_with(&format!("| {name} |"))).expect("the page has this row")
+}
+
 #[test]
 fn readme_links_every_page() {
     let readme = read("README.md");
-    for entry in fs::read_dir(root().join("docs")).expect("there is a docs").flatten() {
-        let name = entry.file_name().to_string_lossy().into_owned();
-        let is_page = Path::new(&name).extension().is_some_and(|extension| extension == "md");
-        assert!(!is_page || readme.contains(&format!("docs/{name}")), "README.md does not link docs/{name}");
+    for page in files_in(Path::new("docs"), "md") {
+        assert!(readme.contains(&show(&page)), "README.md does not link {}", show(&page));
     }
 }
 
 #[test]
 fn links_between_pages_are_valid() {
-    let pages = ["README.md".into()].into_iter().chain(
-        fs::read_dir(root().join("docs")).expect("there is a docs").flatten().map(|entry| entry.path()),
-    );
-    for page in pages
-        .map(|page| root().join(page))
-        .filter(|page| page.extension().is_some_and(|extension| extension == "md"))
-    {
-        let text = fs::read_to_string(&page).expect("a listed file can be read");
-        for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
+    for page in pages() {
+        for link in read(&page).split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
             let path = link.split('#').next().expect("splitting gives at least one piece");
             let target = page.parent().expect("a page is in a folder").join(path);
             let is_external = link.contains("://") || link.starts_with('#') || link.starts_with("mailto:");
@@ -328,8 +323,8 @@ fn links_between_pages_are_valid() {
 #[test]
 fn tests_that_pages_name_exist() {
     let mut sources = String::new();
-    for file in ["cluster", "src", "tests"].iter().flat_map(|folder| rust_files(&root().join(folder))) {
-        sources.push_str(&read(&show(&file)));
+    for file in ["cluster", "src", "tests"].into_iter().flat_map(rust_files) {
+        sources.push_str(&read(file));
     }
     for page in ["docs/FAILURES.md", "docs/GUARANTEES.md", "docs/STORAGE.md"] {
         for name in read(page).split('`').skip(1).step_by(2).filter(|code| code.matches('_').count() >= 4) {
@@ -347,7 +342,7 @@ fn changelog_has_the_current_version() {
 
 #[test]
 fn top_level_contains_only_known_files() {
-    for entry in fs::read_dir(root()).expect("there is a root").flatten() {
+    for entry in fs::read_dir(".").expect("there is a root").flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
         // Builds and running nodes create these. They are not part of the repository.
         let is_expected = name.starts_with('.') || ["target", "playmark-data"].contains(&name.as_str());
@@ -355,21 +350,26 @@ fn top_level_contains_only_known_files() {
     }
 }
 
-/// Cargo runs tests here. A path from compile time may belong to a clone with the same cache.
-fn root() -> PathBuf {
-    PathBuf::from(".")
-}
-
-fn read(name: &str) -> String {
-    fs::read_to_string(root().join(name)).unwrap_or_else(|error| panic!("{name}: {error}"))
+/// Reads a file. Paths are relative, because one from compile time may belong to a clone with the same cache.
+fn read(file: impl AsRef<Path>) -> String {
+    fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", show(file.as_ref())))
 }
 
 fn show(file: &Path) -> String {
-    file.strip_prefix(root()).unwrap_or(file).display().to_string()
+    file.display().to_string()
 }
 
-fn rust_files(folder: &Path) -> Vec<PathBuf> {
-    files_in(folder, "rs")
+fn all_rust_files() -> Vec<PathBuf> {
+    ["src", "cluster", "simulations", "tests"].map(rust_files).concat()
+}
+
+fn rust_files(folder: impl AsRef<Path>) -> Vec<PathBuf> {
+    files_in(folder.as_ref(), "rs")
+}
+
+/// The README and the pages in `docs`.
+fn pages() -> Vec<PathBuf> {
+    [vec!["README.md".into()], files_in(Path::new("docs"), "md")].concat()
 }
 
 /// All files in a folder and its subfolders with this extension.
@@ -392,21 +392,29 @@ fn files_in(folder: &Path, extension: &str) -> Vec<PathBuf> {
 /// Number of words in the prose of a page. Code, and the targets of links, do not count.
 fn count_words(page: &str) -> usize {
     // Outside blocks, then outside code in the text, is every second piece.
-    let text: String = page.split("\n```").step_by(2).collect();
-    let text: String = text.split('`').step_by(2).collect();
+    let outside_blocks: String = page.split("\n```").step_by(2).collect();
+    let prose: String = outside_blocks.split('`').step_by(2).collect();
+    let mut count = 0;
     // After the added `)`, every piece starts with the end of a link's target.
-    let text = format!("){text}");
-    let pieces = text.split("](").filter_map(|piece| Some(piece.split_once(')')?.1));
-    let words = pieces.flat_map(|piece| piece.split(|c: char| !c.is_ascii_alphabetic() && c != '\''));
-    words.filter(|word| !word.is_empty()).count()
+    for piece in format!("){prose}").split("](") {
+        let Some((_, text)) = piece.split_once(')') else { continue };
+        let words = text.split(|c: char| !c.is_ascii_alphabetic() && c != '\'');
+        count += words.filter(|word| !word.is_empty()).count();
+    }
+    count
 }
 
 /// The numbered lines of a file, without comments and the tests at its end.
 fn code_lines(file: &Path) -> Vec<(usize, String)> {
-    let text = fs::read_to_string(file).expect("a listed file can be read");
+    let text = read(file);
     let before_tests = text.split("mod tests {").next().unwrap_or_default().lines();
     let code = before_tests.enumerate().filter(|(_, line)| !line.trim_start().starts_with("//"));
     code.map(|(index, line)| (index + 1, line.to_owned())).collect()
+}
+
+/// Whether a character cannot be part of an identifier.
+fn is_separator(c: char) -> bool {
+    !c.is_alphanumeric() && c != '_'
 }
 
 /// The lower-case words of the identifiers in a line, without the contents of strings.

@@ -86,7 +86,7 @@ trap 'echo "$0:$LINENO: $BASH_COMMAND" >&2' DEBUG
 
 #[tokio::test]
 async fn commands_work_as_pasted() {
-    for page in pages(&[".", "docs"]).iter().filter(|page| *page != OPERATING) {
+    for page in pages().iter().filter(|page| *page != OPERATING) {
         let blocks = blocks(page);
         if !blocks.is_empty() {
             let (home, node) = Node::start_in_temp_dir().await;
@@ -137,7 +137,7 @@ async fn operators_can_create_check_back_up_and_restore_a_cluster() {
 
 #[tokio::test]
 async fn subcommands_and_flags_of_playmark_exist() {
-    for page in pages(&[".", "docs"]).iter().filter(|page| *page != "docs/CHANGELOG.md") {
+    for page in pages().iter().filter(|page| *page != "docs/CHANGELOG.md") {
         for arguments in read(page).split('`').filter_map(|code| code.strip_prefix("playmark ")) {
             playmark(arguments.split(' ').chain(["--help"])).await.expect_success();
         }
@@ -147,7 +147,7 @@ async fn subcommands_and_flags_of_playmark_exist() {
 #[test]
 fn files_packages_and_flags_in_commands_exist() {
     let mut unknown = Vec::new();
-    for page in pages(&[".", "docs"]).iter().filter(|page| *page != "docs/CHANGELOG.md") {
+    for page in pages().iter().filter(|page| *page != "docs/CHANGELOG.md") {
         for (index, line) in read(page).lines().enumerate() {
             let names = [unknown_files(line), unknown_names(line), unknown_flags(line)].concat();
             unknown.extend(names.iter().map(|name| format!("{page}:{}: {name}", index + 1)));
@@ -166,12 +166,15 @@ struct Block {
 /// The blocks of a page that can be run here.
 fn blocks(page: &str) -> Vec<Block> {
     let (text, fence) = (read(page), "\n```sh\n");
-    let blocks = text.match_indices(fence).map(|(index, _)| {
+    let mut blocks = Vec::new();
+    for (index, _) in text.match_indices(fence) {
         let (before, rest) = text.split_at(index + fence.len());
         let (commands, _) = rest.split_once("```").expect("a block ends");
-        Block { line: before.lines().count() + 1, commands: commands.to_owned() }
-    });
-    blocks.filter(|block| !NOT_RUN.iter().any(|text| block.commands.contains(text))).collect()
+        if !NOT_RUN.iter().any(|text| commands.contains(text)) {
+            blocks.push(Block { line: before.lines().count() + 1, commands: commands.to_owned() });
+        }
+    }
+    blocks
 }
 
 /// Runs blocks in one shell, with other addresses and directories.
@@ -188,8 +191,8 @@ async fn paste(home: &Path, page: &str, blocks: &[Block], replacements: &[(&str,
     let mut shell = Command::new("bash");
     shell.args(["-euo", "pipefail", "-c", &script, page]).current_dir(home);
     shell.env("BASH_ENV", &prelude).env("BINARY", env!("CARGO_BIN_EXE_playmark"));
-    let result = with_timeout(shell.stdin(Stdio::null()).kill_on_drop(true).output()).await;
-    let result = result.expect("bash is installed");
+    shell.stdin(Stdio::null()).kill_on_drop(true);
+    let result = with_timeout(shell.output()).await.expect("bash is installed");
     let output = String::from_utf8_lossy(&result.stdout);
     assert!(result.status.success(), "the last of these commands of {page} failed:\n{output}");
     assert!(!output.contains(PROBLEMS), "the node rejected a part of a request of {page}:\n{output}");
@@ -229,21 +232,25 @@ fn replace_all(text: String, replacements: &[(&str, String)]) -> String {
 /// Paths in a line that the repository does not contain.
 fn unknown_files(line: &str) -> Vec<&str> {
     let folders = ["cluster/", "docs/", "simulations/", "src/", "tests/"];
-    let is_path = |word: &str| folders.iter().any(|folder| word.starts_with(folder)) && !word.contains('*');
-    split_words(line).into_iter().filter(|word| is_path(word) && !Path::new(word).exists()).collect()
+    let mut paths = split_words(line);
+    paths.retain(|word| folders.iter().any(|folder| word.starts_with(folder)) && !word.contains('*'));
+    paths.retain(|path| !Path::new(path).exists());
+    paths
 }
 
 /// Aliases, packages, benches and tests in a `cargo` command that the workspace does not have, and
 /// unknown subcommands of the simulator.
 fn unknown_names(line: &str) -> Vec<&str> {
     let Some((_, arguments)) = line.split_once("cargo ") else { return Vec::new() };
-    let is_alias = |name: &str| has_match(&[".cargo/config.toml"], &format!("^{name} = "));
-    let is_target = |name: &str| has_match(MANIFESTS, &format!("^name = \"{name}\""));
+
     let words = [vec!["cargo"], split_words(arguments)].concat();
     let unknown = words.windows(2).filter(|pair| match **pair {
-        ["cargo", name] => !["bench", "build", "test"].contains(&name) && !is_alias(name),
+        ["cargo", name] => {
+            !["bench", "build", "test"].contains(&name)
+                && !has_match(&[".cargo/config.toml"], &format!("^{name} = "))
+        }
         ["sim", name] => !has_match(&["simulations/src/main.rs"], &format!("^    {name} \\{{")),
-        ["-p" | "--bench" | "--test", name] => !is_target(name),
+        ["-p" | "--bench" | "--test", name] => !has_match(MANIFESTS, &format!("^name = \"{name}\"")),
         _ => false,
     });
     unknown.map(|pair| pair[1]).collect()
@@ -255,9 +262,10 @@ fn unknown_flags(line: &str) -> Vec<&str> {
     for &(program, sources) in FLAGS {
         let (_, arguments) = line.split_once(program).unwrap_or_default();
         for word in split_words(arguments) {
-            let name = word.strip_prefix("--").filter(|name| name.starts_with(char::is_alphabetic));
-            let field = name.map(|name| name.replace('-', "_"));
-            if field.is_some_and(|field| !has_match(&[sources], &format!("\\b{field}: |{word}\\b"))) {
+            if let Some(name) = word.strip_prefix("--")
+                && name.starts_with(char::is_alphabetic)
+                && !has_match(&[sources], &format!("\\b{}: |{word}\\b", name.replace('-', "_")))
+            {
                 unknown.push(word);
             }
         }
@@ -277,12 +285,15 @@ fn split_words(text: &str) -> Vec<&str> {
     words.filter(|word| !word.is_empty()).collect()
 }
 
-/// The Markdown pages in these folders.
-fn pages(folders: &[&str]) -> Vec<String> {
-    let entries = folders.iter().flat_map(|folder| fs::read_dir(folder).expect("it is there").flatten());
-    let paths = entries.map(|entry| entry.path());
-    let pages = paths.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
-    pages.map(|path| path.strip_prefix(".").unwrap_or(&path).display().to_string()).collect()
+/// The README and the pages in `docs`.
+fn pages() -> Vec<String> {
+    let mut pages = vec!["README.md".to_owned()];
+    for entry in fs::read_dir("docs").expect("it is there").flatten() {
+        if entry.path().extension().is_some_and(|extension| extension == "md") {
+            pages.push(entry.path().display().to_string());
+        }
+    }
+    pages
 }
 
 fn read(file: &str) -> String {

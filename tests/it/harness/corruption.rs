@@ -7,33 +7,38 @@ use std::{
 
 /// Flips a bit in the middle of the largest write-ahead log of a store.
 pub(crate) fn corrupt_log(store: &Path) {
+    let (mut bytes, path) = largest_file(store, "log", |_| true);
     // RocksDB preallocates the log, so it ends with zeros.
-    let middle = |bytes: &[u8]| bytes.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1) / 2;
-    flip_bit(store, "log", |_| true, middle);
+    let middle = bytes.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1) / 2;
+    bytes[middle] ^= 1;
+    fs::write(path, bytes).expect("it can be written");
 }
 
 /// Flips a bit in the first block of the largest table with registers.
 pub(crate) fn corrupt_table(store: &Path) {
     // How each table names its column family.
     const NAME: &[u8] = b"nameregisters";
-    let has_registers = |bytes: &[u8]| bytes.windows(NAME.len()).any(|part| part == NAME);
-    flip_bit(store, "sst", has_registers, |_| 700);
+    let (mut bytes, path) =
+        largest_file(store, "sst", |bytes| bytes.windows(NAME.len()).any(|part| part == NAME));
+    bytes[700] ^= 1;
+    fs::write(path, bytes).expect("it can be written");
 }
 
-/// Flips a bit in the largest of some files.
-fn flip_bit(
-    store: &Path,
-    extension: &str,
-    is_selected: impl Fn(&[u8]) -> bool,
-    offset: impl Fn(&[u8]) -> usize,
-) {
-    let files = fs::read_dir(store).expect("it is there").flatten().map(|entry| entry.path());
-    let files = files.filter(|path| path.extension().is_some_and(|actual| actual == extension));
-    let read = |path: PathBuf| (fs::read(&path).expect("it can be read"), path);
-    let written = |(bytes, _): &(Vec<u8>, PathBuf)| bytes.iter().filter(|&&byte| byte != 0).count();
-    let files = files.map(read).filter(|(bytes, _)| is_selected(bytes));
-    let (mut bytes, path) = files.max_by_key(written).expect("a store has one");
-    let offset = offset(&bytes);
-    bytes[offset] ^= 1;
-    fs::write(path, bytes).expect("it can be written");
+/// Content and path of the selected file with the most bytes that are not zero.
+fn largest_file(store: &Path, extension: &str, is_selected: fn(&[u8]) -> bool) -> (Vec<u8>, PathBuf) {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(store).expect("it is there").flatten() {
+        let path = entry.path();
+        if path.extension().is_none_or(|actual| actual != extension) {
+            continue;
+        }
+        let bytes = fs::read(&path).expect("it can be read");
+        if is_selected(&bytes) {
+            files.push((bytes, path));
+        }
+    }
+    files
+        .into_iter()
+        .max_by_key(|(bytes, _)| bytes.iter().filter(|&&byte| byte != 0).count())
+        .expect("a store has one")
 }

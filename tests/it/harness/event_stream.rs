@@ -109,15 +109,16 @@ impl EventStream {
     /// Parses the text up to the next empty line.
     fn parse_block(&mut self) -> Option<ReceivedEvent> {
         let (block, rest) = self.unread.split_once("\n\n").expect("a block ends with an empty line");
-        let field = |name: &str| {
-            let mut lines = block.lines().filter_map(|line| line.split_once(": "));
-            lines.find_map(|(key, value)| (key == name).then(|| value.to_owned()))
-        };
-        let (kind, data, id) = (field("event"), field("data"), field("id"));
-        self.unread = rest.to_owned();
-        if let Some(id) = id {
-            self.cursor = id;
+        let (mut kind, mut data) = (None, None);
+        for line in block.lines() {
+            match line.split_once(": ") {
+                Some(("event", value)) => kind = Some(value.to_owned()),
+                Some(("data", value)) => data = Some(value.to_owned()),
+                Some(("id", value)) => value.clone_into(&mut self.cursor),
+                _ => {}
+            }
         }
+        self.unread = rest.to_owned();
         Some(ReceivedEvent { kind: kind?, data: serde_json::from_str(&data?).expect("it is JSON") })
     }
 }

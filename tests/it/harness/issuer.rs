@@ -56,7 +56,6 @@ impl Issuer {
 
     /// The public keys with these key ids.
     pub(crate) fn keys(&self, ed: &str, ec: &str) -> Value {
-        let encode = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
         let point = self.ec.public_key().as_ref();
         json!({"keys": [
             {"kty": "OKP", "crv": "Ed25519", "kid": ed, "x": encode(self.ed.public_key().as_ref())},
@@ -67,16 +66,20 @@ impl Issuer {
 
     /// Signs claims with a key id in the header.
     pub(crate) fn sign(&self, algorithm: &str, key: &str, claims: &Value) -> String {
-        let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
-        let message = format!("{}.{}", part(&json!({"alg": algorithm, "kid": key})), part(claims));
+        let header = json!({"alg": algorithm, "kid": key});
+        let message = format!("{}.{}", encode(header.to_string()), encode(claims.to_string()));
         let bytes = message.as_bytes();
         let signature = match algorithm {
             "EdDSA" => self.ed.sign(bytes).as_ref().to_vec(),
             "ES256" => self.ec.sign(&SystemRandom::new(), bytes).expect("a key that signs").as_ref().to_vec(),
             _ => hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &self.secret), bytes).as_ref().to_vec(),
         };
-        format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature))
+        format!("{message}.{}", encode(signature))
     }
+}
+
+fn encode(bytes: impl AsRef<[u8]>) -> String {
+    URL_SAFE_NO_PAD.encode(bytes)
 }
 
 /// Claims for one hour of playing as `ada`.
