@@ -6,6 +6,7 @@
 mod chromium;
 mod credentials;
 mod cross_region;
+mod encoder;
 mod examples;
 mod failover;
 mod faults;

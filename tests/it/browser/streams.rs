@@ -3,7 +3,6 @@
 use std::{
     fmt::Write as _,
     path::PathBuf,
-    process::Stdio,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
@@ -18,7 +17,9 @@ use axum::{
     response::{Html, IntoResponse, Response},
     routing::get,
 };
-use tokio::{process::Command, sync::OnceCell, time::Instant};
+use tokio::{sync::OnceCell, time::Instant};
+
+use super::encoder::{H264_WITH_SOUND, PATTERN, ffmpeg};
 
 /// Length of the film. Segments have 1 s.
 const FILM_SEGMENTS: usize = 120;
@@ -149,28 +150,13 @@ async fn segments() -> &'static [Bytes] {
     SEGMENTS.get_or_init(encode_segments).await
 }
 
-/// Encodes H.264 and AAC, because that is what most HLS streams have.
 async fn encode_segments() -> Vec<Bytes> {
     let home = tempfile::TempDir::new().expect("a directory can be made");
-    let mut ffmpeg = Command::new("ffmpeg");
-    ffmpeg
-        .args([
-            "-v",
-            "error",
-            "-f",
-            "lavfi",
-            "-i",
-            "testsrc2=size=96x54:rate=10",
-            "-f",
-            "lavfi",
-            "-i",
-            "sine",
-        ])
-        .args(["-t", &SEGMENTS_MAX.to_string(), "-c:v", "libx264", "-preset", "ultrafast", "-g", "10"])
-        .args(["-pix_fmt", "yuv420p", "-c:a", "aac", "-b:a", "32k", "-f", "hls", "-hls_time", "1"])
-        .args(["-hls_list_size", "0", "-hls_segment_filename", "%d.ts", "index.m3u8"]);
-    let exit_status = ffmpeg.current_dir(&home).stdin(Stdio::null()).status().await;
-    assert!(exit_status.expect("ffmpeg is installed (Debian's package ffmpeg)").success());
-    let read = |index| std::fs::read(home.path().join(format!("{index}.ts"))).expect("it was made").into();
-    (0..SEGMENTS_MAX).map(read).collect()
+    let hls = "-g 10 -f hls -hls_time 1 -hls_list_size 0 -hls_segment_filename %d.ts index.m3u8";
+    ffmpeg(home.path(), &[PATTERN, H264_WITH_SOUND, &format!("-t {SEGMENTS_MAX}"), hls]).await;
+    let mut segments = Vec::new();
+    for index in 0..SEGMENTS_MAX {
+        segments.push(std::fs::read(home.path().join(format!("{index}.ts"))).expect("it was made").into());
+    }
+    segments
 }

@@ -3,7 +3,6 @@
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
-    process::Stdio,
     sync::{
         Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
@@ -22,12 +21,12 @@ use axum::{
 use serde_json::{Value, json};
 use tokio::{
     net::TcpListener,
-    process::Command,
     sync::{OnceCell, watch},
     time::Instant,
 };
 
 use super::{
+    encoder::{PATTERN, ffmpeg},
     faults, package,
     streams::{self, LiveStreams},
     titles,
@@ -361,21 +360,15 @@ impl ProxyState {
     }
 }
 
-/// Two minutes of test pattern. At 10 frames/s two cores can play it and run the tests.
+/// Two minutes of test pattern.
 async fn film() -> Bytes {
     static FILM: OnceCell<Bytes> = OnceCell::const_new();
     FILM.get_or_init(encode_film).await.clone()
 }
 
 async fn encode_film() -> Bytes {
-    let mut ffmpeg = Command::new("ffmpeg");
-    ffmpeg
-        .args(["-v", "error", "-f", "lavfi", "-i", "testsrc2=size=96x54:rate=10", "-t", "120"])
-        .args(["-c:v", "libvpx", "-deadline", "realtime", "-cpu-used", "8", "-g", "10", "-b:v", "60k"])
-        .args(["-cues_to_front", "1", "-f", "webm", "-y"]);
     let home = tempfile::TempDir::new().expect("a directory can be made");
-    let file = home.path().join("film.webm");
-    let exit_status = ffmpeg.arg(&file).stdin(Stdio::null()).status().await;
-    assert!(exit_status.expect("ffmpeg is installed (Debian's package ffmpeg)").success());
-    std::fs::read(file).expect("it was made").into()
+    let codec = "-c:v libvpx -deadline realtime -cpu-used 8 -g 10 -b:v 60k";
+    ffmpeg(home.path(), &[PATTERN, codec, "-t 120 -cues_to_front 1 -f webm film.webm"]).await;
+    std::fs::read(home.path().join("film.webm")).expect("it was made").into()
 }

@@ -1,6 +1,6 @@
 //! Media elements that play advertisements and several titles, in six players.
 
-use std::{ffi::OsStr, path::PathBuf, process::Stdio};
+use std::ffi::OsStr;
 
 use axum::{
     Router,
@@ -11,9 +11,14 @@ use axum::{
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::{process::Command, sync::OnceCell};
+use tokio::sync::OnceCell;
 
-use super::{TestPlayer, streams::players_folder, test_site::serve_range};
+use super::{
+    TestPlayer,
+    encoder::{H264_WITH_SOUND, PATTERN, ffmpeg},
+    streams::players_folder,
+    test_site::serve_range,
+};
 use crate::harness::title_path;
 
 const PLAYERS: [&str; 6] = ["plain", "hls", "shaka", "videojs", "dash", "vidstack"];
@@ -144,23 +149,12 @@ pub(super) async fn media() -> &'static TempDir {
 async fn encode_media() -> TempDir {
     let folder = TempDir::new().expect("a directory can be made");
     for (name, length_s) in MEDIA {
-        let stream = PathBuf::from(name);
-        std::fs::create_dir(folder.path().join(&stream)).expect("a directory can be made");
-        let mut encoder = Command::new("ffmpeg");
-        encoder
-            .args(["-v", "error", "-f", "lavfi", "-i", "testsrc2=size=96x54:rate=10", "-f", "lavfi"])
-            .args(["-i", "sine", "-t", &length_s.to_string(), "-c:v", "libx264", "-preset", "ultrafast"])
-            .args(["-g", "20", "-pix_fmt", "yuv420p", "-c:a", "aac", "-b:a", "32k"])
-            .args(["-movflags", "+faststart", &format!("{name}.mp4")]);
-        let mut packager = Command::new("ffmpeg");
-        packager
-            .args(["-v", "error", "-i", &format!("{name}.mp4"), "-c", "copy", "-f", "dash"])
-            .args(["-seg_duration", "2", "-hls_playlist", "1"])
-            .arg(stream.join("manifest.mpd"));
-        for mut command in [encoder, packager] {
-            let exit_status = command.current_dir(&folder).stdin(Stdio::null()).status().await;
-            assert!(exit_status.expect("ffmpeg is installed (Debian's package ffmpeg)").success());
-        }
+        std::fs::create_dir(folder.path().join(name)).expect("a directory can be made");
+        let mp4 = format!("-t {length_s} -g 20 -movflags +faststart {name}.mp4");
+        ffmpeg(folder.path(), &[PATTERN, H264_WITH_SOUND, &mp4]).await;
+        let dash =
+            format!("-i {name}.mp4 -c copy -f dash -seg_duration 2 -hls_playlist 1 {name}/manifest.mpd");
+        ffmpeg(folder.path(), &[&dash]).await;
     }
     folder
 }
