@@ -1,6 +1,6 @@
 //! Disk space is reclaimed after deletions.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
 use playmark::{
     crdt::{Dot, Key, Slot, Timestamp, TitleId},
@@ -9,7 +9,7 @@ use playmark::{
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 use crate::{
-    store::workload::register,
+    store::workload::{files, register},
     wait::{wait_for, wait_until},
 };
 
@@ -67,9 +67,7 @@ fn commit_all(store: &mut RocksStore, mut change: impl FnMut(&mut Batch, Key, Ti
     }
 }
 
-/// Total size of all tables. Compaction may remove some during the scan.
+/// Total size of all tables.
 fn bytes(directory: &Path) -> u64 {
-    let files = fs::read_dir(directory).expect("it is there").flatten();
-    let tables = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "sst"));
-    tables.filter_map(|table| table.metadata().ok()).map(|table| table.len()).sum()
+    files(directory, "sst").iter().map(|(_, bytes)| bytes).sum()
 }

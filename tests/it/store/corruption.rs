@@ -86,14 +86,13 @@ fn flipped_bit_in_a_table_never_changes_a_result() {
     model.advance_to(100);
     let table = largest(directory.path(), "sst");
     let valid = fs::read(&table).expect("it is there");
-    let unreadable = (0..FLIPS).map(|part| {
+    let mut detected = 0;
+    for part in 0..FLIPS {
         flip_bit(&table, valid.len() * part / FLIPS);
-        let unreadable = count_unreadable(directory.path(), &model);
+        detected += usize::from(count_unreadable(directory.path(), &model) > 0);
         fs::write(&table, &valid).expect("it can be written");
-        unreadable
-    });
+    }
     // The other bits are never read.
-    let detected = unreadable.filter(|&unreadable| unreadable > 0).count();
     assert!(detected > FLIPS / 2, "{detected} of {FLIPS} flipped bits were met");
 }
 
@@ -130,17 +129,15 @@ fn count_unreadable(directory: &Path, model: &Model) -> usize {
         Err(StoreError::Corrupt(_)) => return workload::titles().count(),
         Err(error) => panic!("{error:?}"),
     };
-    let unreadable = workload::titles().filter(|title| match store.title(title) {
-        Ok(registers) => {
-            assert_eq!(registers, model.title(title));
-            false
+    let mut unreadable = 0;
+    for title in workload::titles() {
+        match store.title(&title) {
+            Ok(registers) => assert_eq!(registers, model.title(&title)),
+            Err(StoreError::Corrupt(_)) => unreadable += 1,
+            Err(error) => panic!("{error:?}"),
         }
-        Err(error) => {
-            assert!(matches!(error, StoreError::Corrupt(_)), "{error:?}");
-            true
-        }
-    });
-    unreadable.count()
+    }
+    unreadable
 }
 
 fn open(directory: &Path) -> RocksStore {
@@ -182,10 +179,7 @@ fn change_formats(directory: &Path, family: &str, format: u8) {
 
 /// The largest file with this extension.
 fn largest(directory: &Path, extension: &str) -> PathBuf {
-    let entries = fs::read_dir(directory).expect("the store is there");
-    let files = entries.map(|entry| entry.expect("it can be listed").path());
-    let files = files.filter(|path| path.extension().is_some_and(|actual| actual == extension));
-    files.max_by_key(|path| path.metadata().expect("it is there").len()).expect("there is one")
+    workload::files(directory, extension).into_iter().max_by_key(|(_, bytes)| *bytes).expect("there is one").0
 }
 
 fn flip_bit(path: &Path, offset: usize) {

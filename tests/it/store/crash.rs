@@ -57,10 +57,8 @@ fn acked_batches_survive_a_killed_process() {
         let acknowledged = child.kill_after_acks(|acknowledged| acknowledged >= target);
         compare_after_crash(directory.path(), &mut model, acknowledged);
     }
-    let files = std::fs::read_dir(directory.path()).expect("the store is there");
-    let tables = files
-        .filter(|file| file.as_ref().is_ok_and(|file| file.path().extension().is_some_and(|e| e == "sst")));
-    assert!(tables.count() > 0, "the rounds were to meet files being written, and there is none");
+    let tables = workload::files(directory.path(), "sst");
+    assert!(!tables.is_empty(), "the rounds were to meet files being written, and there is none");
 }
 
 #[test]
@@ -83,9 +81,7 @@ fn store_opens_after_a_process_was_killed_while_creating_it() {
 
 /// Whether a log contains data.
 fn is_written_to(store: &Path) -> bool {
-    let files = std::fs::read_dir(store).into_iter().flatten().flatten();
-    let mut logs = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "log"));
-    logs.any(|log| log.metadata().is_ok_and(|metadata| metadata.len() > 0))
+    workload::files(store, "log").iter().any(|(_, bytes)| *bytes > 0)
 }
 
 #[test]

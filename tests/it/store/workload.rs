@@ -1,6 +1,10 @@
 //! Deterministic batches for crash tests, and a model to compare the store with.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+};
 
 use playmark::{
     crdt::{Dot, Key, Origin, Register, Slot, Span, Stamp, Timestamp, TitleId, WallTime},
@@ -27,6 +31,19 @@ const CACHE_BYTES: u64 = 16 * 1024;
 /// Opens a store as a node does.
 pub(super) fn open(directory: &Path, options: RocksOptions) -> Result<CachedStore<RocksStore>, StoreError> {
     CachedStore::new(RocksStore::open(directory, options)?, CACHE_BYTES)
+}
+
+/// Paths and sizes of a store's files with this extension. A running store may remove some meanwhile.
+pub(super) fn files(directory: &Path, extension: &str) -> Vec<(PathBuf, u64)> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        if entry.path().extension().is_some_and(|actual| actual == extension)
+            && let Ok(metadata) = entry.metadata()
+        {
+            files.push((entry.path(), metadata.len()));
+        }
+    }
+    files
 }
 
 /// The number of the last committed batch, or 0.
