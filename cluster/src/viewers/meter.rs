@@ -12,14 +12,7 @@ const ERROR_MESSAGES_MAX: usize = 8;
 /// Counters of one region.
 #[derive(Debug, Default)]
 pub(super) struct Meter {
-    counts: Mutex<Counts>,
-}
-
-#[derive(Debug, Default)]
-struct Counts {
-    acknowledged: u64,
-    errors: u64,
-    error_messages: BTreeMap<String, u64>,
+    counts: Mutex<RegionStats>,
 }
 
 /// The responses of a region.
@@ -56,7 +49,7 @@ impl Meter {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Counts> {
+    fn lock(&self) -> MutexGuard<'_, RegionStats> {
         self.counts.lock().expect("no thread panics while it holds the lock")
     }
 }

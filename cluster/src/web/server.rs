@@ -1,7 +1,6 @@
 //! The HTTP server of the console.
 
 use std::{
-    convert::Infallible,
     fs,
     net::Ipv4Addr,
     path::{Path, PathBuf},
@@ -12,21 +11,22 @@ use std::{
 use anyhow::{Context, Result};
 use axum::{
     Router,
-    body::Body,
     extract::DefaultBodyLimit,
     middleware,
     response::Redirect,
     routing::{get, post},
 };
-use hyper::{body::Incoming, server::conn::http1, service::service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper::server::conn::http1;
+use hyper_util::{
+    rt::{TokioIo, TokioTimer},
+    service::TowerToHyperService,
+};
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::watch,
     task::JoinSet,
     time::{MissedTickBehavior, interval},
 };
-use tower_service::Service;
 
 use super::{
     CommandLog,
@@ -202,13 +202,7 @@ pub(super) async fn serve(listener: &TcpListener, router: Router) {
 async fn handle_connection(stream: TcpStream, router: Router) {
     // Overviews are small, and the page waits for each one.
     let _ = stream.set_nodelay(true);
-    let service = service_fn(move |request: hyper::Request<Incoming>| {
-        let mut router = router.clone();
-        async move {
-            let Ok(response) = router.call(request.map(Body::new)).await;
-            Ok::<_, Infallible>(response)
-        }
-    });
+    let service = TowerToHyperService::new(router);
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
     // An error means that the client is gone or does not speak HTTP. It needs no response.
