@@ -4,7 +4,7 @@ use std::{fs, path::Path, thread};
 
 use playmark::store::{Batch, CommitMode, RocksOptions, RocksStore, Store};
 
-use crate::{store::workload, wait::eventually};
+use crate::{store::workload, wait::wait_until};
 
 /// A flush that had begun took the checkpoint's request for its own. The last write buffer then waited for
 /// a second one, which a quiet node never fills.
@@ -26,7 +26,7 @@ async fn checkpoint_that_begins_during_a_flush_ends_without_further_writes() {
         }
         let (reader, copy) = (store.reader(), home.path().join(round.to_string()));
         let checkpoint = thread::spawn(move || reader.checkpoint(&copy));
-        eventually(|| checkpoint.is_finished().then_some(())).await;
+        wait_until(async || checkpoint.is_finished()).await;
         checkpoint.join().expect("it does not panic").expect("the disk is sound");
     }
 }
