@@ -43,10 +43,6 @@ const IN_FLIGHT_MAX: usize = 1_024;
 const WARM_UP: Duration = Duration::from_secs(5);
 const MEASURED: Duration = Duration::from_secs(20);
 
-/// Name of the thread that sends heartbeats to peers, and merges theirs. The node's own are committed by the
-/// threads that receive them.
-const DRIVER_THREAD: &str = "driver";
-
 /// Pause between a response and the next heartbeat.
 const PAUSE: Duration = Duration::from_millis(2);
 
@@ -58,9 +54,9 @@ async fn main() -> Result<()> {
     let arguments: Vec<usize> = std::env::args().skip(1).filter_map(|word| word.parse().ok()).collect();
     let topology = if std::env::args().any(|word| word == "across") { TWO_REGIONS } else { THREE_NODES };
     println!(
-        "| heartbeats/s | acknowledgement: p50, p99, p99.9 | visible at a peer | visible at the node | CPU of the node | CPU of a peer | the driver's thread, per heartbeat: node, peer | B sent per heartbeat |"
+        "| heartbeats/s | acknowledgement: p50, p99, p99.9 | visible at a peer | visible at the node | CPU of the node | CPU of a peer | B sent per heartbeat |"
     );
-    println!("|---|---|---|---|---|---|---|---|");
+    println!("|---|---|---|---|---|---|---|");
     for rate in if arguments.is_empty() { RATES.to_vec() } else { arguments } {
         let cluster = LocalCluster::start_temporary(Topology::parse(topology)?).await?;
         let measured = measure(&cluster, rate).await;
@@ -76,27 +72,22 @@ async fn measure(cluster: &LocalCluster, rate: usize) -> Result<String> {
     let viewers = open_all(cluster.api(), &urls[0]).await?;
     let load = tokio::spawn(load(cluster.api().clone(), urls[0].clone(), viewers.into(), rate));
     sleep(WARM_UP).await;
-    let (cpu_time, driver_time) = (cpu_times(cluster, "")?, cpu_times(cluster, DRIVER_THREAD)?);
+    let cpu_time = cpu_times(cluster)?;
     let (sent, started_at) = (bytes_sent(cluster, &urls[0]).await?, Instant::now());
     let lags = measure_lag(cluster.api(), &urls[0], &urls[1]).await?;
     let elapsed = started_at.elapsed().as_secs_f64();
-    let (cpu_time_now, driver_time_now) = (cpu_times(cluster, "")?, cpu_times(cluster, DRIVER_THREAD)?);
+    let cpu_time_now = cpu_times(cluster)?;
     let sent = usize::try_from(bytes_sent(cluster, &urls[0]).await? - sent)?;
     ensure!(!load.is_finished(), "the load has ended: {:?}", load.await);
     load.abort();
     let percent =
         |node: usize| cpu_time_now[node].saturating_sub(cpu_time[node]).as_secs_f64() / elapsed * 100.0;
     let heartbeats = as_f64(rate) * elapsed + as_f64(lags[0].len());
-    let driver_us = |node: usize| {
-        driver_time_now[node].saturating_sub(driver_time[node]).as_secs_f64() * 1e6 / heartbeats
-    };
     let [acknowledged, itself, peer] = lags.map(format_quantiles);
     Ok(format!(
-        "| {rate} | {acknowledged} | {peer} | {itself} | {:.0} % | {:.0} % | {:.1}, {:.1} µs | {:.0} |",
+        "| {rate} | {acknowledged} | {peer} | {itself} | {:.0} % | {:.0} % | {:.0} |",
         percent(0),
         percent(1),
-        driver_us(0),
-        driver_us(1),
         as_f64(sent) / heartbeats
     ))
 }
@@ -192,20 +183,17 @@ async fn measure_lag(api: &Api, node: &str, peer: &str) -> Result<[Vec<Duration>
     Ok(lags)
 }
 
-/// CPU time that each node has used, in all threads or in those with this name.
-fn cpu_times(cluster: &LocalCluster, name: &str) -> Result<Vec<Duration>> {
+/// CPU time that each node has used.
+fn cpu_times(cluster: &LocalCluster) -> Result<Vec<Duration>> {
     let mut times = Vec::new();
     for (_, state) in cluster.nodes() {
         let ProcessState::Running { pid } = state else { continue };
         let mut time = Duration::ZERO;
         for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
-            let thread = thread?.path();
             // A thread may end meanwhile.
-            let read = |file| fs::read_to_string(thread.join(file)).unwrap_or_default();
-            if name.is_empty() || read("comm").trim() == name {
-                let nanoseconds = read("schedstat").split(' ').next().and_then(|time| time.parse().ok());
-                time += Duration::from_nanos(nanoseconds.unwrap_or(0));
-            }
+            let statistics = fs::read_to_string(thread?.path().join("schedstat")).unwrap_or_default();
+            let nanoseconds = statistics.split(' ').next().and_then(|time| time.parse().ok());
+            time += Duration::from_nanos(nanoseconds.unwrap_or(0));
         }
         times.push(time);
     }
