@@ -56,7 +56,7 @@ impl Certificates {
 }
 
 /// Title cache of a node: enough for 130,000 viewers. The nodes share one machine.
-const TITLE_CACHE_MB: u64 = 64;
+const TITLE_CACHE_MB: u64 = 128;
 
 /// Name, addresses and directory of a node.
 #[derive(Clone, Debug)]
