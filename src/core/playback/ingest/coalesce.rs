@@ -7,6 +7,8 @@
 
 use std::collections::HashMap;
 
+use quick_cache::DefaultHashBuilder;
+
 use crate::{
     crdt::{Key, Stamp, WriteResult},
     playback::Write,
@@ -23,7 +25,7 @@ pub fn coalesce<E>(
     writes: &[&Write],
     mut write_one: impl FnMut(&Write) -> Result<WriteResult, E>,
 ) -> Result<Vec<WriteResult>, E> {
-    let mut groups = HashMap::with_capacity(writes.len());
+    let mut groups = HashMap::with_capacity_and_hasher(writes.len(), DefaultHashBuilder::default());
     // Index of the greatest write under each key, or of the first of equal ones.
     let mut greatest = Vec::<usize>::new();
     let mut ranked = Vec::with_capacity(writes.len());
