@@ -100,6 +100,11 @@ impl<S: Store + ?Sized> Core<S> {
         self.stage.version(&self.vector, origin)
     }
 
+    /// Whether the vector covers another one after the commit.
+    pub(super) fn will_cover(&self, other: &VersionVector) -> bool {
+        other.iter().all(|(&origin, &version)| version <= self.version(origin))
+    }
+
     pub(super) fn merger(&mut self) -> Merger<'_, S> {
         Merger { stage: &mut self.stage, retain: self.retain, store: &self.store }
     }
@@ -122,8 +127,7 @@ impl<S: Store + ?Sized> Core<S> {
     }
 
     pub(super) fn check_running(&self) -> Result<(), StoreError> {
-        let error = || StoreError::Io("an earlier commit failed".into());
-        self.is_running().then_some(()).ok_or_else(error)
+        if self.is_running() { Ok(()) } else { Err(StoreError::Io("an earlier commit failed".into())) }
     }
 
     pub(super) fn write(

@@ -200,9 +200,7 @@ impl CatchUp {
 
     /// Saves that the replica has caught up, if it does with this commit.
     pub(super) fn before_commit(&self, core: &mut Core, peers: &Peers, now: Monotonic) {
-        let covers =
-            |target: &VersionVector| target.iter().all(|(&origin, &up_to)| up_to <= core.version(origin));
-        if self.should_persist(covers, peers, now) {
+        if self.should_persist(|target| core.will_cover(target), peers, now) {
             core.stage.set_metadata(CAUGHT_UP_KEY, CAUGHT_UP_VALUE.into());
             // If a power loss removed this entry, the replica would wait or initialise a cluster
             // instead of asking its peers. A standalone replica does neither.

@@ -161,8 +161,8 @@ impl AntiEntropy {
         peer: ReplicaId,
         theirs: &VersionVector,
     ) -> Poll<Result<Option<ShardSet>, StoreError>> {
-        let search = self.rounds.get_mut(&peer).and_then(|round| round.search.take());
-        let mut search = search.unwrap_or_else(|| ShardSearch::new(core, theirs));
+        let begun = self.rounds.get_mut(&peer).and_then(|round| round.search.take());
+        let mut search = begun.unwrap_or_else(|| ShardSearch::new(core, theirs));
         while let Some(&origin) = search.origins.last() {
             if core.read_budget < SEEK_READS {
                 if let Some(round) = self.rounds.get_mut(&peer) {

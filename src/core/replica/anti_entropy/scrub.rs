@@ -9,7 +9,7 @@ use std::{ops::ControlFlow, task::Poll, time::Duration};
 
 use super::{AntiEntropy, digest::LeafDigests, scan::scan_titles};
 use crate::{
-    crdt::{Monotonic, Register, SHARDS, TitleId},
+    crdt::{Monotonic, SHARDS, TitleId},
     replica::{
         ShardSet,
         core::{Committed, Core, READS_MAX},
@@ -55,9 +55,9 @@ impl AntiEntropy {
     /// Applies a commit to the digests, and to searches for shards with writes in flight.
     pub(in crate::replica) fn after_commit(&mut self, core: &Core, committed: &Committed) {
         for (key, before) in &committed.replaced {
-            let is_current = |register: &&Register| !core.retain.is_expired(key, register);
-            let before = before.as_ref().filter(is_current);
-            let after = committed.batch.registers.get(key).and_then(Option::as_ref).filter(is_current);
+            let written = committed.batch.registers.get(key).and_then(Option::as_ref);
+            let before = before.as_ref().filter(|register| !core.retain.is_expired(key, register));
+            let after = written.filter(|register| !core.retain.is_expired(key, register));
             if self.scrub.has_scrubbed(&key.title) {
                 self.scrub.digests.update(key, before, after);
             }

@@ -43,21 +43,25 @@ impl Bootstrap {
         // If an earlier chunk ended inside a profile, that profile's own registers come first. They
         // and some of its titles may be stored already.
         let partial_profile = after.map(|after| &after.profile);
-        let is_partial = |item: &Item| {
-            item.key.title.is_profile_entry() && Some(&item.key.title.profile) == partial_profile
-        };
-        let (profile_items, titles) = items.split_at(usize::from(items.first().is_some_and(is_partial)));
-        for item in profile_items {
-            self.merge_title(core, item, None, false)?;
+        let mut titles = items;
+        if let [first, rest @ ..] = items
+            && first.key.title.is_profile_entry()
+            && Some(&first.key.title.profile) == partial_profile
+        {
+            self.merge_title(core, first, None, false)?;
+            titles = rest;
         }
         let Some(last) = titles.last() else { return Ok(()) };
         let mut is_vacant = true;
         core.store.visit_titles(shards, after, &mut |first| {
-            let position = |title: &TitleId| (title.profile.shard(), title.clone());
-            is_vacant = position(&first.title) > position(&last.key.title);
+            let (stored, copied) = (&first.title, &last.key.title);
+            is_vacant = (stored.profile.shard(), stored) > (copied.profile.shard(), copied);
             ControlFlow::Break(())
         })?;
-        titles.iter().try_for_each(|item| self.merge_title(core, item, partial_profile, is_vacant))
+        for item in titles {
+            self.merge_title(core, item, partial_profile, is_vacant)?;
+        }
+        Ok(())
     }
 
     /// Merges a title into the stored one, if there is one.

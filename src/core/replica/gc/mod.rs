@@ -35,7 +35,7 @@ use super::{
     peers::Peers,
 };
 use crate::{
-    crdt::{DecodeError, Monotonic, Now, WallTime, decode, encode_named},
+    crdt::{Monotonic, Now, WallTime, decode, encode_named},
     store::{Read, StoreError},
 };
 use sweep::Sweep;
@@ -77,12 +77,11 @@ impl GcState {
     /// # Errors
     /// The store cannot be read, or its state is corrupt.
     pub fn read(store: &dyn Read) -> Result<Self, StoreError> {
-        let corrupt = |error: DecodeError| StoreError::CannotDecode {
+        let Some(value) = store.metadata(GC_STATE_KEY)? else { return Ok(Self::default()) };
+        decode(FORMAT, &value).map_err(|error| StoreError::CannotDecode {
             kind: "the garbage collection state".into(),
             error: error.to_string(),
-        };
-        let state = store.metadata(GC_STATE_KEY)?.map(|value| decode(FORMAT, &value).map_err(corrupt));
-        Ok(state.transpose()?.unwrap_or_default())
+        })
     }
 }
 

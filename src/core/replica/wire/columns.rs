@@ -86,8 +86,7 @@ impl Columns<'_> {
                 let stamp = Stamp { time, counter: counters[index], writer: writer.into_array() };
                 let version = Timestamp::from_u64(position.wrapping_add_signed(versions[index]));
                 let value = values.next().expect("there is one for each register").as_ref().into();
-                let checksum = checksums.as_chunks().0[index];
-                let checksum = u64::from_be_bytes(checksum);
+                let checksum = u64::from_be_bytes(checksums.as_chunks().0[index]);
                 let register = Register { stamp, dot: Dot { origin, version }, value, checksum };
                 registers.push((Slot { kind, id: id.into_array() }, register));
                 index += 1;

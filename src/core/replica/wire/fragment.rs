@@ -29,10 +29,16 @@ pub fn split(message: Vec<u8>) -> Option<Vec<Bytes>> {
     if message.len() <= FRAME_BYTES_MAX {
         return Some(vec![message.into()]);
     }
-    let last = u8::try_from(message.len().div_ceil(FRAGMENT_BYTES) - 1).ok();
-    let last = last.filter(|&last| usize::from(last) < FRAGMENTS_MAX)?;
-    let fragment = |(index, rest): (u8, &[u8])| [&[FRAGMENT, index, last], rest].concat().into();
-    Some((0..).zip(message.chunks(FRAGMENT_BYTES)).map(fragment).collect())
+    let count = message.len().div_ceil(FRAGMENT_BYTES);
+    if count > FRAGMENTS_MAX {
+        return None;
+    }
+    let last = u8::try_from(count - 1).ok()?;
+    let mut fragments = Vec::with_capacity(count);
+    for (index, rest) in (0..).zip(message.chunks(FRAGMENT_BYTES)) {
+        fragments.push([&[FRAGMENT, index, last], rest].concat().into());
+    }
+    Some(fragments)
 }
 
 /// Reassembles the messages of one stream.
