@@ -268,9 +268,8 @@ impl Handle {
         title: &TitleId,
         profile_state: &ProfileState,
     ) -> Result<TitleState, ReadError> {
-        let registers = self.read(|store| store.shared_title(title))?;
-        let registers =
-            if title.is_profile_entry() { registers } else { profile_state.deletions.apply(registers) };
+        let stored = self.read(|store| store.shared_title(title))?;
+        let registers = if title.is_profile_entry() { stored } else { profile_state.deletions.apply(stored) };
         Ok(TitleState { registers, profile: profile_state.clone() })
     }
 
@@ -442,13 +441,6 @@ pub enum ReadError {
     /// The store is closed while the replica restarts.
     #[error("this node's store has failed, and is being reopened; use another node, or retry later")]
     Restarting,
-}
-
-impl ReadError {
-    /// Creates the error of a store whose device has failed.
-    pub fn io(error: impl Into<String>) -> Self {
-        Self::Store(StoreError::Io(error.into()))
-    }
 }
 
 /// The reason why a write was not acknowledged.
