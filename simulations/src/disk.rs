@@ -194,8 +194,8 @@ impl DiskImage {
 
     /// Whether both disks hold the same registers. Ignores their dots.
     pub(crate) fn has_same_registers(&self, other: &Self) -> bool {
-        let key_and_checksum = |(key, register): (&Key, &Register)| (key.clone(), register.checksum);
-        self.store.registers().map(key_and_checksum).eq(other.store.registers().map(key_and_checksum))
+        let ours = self.store.registers().map(|(key, register)| (key, register.checksum));
+        ours.eq(other.store.registers().map(|(key, register)| (key, register.checksum)))
     }
 
     /// Applies a commit of the cache. Its record has what the node changed, and the rest is what moved.
@@ -241,13 +241,12 @@ impl DiskImage {
 
     fn update_sum(&mut self, changes: &[Change]) {
         for Change { key, before, after } in changes {
-            let sum_of = |register: &Option<Register>| {
-                register
-                    .as_ref()
-                    .filter(|register| register.has_valid_checksum(key))
-                    .map_or(0, |register| hash(key, register))
-            };
-            self.sum = self.sum.wrapping_sub(sum_of(before)).wrapping_add(sum_of(after));
+            if let Some(register) = before.as_ref().filter(|register| register.has_valid_checksum(key)) {
+                self.sum = self.sum.wrapping_sub(hash(key, register));
+            }
+            if let Some(register) = after.as_ref().filter(|register| register.has_valid_checksum(key)) {
+                self.sum = self.sum.wrapping_add(hash(key, register));
+            }
         }
     }
 }

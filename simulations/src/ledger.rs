@@ -76,15 +76,10 @@ impl Ledger {
     }
 
     /// Titles that the forked incarnation has written since it was restored.
-    pub(crate) fn titles_since_restore(&self) -> impl Iterator<Item = TitleId> + '_ {
-        let since = |fork: &Fork| {
-            let (records, shared) = (self.records_of(fork.origin), fork.shared);
-            records
-                .iter()
-                .filter(move |record| record.version > shared)
-                .map(|record| record.key.title.clone())
-        };
-        self.fork.iter().flat_map(since)
+    pub(crate) fn titles_since_restore(&self) -> Vec<TitleId> {
+        let Some(fork) = &self.fork else { return Vec::new() };
+        let since = self.records_of(fork.origin).iter().filter(|record| record.version > fork.shared);
+        since.map(|record| record.key.title.clone()).collect()
     }
 
     fn fork_of(&self, origin: Origin) -> Option<&Fork> {

@@ -35,12 +35,13 @@ pub(crate) struct Writers {
 
 impl Writers {
     pub(crate) fn new(load: WriterLoad) -> Self {
-        let title = |n| {
+        let mut titles = Vec::new();
+        for n in 0..load.titles {
             let profile =
                 if n % load.profiles == 0 { "ann".into() } else { format!("ann-{}", n % load.profiles) };
-            TitleId::parse(&profile, &format!("film-{n}")).expect("both are ids")
-        };
-        Self { load, titles: (0..load.titles).map(title).collect(), sent: Vec::new(), written: 0 }
+            titles.push(TitleId::parse(&profile, &format!("film-{n}")).expect("both are ids"));
+        }
+        Self { load, titles, sent: Vec::new(), written: 0 }
     }
 
     /// The titles that they write to.

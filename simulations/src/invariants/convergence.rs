@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 
-use playmark_core::crdt::{Key, Register, TitleId};
+use playmark_core::crdt::{Key, TitleId, WallTime};
 
 use super::Violation;
 use crate::{disk::DiskImage, ledger::Ledger, model};
@@ -18,20 +18,17 @@ pub(crate) fn check(one: &DiskImage, other: &DiskImage, ledger: &Ledger) -> Resu
     if one.sum() == other.sum() || one.vector() != other.vector() {
         return Ok(());
     }
-    let exempt = uncovered_titles(one).chain(uncovered_titles(other)).chain(ledger.titles_since_restore());
-    let exempt = exempt.collect::<BTreeSet<_>>();
+    let mut exempt: BTreeSet<_> = ledger.titles_since_restore().into_iter().collect();
+    for image in [one, other] {
+        let vector = image.vector();
+        for (key, register) in image.store().registers() {
+            if !vector.covers(register.dot) {
+                exempt.insert(key.title.clone());
+            }
+        }
+    }
     let horizon = one.horizon().max(other.horizon());
-    let comparable = |image: &DiskImage| -> BTreeSet<(Key, String)> {
-        let is_exempt =
-            |key: &Key| exempt.contains(&key.title) || exempt.contains(&key.title.profile.profile_entry());
-        let registers = image.store().registers().filter(|(key, register)| {
-            !is_exempt(key) && !model::is_expired(horizon, key.slot, register.stamp)
-        });
-        registers
-            .map(|(key, register)| (key.clone(), format!("{:?} {:?}", register.stamp, register.dot)))
-            .collect()
-    };
-    let (ours, theirs) = (comparable(one), comparable(other));
+    let (ours, theirs) = (comparable(one, &exempt, horizon), comparable(other, &exempt, horizon));
     match ours.symmetric_difference(&theirs).next() {
         None => Ok(()),
         Some((key, register)) => {
@@ -42,9 +39,14 @@ pub(crate) fn check(one: &DiskImage, other: &DiskImage, ledger: &Ledger) -> Resu
     }
 }
 
-fn uncovered_titles(image: &DiskImage) -> impl Iterator<Item = TitleId> {
-    let vector = image.vector();
-    let exempt =
-        move |(key, register): (&Key, &Register)| (!vector.covers(register.dot)).then(|| key.title.clone());
-    image.store().registers().filter_map(exempt)
+/// The stamps and dots of the registers that are neither exempt nor expired.
+fn comparable(image: &DiskImage, exempt: &BTreeSet<TitleId>, horizon: WallTime) -> BTreeSet<(Key, String)> {
+    let mut registers = BTreeSet::new();
+    for (key, register) in image.store().registers() {
+        let is_exempt = exempt.contains(&key.title) || exempt.contains(&key.title.profile.profile_entry());
+        if !is_exempt && !model::is_expired(horizon, key.slot, register.stamp) {
+            registers.insert((key.clone(), format!("{:?} {:?}", register.stamp, register.dot)));
+        }
+    }
+    registers
 }

@@ -5,7 +5,7 @@
 //! write.
 
 use playmark_core::{
-    crdt::{Dot, Key, Span, Timestamp, TitleId},
+    crdt::{Dot, Key, Span, Timestamp},
     playback::slot::TOMBSTONE,
     store::Read,
 };
@@ -69,18 +69,21 @@ fn check_entry(image: &DiskImage, ledger: &Ledger, dot: Dot, up_to: Timestamp) -
 /// belongs to the tombstone or to another register that it deleted.
 fn leads_to_tombstone(image: &DiskImage, record: &WriteRecord, later: &[(Timestamp, Key)]) -> bool {
     let (title, profile_entry) = (&record.key.title, record.key.title.profile.profile_entry());
-    let has_deleted = |title: &TitleId| {
+    if image.register(&record.key).is_some_and(|register| register.stamp <= record.stamp) {
+        return false;
+    }
+    let [is_title_deleted, is_profile_deleted] = [title, &profile_entry].map(|title| {
         image.register(&title.key(TOMBSTONE)).is_some_and(|tombstone| tombstone.stamp >= record.stamp)
-    };
-    let (is_title_deleted, is_profile_deleted) = (has_deleted(title), has_deleted(&profile_entry));
-    let is_related = |key: &Key| {
+    });
+    for (_, key) in later {
         let is_tombstone = key.slot == TOMBSTONE && (key.title == *title || key.title == profile_entry);
         let is_deleted = is_title_deleted && key.title == *title
             || is_profile_deleted && key.title.profile == title.profile;
-        is_tombstone || is_deleted && image.register(key).is_none()
-    };
-    image.register(&record.key).is_none_or(|register| register.stamp > record.stamp)
-        && later.iter().any(|(_, key)| is_related(key))
+        if is_tombstone || is_deleted && image.register(key).is_none() {
+            return true;
+        }
+    }
+    false
 }
 
 fn is_indexed(image: &DiskImage, dot: Dot) -> bool {

@@ -2,8 +2,6 @@
 //!
 //! Pruned and deleted registers never come back.
 
-use playmark_core::crdt::{Slot, Stamp};
-
 use super::{CommitContext, Violation};
 use crate::model;
 
@@ -17,14 +15,14 @@ pub(super) fn check(context: &CommitContext<'_>) -> Result<(), Violation> {
         let stamps: Vec<_> =
             context.image.title(title).iter().map(|(slot, register)| (*slot, register.stamp)).collect();
         let bounds = context.image.deletion_bounds(title);
-        // The scrub removes expired registers gradually.
-        let must_remove = |&&(slot, stamp): &&(Slot, Stamp)| {
-            !model::is_expired(bounds.horizon, slot, stamp)
+        for &(slot, stamp) in &stamps {
+            // The scrub removes expired registers gradually.
+            if !model::is_expired(bounds.horizon, slot, stamp)
                 && model::must_remove(&stamps, bounds, &title.key(slot), stamp)
-        };
-        if let Some(&(slot, stamp)) = stamps.iter().find(must_remove) {
-            let key = model::describe_key(&title.key(slot));
-            return Err(Violation::new("pruned", format!("{stamp:?} is at {key}, but must be removed")));
+            {
+                let key = model::describe_key(&title.key(slot));
+                return Err(Violation::new("pruned", format!("{stamp:?} is at {key}, but must be removed")));
+            }
         }
     }
     Ok(())

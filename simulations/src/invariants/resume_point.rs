@@ -12,15 +12,14 @@ pub(crate) fn check(
     expected: &Result<Option<ExpectedResumePoint>, String>,
     image: &DiskImage,
 ) -> Result<(), Violation> {
-    let fail = |details: String| Err(Violation::new("resume_point", format!("{title}: {details}")));
     let expected = match expected {
         Ok(expected) => *expected,
-        Err(error) => return fail(error.clone()),
+        Err(error) => return Err(Violation::new("resume_point", format!("{title}: {error}"))),
     };
     let position = image.title_state(title).resume().position;
     let actual = position.map(|position| (position.session, position.stamp, position.sample.position_ms));
     if actual == expected.map(|point| (point.session, point.stamp, point.position_ms)) {
         return Ok(());
     }
-    fail(format!("the resume point is {actual:?}, not {expected:?}"))
+    Err(Violation::new("resume_point", format!("{title}: the resume point is {actual:?}, not {expected:?}")))
 }

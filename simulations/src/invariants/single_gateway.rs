@@ -13,11 +13,11 @@ use crate::node::Node;
 pub(crate) fn check(nodes: &[Node]) -> Result<(), Violation> {
     let running = nodes.iter().filter_map(|node| Some((node, node.incarnation.as_ref()?.replica())));
     let origins: Vec<_> = running.clone().map(|(_, replica)| replica.origin()).collect();
-    let region_of = |id| nodes.iter().find(|node| node.id == id).map(|node| &node.region);
     let mut receivers_by_origin = BTreeMap::<(&Region, Origin), Vec<usize>>::new();
     for (node, replica) in running {
         for &origin in &origins {
-            if replica.feed_source(origin).and_then(region_of).is_some_and(|region| *region != node.region) {
+            let source = replica.feed_source(origin);
+            if nodes.iter().any(|other| Some(other.id) == source && other.region != node.region) {
                 receivers_by_origin.entry((&node.region, origin)).or_default().push(node.index);
             }
         }

@@ -11,13 +11,14 @@ pub(crate) fn check(
     synced: &VersionVector,
     ledger: &Ledger,
 ) -> Result<(), Violation> {
-    let is_forked = |origin| ledger.fork().is_some_and(|fork| fork.origin == origin);
-    let mut believed = believed.iter().filter(|&(&origin, _)| !is_forked(origin));
-    let missing = believed.find(|&(&origin, &version)| !synced.covers(Dot { origin, version }));
-    let Some((&origin, &version)) = missing else { return Ok(()) };
-    let details = format!(
-        "a replica assumes that a peer synced {origin:?} up to {version}, not {}",
-        synced.get(origin)
-    );
-    Err(Violation::new("synced_claims", details))
+    let forked = ledger.fork().map(|fork| fork.origin);
+    for (&origin, &version) in believed {
+        if Some(origin) != forked && !synced.covers(Dot { origin, version }) {
+            let real = synced.get(origin);
+            let details =
+                format!("a replica assumes that a peer synced {origin:?} up to {version}, not {real}");
+            return Err(Violation::new("synced_claims", details));
+        }
+    }
+    Ok(())
 }

@@ -65,11 +65,11 @@ impl Players {
         let Some(winner) = activities.iter().max_by_key(|activity| (activity.counts, activity.stamp)) else {
             return Ok(None);
         };
-        let counting = || activities.iter().filter(|activity| activity.counts);
-        let is_certain = match (counting().max_by_key(|activity| activity.moved_at), skew_ms) {
+        let counting: Vec<_> = activities.iter().filter(|activity| activity.counts).collect();
+        let is_certain = match (counting.iter().max_by_key(|activity| activity.moved_at), skew_ms) {
             (Some(last), Some(skew_ms)) => {
                 let margin_ms = skew_ms + self.slowest_opening_ms(title) + 2;
-                let is_clear = counting().all(|activity| {
+                let is_clear = counting.iter().all(|activity| {
                     let distance_ms = last.moved_at.as_ms().abs_diff(activity.moved_at.as_ms());
                     activity.session == last.session || distance_ms > margin_ms
                 });

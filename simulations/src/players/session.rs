@@ -229,10 +229,12 @@ impl PlayerSession {
     }
 
     pub(super) fn take_unsent(&mut self) -> Vec<usize> {
-        let is_unsent = |&index: &usize| self.samples[index].delivery == DeliveryState::Unsent;
-        let unsent: Vec<_> = (0..self.samples.len()).filter(is_unsent).collect();
-        for &index in &unsent {
-            self.samples[index].delivery = DeliveryState::Sent;
+        let mut unsent = Vec::new();
+        for (index, sample) in self.samples.iter_mut().enumerate() {
+            if sample.delivery == DeliveryState::Unsent {
+                sample.delivery = DeliveryState::Sent;
+                unsent.push(index);
+            }
         }
         unsent
     }

@@ -121,17 +121,15 @@ impl World {
 
     /// Finds a machine that keeps a replicated write of a lost one, and must keep it from now on.
     fn reassign_acknowledgement(&mut self, record: WriteRecord) -> Result<(), Violation> {
-        let has_record = |node: &&mut crate::node::Node| {
+        for node in &mut self.nodes {
             let synced = node.disk.copy();
             synced.cut_power(0);
-            model::accounts_for(&synced.image(), &record)
-        };
-        let Some(holder) = self.nodes.iter_mut().find(has_record) else {
-            let (key, stamp) = (model::describe_key(&record.key), record.stamp);
-            let details = format!("{stamp:?} at {key} was replicated, but lost with one machine");
-            return Err(Violation::new("acknowledged", details));
-        };
-        let image = holder.disk.image();
-        holder.acknowledgements.add(DurabilityLevel::Synced, record, &image)
+            if model::accounts_for(&synced.image(), &record) {
+                return node.acknowledgements.add(DurabilityLevel::Synced, record, &node.disk.image());
+            }
+        }
+        let (key, stamp) = (model::describe_key(&record.key), record.stamp);
+        let details = format!("{stamp:?} at {key} was replicated, but lost with one machine");
+        Err(Violation::new("acknowledged", details))
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use playmark_core::{
-    crdt::{Dot, Key, Register, WallTime},
+    crdt::{Dot, WallTime},
     driver::DurabilityLevel,
     replica::ANTI_ENTROPY_INTERVAL_MAX,
 };
@@ -84,10 +84,12 @@ impl World {
 
     /// Time that a path needs for the fullest disk twice, and an entry for every write.
     fn transfer_time(&self) -> Duration {
-        let bytes = |(_, register): (&Key, &Register)| ITEM_BYTES + register.value.len();
-        let disk_bytes =
-            self.nodes.iter().map(|node| node.disk.image().store().registers().map(bytes).sum::<usize>());
-        let largest = disk_bytes.max().expect("a world has nodes") as u64;
+        let mut largest = 0;
+        for node in &self.nodes {
+            let image = node.disk.image();
+            let sizes = image.store().registers().map(|(_, register)| ITEM_BYTES + register.value.len());
+            largest = largest.max(sizes.sum::<usize>() as u64);
+        }
         let entries = self.stats.requests * ITEM_BYTES as u64;
         // Without a full mesh, some requests go to peers without a link to the owner.
         let attempts = if self.profile.mesh == Mesh::Full { 1 } else { 2 };
@@ -171,13 +173,16 @@ impl World {
     /// origin.
     fn stop_fork(&mut self) -> Result<bool, Violation> {
         let Some(origin) = self.ledger.fork().map(|fork| fork.origin) else { return Ok(false) };
-        let is_forked = |node: &Node| {
-            node.incarnation.as_ref().is_some_and(|incarnation| incarnation.replica().origin() == origin)
-        };
-        let Some(index) = self.nodes.iter().position(is_forked) else { return Ok(false) };
-        self.stop_incarnation(index, true)?;
-        self.healed_at = self.now;
-        Ok(true)
+        for index in 0..self.nodes.len() {
+            if let Some(incarnation) = &self.nodes[index].incarnation
+                && incarnation.replica().origin() == origin
+            {
+                self.stop_incarnation(index, true)?;
+                self.healed_at = self.now;
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     pub(super) fn convergence_violation(&self) -> Violation {

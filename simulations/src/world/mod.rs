@@ -140,18 +140,12 @@ enum WorldEvent {
 
 impl World {
     pub(crate) fn new(seed: u64, profile: Profile, check_mode: CheckMode, trace: Trace) -> Self {
-        let stream = |stream| {
+        let [network, faults, load, names, players] = [1, 2, 3, 4, 5].map(|stream| {
             let mut rng = ChaCha8Rng::seed_from_u64(seed);
             rng.set_stream(stream);
             rng
-        };
-        let mut random = RandomStreams {
-            network: stream(1),
-            faults: stream(2),
-            load: stream(3),
-            names: stream(4),
-            players: stream(5),
-        };
+        });
+        let mut random = RandomStreams { network, faults, load, names, players };
         let mut nodes = Vec::new();
         for index in 0..profile.nodes {
             let mut clock = WallClock {
