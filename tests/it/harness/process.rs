@@ -101,15 +101,20 @@ impl ServeCommand {
     /// Starts the node, and waits until it prints its address for players. If it does not serve players
     /// yet, requests go to its address for operators.
     pub(crate) async fn start(&self) -> Node {
+        self.try_start().await.unwrap_or_else(|log| panic!("it ended: {log}"))
+    }
+
+    /// The same for a node that may end instead. The error is its log.
+    pub(crate) async fn try_start(&self) -> Result<Node, String> {
         let mut process = self.spawn();
         let mut lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();
         let Some((name, mut address)) = with_timeout(read_address(&mut lines)).await else {
-            panic!("it ended: {}", read(&self.log()))
+            return Err(read(&self.log()));
         };
         if name == "admin" {
             address = Self::find_address(address, &mut lines).await;
         }
-        Node { process, _stdout: lines, log: self.log(), client: HttpClient::new(address) }
+        Ok(Node { process, _stdout: lines, log: self.log(), client: HttpClient::new(address) })
     }
 
     /// Waits until the node serves players, and returns their address. If the node says that it cannot

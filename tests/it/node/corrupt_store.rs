@@ -1,6 +1,6 @@
 //! A single node with corrupt data on its disk.
 
-use std::fs;
+use std::{collections::BTreeSet, env, fs, path::Path, process::Command};
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -72,4 +72,67 @@ async fn single_node_reports_damage_after_losing_the_end_of_its_log() {
     corrupt_log(&serve.store());
     let damage = serve.start().await.status_view().await.damage.expect("the log had an end");
     assert!(damage.contains("write-ahead log"), "{damage}");
+}
+
+/// `PLAYMARK_FLIPS=50` flips that many bits in each file, one at a time.
+#[tokio::test]
+#[expect(clippy::disallowed_methods, reason = "the environment asks for a longer run")]
+async fn flipped_bit_in_any_file_never_changes_a_position() {
+    let flips = env::var("PLAYMARK_FLIPS").map_or(1, |flips| flips.parse().expect("it is a number"));
+    let (home, node) = Node::start_in_temp_dir().await;
+    node.store_position("in a table", 61_000).await;
+    node.stop().await;
+    let restarted = Node::start_in(home.path()).await;
+    restarted.store_position("in the log", 61_000).await;
+    restarted.kill().await;
+    let mut kinds = BTreeSet::new();
+    for directory in ["data", "data/store"] {
+        for entry in fs::read_dir(home.path().join(directory)).expect("it is there") {
+            let name = entry.expect("it can be listed").file_name().into_string().expect("it is text");
+            let file = Path::new(directory).join(&name);
+            let bits = fs::read(home.path().join(&file)).map_or(0, |bytes| bytes.len() * 8);
+            for part in (1..=flips).filter(|_| bits > 0) {
+                check_flipped_bit(home.path(), &file, bits * part / (flips + 1)).await;
+                kinds.insert(name.replace(|c: char| !c.is_alphabetic(), ""));
+            }
+        }
+    }
+    for kind in ["sst", "log", "MANIFEST", "CURRENT", "OPTIONS", "IDENTITY", "FORMAT", "clustersecret"] {
+        assert!(kinds.contains(kind), "{kind} is not among {kinds:?}");
+    }
+}
+
+/// Starts a node on a copy of the data with one flipped bit. It ends with an error that names the directory, or has
+/// both positions, or notices the loss.
+async fn check_flipped_bit(home: &Path, file: &Path, bit: usize) {
+    let copy = TempDir::new().expect("a directory can be made");
+    let copied = Command::new("cp").arg("-a").arg(home.join("data")).arg(copy.path()).status();
+    assert!(copied.expect("every system has it").success());
+    let mut bytes = fs::read(home.join(file)).expect("it is there");
+    bytes[bit / 8] ^= 1 << (bit % 8);
+    fs::write(copy.path().join(file), bytes).expect("it can be written");
+    let flipped = format!("bit {bit} of {}", file.display());
+    let node = match ServeCommand::new(copy.path()).try_start().await {
+        Ok(node) => node,
+        Err(log) => {
+            let directory = copy.path().join(file.parent().expect("it has one"));
+            println!("{flipped}: {}", log.lines().last().unwrap_or_default());
+            return assert!(log.contains(&directory.display().to_string()), "{flipped}: {log}");
+        }
+    };
+    for content in ["in a table", "in the log"] {
+        // The node replaces a damaged store when it finds it.
+        let point: Value = wait_for(async || {
+            let response = node.try_get(&resume_point_path("ada", content)).await.expect("it runs");
+            if response.status() == 200 { response.json().await.ok() } else { None }
+        })
+        .await;
+        if point["position_ms"] != 61_000 {
+            let damage = node.status_view().await.damage;
+            // If a record's length points beyond the end of the log, it looks as after a power cut.
+            let events = fs::read_to_string(copy.path().join("data/store/LOG")).expect("RocksDB writes it");
+            let is_noticed = damage.is_some() || (content == "in the log" && events.contains("truncated "));
+            assert!(point["position_ms"].is_null() && is_noticed, "{flipped}: {point}, {damage:?}");
+        }
+    }
 }
