@@ -170,9 +170,10 @@ mod tests {
         let paths = document["paths"].as_object().expect("there are paths");
         for (path, item) in paths {
             for (method, operation) in item.as_object().expect("a path has operations") {
-                let text = |member: &str| operation[member].as_str().unwrap_or_default();
-                assert!(names.insert(text("operationId").to_owned()), "{method} {path}");
-                assert!(!text("operationId").is_empty() && !text("summary").is_empty(), "{method} {path}");
+                let id = operation["operationId"].as_str().unwrap_or_default();
+                let summary = operation["summary"].as_str().unwrap_or_default();
+                assert!(names.insert(id.to_owned()), "{method} {path}");
+                assert!(!id.is_empty() && !summary.is_empty(), "{method} {path}");
                 let tag = operation["tags"][0].as_str().unwrap_or_default();
                 assert!(tags.contains(tag), "{method} {path}: {tag}");
                 let needs_auth = path.starts_with("/v1/") || path == "/metrics";

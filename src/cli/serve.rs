@@ -374,11 +374,14 @@ mod tests {
     #[tokio::test]
     async fn retries_a_step_that_fails_temporarily() {
         let attempts = Cell::new(0);
-        let step = async || {
-            attempts.set(attempts.get() + 1);
-            if attempts.get() < 3 { Err("it is being replaced") } else { Ok(()) }
-        };
-        assert_eq!(retry(step).await, Ok(()));
+        assert_eq!(
+            retry(async || {
+                attempts.set(attempts.get() + 1);
+                if attempts.get() < 3 { Err("it is being replaced") } else { Ok(()) }
+            })
+            .await,
+            Ok(())
+        );
     }
 
     #[test]

@@ -133,12 +133,15 @@ mod tests {
 
     #[test]
     fn writes_are_grouped_by_title_in_order_of_first_occurrence() {
-        let write = |content| Write {
+        let writes = ["z", "a", "z", "b", "a"].map(tombstone);
+        assert_eq!(group_by_title(&writes), [0, 2, 1, 4, 3]);
+    }
+
+    fn tombstone(content: &str) -> Write {
+        Write {
             key: TitleId::parse("ada", content).expect("ids").key(TOMBSTONE),
             stamp: Stamp::default(),
             value: [].into(),
-        };
-        let writes = ["z", "a", "z", "b", "a"].map(write);
-        assert_eq!(group_by_title(&writes), [0, 2, 1, 4, 3]);
+        }
     }
 }

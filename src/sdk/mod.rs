@@ -170,7 +170,6 @@ mod tests {
 
     #[test]
     fn the_module_has_no_imports() {
-        let is_import = |line: &str| line.starts_with("import ") || line.contains("import(");
-        assert!(!SOURCE.lines().any(is_import));
+        assert!(!SOURCE.lines().any(|line: &str| line.starts_with("import ") || line.contains("import(")));
     }
 }

@@ -75,7 +75,23 @@ mod tests {
     #[test]
     fn the_client_is_the_last_untrusted_forwarded_address() {
         let trusted = ["10.0.0.0/8".parse().expect("a network"), "127.0.0.1/32".parse().expect("a network")];
-        let check = |peer: &str, forwarded: &[&str], expected: Option<&str>| {
+        let cases: [(&str, &[&str], Option<&str>); _] = [
+            ("192.0.2.1", &[], Some("192.0.2.1")),
+            ("192.0.2.1", &["203.0.113.9"], Some("192.0.2.1")),
+            ("::ffff:192.0.2.1", &[], Some("192.0.2.1")),
+            ("::1", &[], None),
+            ("127.0.0.2", &["203.0.113.9"], None),
+            ("10.1.1.1", &[], None),
+            ("10.1.1.1", &["203.0.113.9"], Some("203.0.113.9")),
+            ("127.0.0.1", &["203.0.113.9:4711"], Some("203.0.113.9")),
+            ("10.1.1.1", &["198.51.100.1, 203.0.113.9, 10.2.2.2"], Some("203.0.113.9")),
+            ("10.1.1.1", &["198.51.100.1", "203.0.113.9"], Some("203.0.113.9")),
+            ("10.1.1.1", &["203.0.113.9, unknown"], None),
+            ("10.1.1.1", &["10.2.2.2"], None),
+            ("10.1.1.1", &["2001:db8:1:2:3:4:5:6"], Some("2001:db8:1:2::")),
+            ("10.1.1.1", &["[2001:db8:1:2::7]:80"], Some("2001:db8:1:2::")),
+        ];
+        for (peer, forwarded, expected) in cases {
             let mut headers = HeaderMap::new();
             for value in forwarded {
                 headers.append("x-forwarded-for", value.parse().expect("a value"));
@@ -83,20 +99,6 @@ mod tests {
             let found = ClientNetwork::from_request(peer.parse().expect("an address"), &headers, &trusted);
             let expected = expected.map(|text| ClientNetwork::from_ip(text.parse().expect("an address")));
             assert_eq!(found, expected, "{peer} {forwarded:?}");
-        };
-        check("192.0.2.1", &[], Some("192.0.2.1"));
-        check("192.0.2.1", &["203.0.113.9"], Some("192.0.2.1"));
-        check("::ffff:192.0.2.1", &[], Some("192.0.2.1"));
-        check("::1", &[], None);
-        check("127.0.0.2", &["203.0.113.9"], None);
-        check("10.1.1.1", &[], None);
-        check("10.1.1.1", &["203.0.113.9"], Some("203.0.113.9"));
-        check("127.0.0.1", &["203.0.113.9:4711"], Some("203.0.113.9"));
-        check("10.1.1.1", &["198.51.100.1, 203.0.113.9, 10.2.2.2"], Some("203.0.113.9"));
-        check("10.1.1.1", &["198.51.100.1", "203.0.113.9"], Some("203.0.113.9"));
-        check("10.1.1.1", &["203.0.113.9, unknown"], None);
-        check("10.1.1.1", &["10.2.2.2"], None);
-        check("10.1.1.1", &["2001:db8:1:2:3:4:5:6"], Some("2001:db8:1:2::"));
-        check("10.1.1.1", &["[2001:db8:1:2::7]:80"], Some("2001:db8:1:2::"));
+        }
     }
 }

@@ -108,15 +108,16 @@ mod tests {
 
     #[test]
     fn only_valid_ids_are_kept() {
-        let id_for = |value: &str| {
-            let value = HeaderValue::from_str(value).expect("a header's value");
-            request_id(&HeaderMap::from_iter([(REQUEST_ID, value)]))
-        };
         assert_eq!(id_for("7b1c-42/a=b"), "7b1c-42/a=b");
         for invalid in ["", "two words", "\t", &"x".repeat(ID_BYTES_MAX + 1)] {
             let id = id_for(invalid);
             assert!(id.len() == 32 && id.as_bytes().iter().all(u8::is_ascii_hexdigit), "{id:?}");
         }
         assert_ne!(request_id(&HeaderMap::new()), request_id(&HeaderMap::new()));
+    }
+
+    fn id_for(value: &str) -> HeaderValue {
+        let value = HeaderValue::from_str(value).expect("a header's value");
+        request_id(&HeaderMap::from_iter([(REQUEST_ID, value)]))
     }
 }

@@ -92,20 +92,11 @@ mod tests {
     async fn connections_go_to_the_worker_with_the_fewest_and_stay() {
         let workers = Workers((0..2).map(|number| Worker::start(number).expect("a thread")).collect());
         let (sender, mut receiver) = mpsc::channel(8);
-        let connection = |stop: oneshot::Receiver<()>| {
-            let sender = sender.clone();
-            async move {
-                let name = || thread::current().name().map(str::to_owned);
-                let _ = sender.send(name()).await;
-                let _ = stop.await;
-                let _ = sender.send(name()).await;
-            }
-        };
         let mut stops = Vec::new();
         let mut threads_at_start = Vec::new();
         for _ in 0..4 {
             let (stop, stopped) = oneshot::channel();
-            workers.spawn(connection(stopped));
+            workers.spawn(connection(sender.clone(), stopped));
             stops.push(stop);
             threads_at_start.push(receiver.recv().await.flatten().expect("a name"));
         }
@@ -130,5 +121,12 @@ mod tests {
         });
         workers.shutdown().await;
         assert!(stopped.await.is_err(), "no message was sent");
+    }
+
+    /// Sends the name of its thread when it starts, and when it stops.
+    async fn connection(threads: mpsc::Sender<Option<String>>, stop: oneshot::Receiver<()>) {
+        let _ = threads.send(thread::current().name().map(str::to_owned)).await;
+        let _ = stop.await;
+        let _ = threads.send(thread::current().name().map(str::to_owned)).await;
     }
 }

@@ -214,19 +214,20 @@ mod tests {
 
     #[test]
     fn places_differ_if_a_viewer_would_notice() {
-        let compare = |file_ms: u64, playmark_ms: u64, is_watched: bool| {
-            let row = json!({
-                "profile": "ada", "content": "film", "time_ms": 5, "position_ms": file_ms, "watched": is_watched,
-            });
-            let row = ImportRow::from_json(row.to_string().as_bytes()).expect("a valid row");
-            let (content, stamp) = ("film".to_owned(), Stamp { time_ms: 6 });
-            let point = ResumePoint { content, position_ms: playmark_ms, completed: is_watched, stamp };
-            [compare_title(&row, Some(&point)), compare_title(&row, None)]
-                .map(|difference| difference.is_some())
-        };
-        assert_eq!(compare(60_000, 70_000, false), [false, true]);
-        assert_eq!(compare(60_000, 70_001, false), [true, true]);
-        assert_eq!(compare(10_000, 0, false), [false, false]);
-        assert_eq!(compare(5_000_000, 5_100_000, true), [false, true], "both have finished it");
+        assert_eq!(differs(60_000, 70_000, false), [false, true]);
+        assert_eq!(differs(60_000, 70_001, false), [true, true]);
+        assert_eq!(differs(10_000, 0, false), [false, false]);
+        assert_eq!(differs(5_000_000, 5_100_000, true), [false, true], "both have finished it");
+    }
+
+    /// Returns whether a row differs from a resume point, and from none.
+    fn differs(file_ms: u64, playmark_ms: u64, is_watched: bool) -> [bool; 2] {
+        let row = json!({
+            "profile": "ada", "content": "film", "time_ms": 5, "position_ms": file_ms, "watched": is_watched,
+        });
+        let row = ImportRow::from_json(row.to_string().as_bytes()).expect("a valid row");
+        let (content, stamp) = ("film".to_owned(), Stamp { time_ms: 6 });
+        let point = ResumePoint { content, position_ms: playmark_ms, completed: is_watched, stamp };
+        [compare_title(&row, Some(&point)), compare_title(&row, None)].map(|difference| difference.is_some())
     }
 }

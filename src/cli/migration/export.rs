@@ -117,7 +117,6 @@ mod tests {
     fn title_has_its_resume_point_earlier_positions_and_completions() {
         let mut point = position("b", 20, 2_000);
         point["alternatives"] = json!([position("failed", 30, 0), position("a", 10, 1_000)]);
-        let completed = |session: &str, time_ms: u64| json!({"slot": "completed", "session": session, "stamp": {"time_ms": time_ms}});
         let registers = json!([completed("old", 2), completed("pruned", 5), completed("a", 9)]);
         let unmarked = json!({"slot": "watched", "watched": false, "stamp": {"time_ms": 3}});
         let mut title = json!({"content": "film", "resume_point": point, "registers": registers});
@@ -129,9 +128,7 @@ mod tests {
             json!({"end": true, "titles": 2}),
         ]);
         assert!(rows.iter().all(|row| row["profile"] == "ada" && row["content"] == "film"));
-        let facts =
-            |row: &Value| (row["time_ms"].as_u64(), row["position_ms"].as_u64(), row["watched"] == true);
-        let facts: Vec<_> = rows.iter().map(facts).collect();
+        let facts: Vec<_> = rows.iter().map(summary).collect();
         assert_eq!(
             facts,
             [(Some(10), Some(1_000), true), (Some(20), Some(2_000), false), (Some(5), None, true)]
@@ -141,12 +138,24 @@ mod tests {
     #[test]
     fn export_without_its_last_line_is_incomplete() {
         let mut export = Export::default();
-        let mut read = |line: Value| {
-            let read = export.read(line.as_object().expect("an object").clone());
-            read.and_then(|_| export.check_complete()).is_ok()
-        };
-        assert!(read(json!({"profile": "ada", "content": "film"})), "it is no export");
-        assert!(!read(json!({"profile": "ada", "registers": []})));
-        assert!(read(json!({"end": true, "titles": 0})));
+        assert!(
+            is_complete_after(&mut export, &json!({"profile": "ada", "content": "film"})),
+            "it is no export"
+        );
+        assert!(!is_complete_after(&mut export, &json!({"profile": "ada", "registers": []})));
+        assert!(is_complete_after(&mut export, &json!({"end": true, "titles": 0})));
+    }
+
+    fn completed(session: &str, time_ms: u64) -> Value {
+        json!({"slot": "completed", "session": session, "stamp": {"time_ms": time_ms}})
+    }
+
+    fn summary(row: &Value) -> (Option<u64>, Option<u64>, bool) {
+        (row["time_ms"].as_u64(), row["position_ms"].as_u64(), row["watched"] == true)
+    }
+
+    fn is_complete_after(export: &mut Export, line: &Value) -> bool {
+        let read = export.read(line.as_object().expect("an object").clone());
+        read.and_then(|_| export.check_complete()).is_ok()
     }
 }

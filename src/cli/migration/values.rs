@@ -198,9 +198,11 @@ mod tests {
     fn unit_in_a_name_precedes_that_of_the_file() {
         let members = json!({"position_s": 61, "duration_ms": 90_000, "length": 3});
         let members = members.as_object().expect("an object");
-        let parse = |name| parse_length(members, name, Some(Unit::S)).expect("numbers");
-        assert_eq!(["position", "duration", "length"].map(parse), [Some(61_000), Some(90_000), Some(3_000)]);
-        assert_eq!(parse("other"), None);
+        for (name, expected) in
+            [("position", Some(61_000)), ("duration", Some(90_000)), ("length", Some(3_000)), ("other", None)]
+        {
+            assert_eq!(parse_length(members, name, Some(Unit::S)).expect("numbers"), expected, "{name}");
+        }
     }
 
     #[test]

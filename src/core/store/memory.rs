@@ -338,28 +338,26 @@ mod tests {
         let title = TitleId::parse("ann", "film").expect("both are ids");
         let key = title.key(Slot::FIRST);
         let origin = Origin::from_random(1);
-        let version = |n| Timestamp::from_u64(n);
-        let register = |n| {
-            let dot = Dot { origin, version: version(n) };
-            Register::new(&key, crate::crdt::Stamp::default(), dot, [1, 2].as_slice().into())
-        };
+        let first = Dot { origin, version: Timestamp::from_u64(1) };
+        let second = Dot { origin, version: Timestamp::from_u64(2) };
+        let register = Register::new(&key, crate::crdt::Stamp::default(), first, [1, 2].as_slice().into());
         let mut store = MemoryStore::default();
         let mut batch = Batch::default();
-        batch.registers.insert(key.clone(), Some(register(1)));
-        batch.changes.push((Dot { origin, version: version(1) }, Some(key.clone())));
-        batch.vector.advance(origin, version(1));
+        batch.registers.insert(key.clone(), Some(register.clone()));
+        batch.changes.push((first, Some(key.clone())));
+        batch.vector.advance(origin, first.version);
         store.commit(&batch, CommitMode::Synced).expect("memory does not fail");
 
         let mut lost = Batch::default();
         lost.registers.insert(key.clone(), None);
-        lost.changes.push((Dot { origin, version: version(1) }, None));
-        lost.changes.push((Dot { origin, version: version(2) }, Some(key.clone())));
-        lost.vector.advance(origin, version(2));
+        lost.changes.push((first, None));
+        lost.changes.push((second, Some(key.clone())));
+        lost.vector.advance(origin, second.version);
         store.commit(&lost, CommitMode::Buffered).expect("memory does not fail");
         assert_eq!(store.lose_unsynced(0), 1);
 
-        assert_eq!(store.registers().collect::<Vec<_>>(), [(&key, &register(1))]);
-        assert_eq!(store.entries().collect::<Vec<_>>(), [(origin, version(1), &key)]);
+        assert_eq!(store.registers().collect::<Vec<_>>(), [(&key, &register)]);
+        assert_eq!(store.entries().collect::<Vec<_>>(), [(origin, first.version, &key)]);
         assert_eq!(store.vector().expect("memory does not fail"), batch.vector);
     }
 

@@ -84,8 +84,12 @@ mod tests {
         }
         drop(queue);
         let mut numbers = Vec::new();
-        let send = |_: &bool, chunk: Chunk| numbers.push(chunk.number);
-        serve_requests(&MemoryStore::default(), &requests, |is_closed| *is_closed, send);
+        serve_requests(
+            &MemoryStore::default(),
+            &requests,
+            |is_closed| *is_closed,
+            |_: &bool, chunk: Chunk| numbers.push(chunk.number),
+        );
         assert_eq!(numbers, [2]);
     }
 }

@@ -59,7 +59,6 @@ mod tests {
 
     #[test]
     fn node_is_behind_after_a_gap_until_late_messages_have_arrived() {
-        let at = |ms| Monotonic::since_start(Duration::from_millis(ms));
         let detector = GapDetector::default();
         assert!(!detector.is_behind(at(60_000)), "it has no links");
         detector.record_drained(at(60_000));
@@ -70,5 +69,9 @@ mod tests {
         (71..75).for_each(|s| detector.record_drained(at(s * 1_000)));
         assert!(detector.is_behind(at(74_999)), "late messages may still come");
         assert!(!detector.is_behind(at(75_000)));
+    }
+
+    fn at(ms: u64) -> Monotonic {
+        Monotonic::since_start(Duration::from_millis(ms))
     }
 }

@@ -65,7 +65,6 @@ mod tests {
     #[test]
     fn load_is_the_share_of_the_last_period() {
         let load = DriverLoad::default();
-        let at = |ms| Monotonic::since_start(Duration::from_millis(ms));
         load.record(at(100), at(400));
         assert_eq!(load.percent(), 0, "the period has not ended");
         load.record(at(900), at(1_000));
@@ -73,5 +72,9 @@ mod tests {
         load.record(at(5_000), at(5_000));
         assert_eq!(load.percent(), 0, "it was idle");
         assert_eq!(load.total(), Duration::from_millis(400));
+    }
+
+    fn at(ms: u64) -> Monotonic {
+        Monotonic::since_start(Duration::from_millis(ms))
     }
 }

@@ -143,16 +143,21 @@ mod tests {
     fn standalone_node_reports_clock_change_until_a_peer_confirms_it() {
         let (health, mut check) = (Health::default(), ClockCheck::default());
         let now = Now::at_ms(RELEASED.as_ms());
-        let unconfirmed_ms = |check: &ClockCheck, now, adjustment_ms| {
-            health.report_clock(check, now, adjustment_ms);
-            assert_eq!(health.flags().clock_offset_ms, None);
-            health.flags().clock_unconfirmed_ms
-        };
-        assert_eq!(unconfirmed_ms(&check, now, 1_500), None);
+        assert_eq!(unconfirmed_ms(&health, &check, now, 1_500), None);
         let yesterday = Now::at_ms(RELEASED.as_ms() - 5);
-        assert_eq!(unconfirmed_ms(&check, yesterday, 0), Some(-5), "the build cannot be from tomorrow");
-        assert_eq!(unconfirmed_ms(&check, now, -3_600_000), Some(-3_600_000));
+        assert_eq!(
+            unconfirmed_ms(&health, &check, yesterday, 0),
+            Some(-5),
+            "the build cannot be from tomorrow"
+        );
+        assert_eq!(unconfirmed_ms(&health, &check, now, -3_600_000), Some(-3_600_000));
         check.record(ReplicaId::from_random(1), now.wall, now, Duration::ZERO);
-        assert_eq!(unconfirmed_ms(&check, now, -3_600_000), None);
+        assert_eq!(unconfirmed_ms(&health, &check, now, -3_600_000), None);
+    }
+
+    fn unconfirmed_ms(health: &Health, check: &ClockCheck, now: Now, adjustment_ms: i64) -> Option<i64> {
+        health.report_clock(check, now, adjustment_ms);
+        assert_eq!(health.flags().clock_offset_ms, None);
+        health.flags().clock_unconfirmed_ms
     }
 }

@@ -246,8 +246,8 @@ mod tests {
     const SECRET: &[u8] = &[7; 32];
 
     fn signed(header: &Value, claims: &Value) -> String {
-        let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
-        let message = format!("{}.{}", part(header), part(claims));
+        let [header, claims] = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
+        let message = format!("{header}.{claims}");
         let mac = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, SECRET), message.as_bytes());
         format!("{message}.{}", URL_SAFE_NO_PAD.encode(mac))
     }

@@ -163,17 +163,16 @@ mod tests {
     #[test]
     fn errors_name_the_invalid_key_and_the_reason() {
         let key = NewKey::from_random([1; 32]);
-        let check = |text: String, expected: &str| {
-            let error = Keys::parse(text.as_bytes()).expect_err(expected);
-            assert!(error.contains(expected), "{error}");
-        };
-        check(file("one", &key, "scopes = [\"fly\"]\nprofiles = []"), "key \"one\": \"fly\" is not a scope");
-        check(file("one", &key, "scopes = []\nprofiles = [\"ada\", \"*\"]"), "the only item");
-        check(file("one", &key, ALL) + &file("one", &key, ALL), "occurs twice");
-        check(file("one", &key, ALL).replace(&key.sha256, "77"), "64 hexadecimal");
-        check(file("", &key, ALL), "1 to 64");
-        check(file("one", &key, "scopes = []"), "profiles");
-        check(file("one", &key, &format!("{ALL}\nkey = \"{}\"", key.key)), "unknown field");
+        check_error(
+            &file("one", &key, "scopes = [\"fly\"]\nprofiles = []"),
+            "key \"one\": \"fly\" is not a scope",
+        );
+        check_error(&file("one", &key, "scopes = []\nprofiles = [\"ada\", \"*\"]"), "the only item");
+        check_error(&file("one", &key, ALL).repeat(2), "occurs twice");
+        check_error(&file("one", &key, ALL).replace(&key.sha256, "77"), "64 hexadecimal");
+        check_error(&file("", &key, ALL), "1 to 64");
+        check_error(&file("one", &key, "scopes = []"), "profiles");
+        check_error(&file("one", &key, &format!("{ALL}\nkey = \"{}\"", key.key)), "unknown field");
         assert!(Keys::parse(b"").expect("an empty list is valid").find(&key.key).is_err());
     }
 
@@ -181,5 +180,10 @@ mod tests {
     fn debug_output_does_not_contain_the_key() {
         let key = NewKey::from_random([1; 32]);
         assert!(!format!("{key:?}").contains(&key.key[KEY_PREFIX.len()..]));
+    }
+
+    fn check_error(text: &str, expected: &str) {
+        let error = Keys::parse(text.as_bytes()).expect_err(expected);
+        assert!(error.contains(expected), "{error}");
     }
 }

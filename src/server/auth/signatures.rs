@@ -138,12 +138,13 @@ pub(super) mod tests {
         ];
         for (key, message, signature) in cases {
             let algorithm = algorithm_of(key.family());
-            let check = |message: &str, signature: &str| {
-                jsonwebtoken::crypto::verify(signature, message.as_bytes(), &key, algorithm)
-            };
-            assert_eq!(check(&message, signature), Ok(true), "{algorithm:?}");
-            assert_eq!(check(&format!("{message}x"), signature), Ok(false), "{algorithm:?}");
-            assert_eq!(check(&message, &signature[4..]), Ok(false), "{algorithm:?}");
+            let longer = format!("{message}x");
+            for (text, signed, is_valid) in
+                [(&message, signature, true), (&longer, signature, false), (&message, &signature[4..], false)]
+            {
+                let verified = jsonwebtoken::crypto::verify(signed, text.as_bytes(), &key, algorithm);
+                assert_eq!(verified, Ok(is_valid), "{algorithm:?}");
+            }
             assert!(verifier(&Algorithm::RS512, &key).is_err(), "{algorithm:?}");
         }
     }

@@ -185,13 +185,14 @@ mod tests {
 
     #[test]
     fn invalid_data_and_larger_windows_are_rejected() {
-        let decompress_error = |bytes| {
-            let mut decompressor = Decompressor::new();
-            decompressor.set_input(bytes);
-            decompressor.decompress(&mut BytesMut::new()).expect_err("it is rejected")
-        };
         decompress_error(Bytes::from_static(b"\0\0\0\x04none"));
         let mut larger = Compressor::new(WINDOW_LOG_MAX + 1);
         decompress_error(compress(&mut larger, &random_bytes(1, 100)));
+    }
+
+    fn decompress_error(bytes: Bytes) -> std::io::Error {
+        let mut decompressor = Decompressor::new();
+        decompressor.set_input(bytes);
+        decompressor.decompress(&mut BytesMut::new()).expect_err("it is rejected")
     }
 }

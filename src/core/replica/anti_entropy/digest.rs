@@ -190,20 +190,24 @@ mod tests {
         }
         let shard_digests = digests.shard_digests();
         let mut excluded = ShardSet::default();
-        let expected = |excluded: &ShardSet| {
-            let included = registers.iter().filter(|(key, _)| !excluded.contains(key.title.profile.shard()));
-            included.map(|(_, register)| SetDigest::from_register(register)).sum::<SetDigest>()
-        };
         for shard in [None, Some(registers[0].0.title.profile.shard()), Some(0), Some(SHARDS - 1)] {
             if let Some(shard) = shard {
                 excluded.insert(shard);
             }
-            assert_eq!(shard_digests.total(&excluded), expected(&excluded));
-            assert_eq!(shard_digests.groups(&excluded).into_iter().sum::<SetDigest>(), expected(&excluded));
+            assert_eq!(shard_digests.total(&excluded), digest_without(&registers, &excluded));
+            assert_eq!(
+                shard_digests.groups(&excluded).into_iter().sum::<SetDigest>(),
+                digest_without(&registers, &excluded)
+            );
             assert!(shard.is_none_or(|shard| excluded.contains(shard)));
         }
         for (shard, leaves) in (0..).zip(&digests.leaves) {
             assert_eq!(leaves.total(), shard_digests.shard(shard));
         }
+    }
+
+    fn digest_without(registers: &[(Key, Register)], excluded: &ShardSet) -> SetDigest {
+        let included = registers.iter().filter(|(key, _)| !excluded.contains(key.title.profile.shard()));
+        included.map(|(_, register)| SetDigest::from_register(register)).sum::<SetDigest>()
     }
 }

@@ -53,14 +53,13 @@ mod tests {
             Linger { same_region: Duration::from_millis(2), cross_region: Duration::from_millis(25) };
         let mut adaptive = AdaptiveLinger::default();
         let mut now = 0;
-        let mut linger_after = |per_ms| {
+        for (per_ms, expected_ms) in [(1, 2), (5, 2), (20, 8), (1_000, 25), (5, 2)] {
             for _ in 0..1_000 {
                 now += 1;
                 adaptive.record_commit(per_ms, Now::at_ms(now).mono);
             }
-            adaptive.same_region(linger).as_millis()
-        };
-        assert_eq!([1, 5, 20, 1_000, 5].map(&mut linger_after), [2, 2, 8, 25, 2]);
+            assert_eq!(adaptive.same_region(linger).as_millis(), expected_ms, "{per_ms} writes per ms");
+        }
     }
 
     #[test]

@@ -51,7 +51,6 @@ mod tests {
     #[test]
     fn full_set_is_cleared_and_titles_are_sent_again() {
         let mut sent_titles = SentTitles::default();
-        let title = |number| TitleId::parse("ada", &format!("film {number}")).expect("an id");
         for number in 0..TITLES_MAX {
             assert!(sent_titles.insert(&title(number), dot(1), &vector_up_to(1)));
         }
@@ -59,5 +58,9 @@ mod tests {
         assert!(
             sent_titles.titles.len() <= TITLES_MAX && sent_titles.insert(&title(0), dot(1), &vector_up_to(1))
         );
+    }
+
+    fn title(number: usize) -> TitleId {
+        TitleId::parse("ada", &format!("film {number}")).expect("an id")
     }
 }

@@ -180,10 +180,6 @@ mod tests {
 
     #[test]
     fn clock_jump_is_measured_between_two_calls() {
-        let at = |wall_ms, mono_ms| Now {
-            wall: WallTime::from_ms(wall_ms),
-            mono: Monotonic::since_start(Duration::from_millis(mono_ms)),
-        };
         let mut detector =
             ForkDetector { confirmed: Timestamp::ZERO, last_checked: at(10_000, 0), unconfirmed: Vec::new() };
         assert_eq!(detector.clock_jump(at(11_000, 1_000)), Duration::ZERO, "both advance alike");
@@ -191,5 +187,9 @@ mod tests {
         assert_eq!(detector.clock_jump(at(71_600, 1_600)), Duration::ZERO, "the same jump counts once");
         assert_eq!(detector.clock_jump(at(5_000, 1_700)), Duration::ZERO, "back");
         assert_eq!(detector.clock_jump(at(5_100, 3_601_700)), Duration::ZERO, "the system clock has stopped");
+    }
+
+    fn at(wall_ms: u64, mono_ms: u64) -> Now {
+        Now { wall: WallTime::from_ms(wall_ms), mono: Monotonic::since_start(Duration::from_millis(mono_ms)) }
     }
 }

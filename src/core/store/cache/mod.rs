@@ -255,13 +255,12 @@ mod tests {
         );
         let reader = owner.with_reader(SlowReader { snapshot, during_read: Mutex::default() });
         // Two passes, so that the register moves.
-        let commits = || {
+        *reader.inner().during_read.lock().expect("nothing has panicked") = Some(Box::new(|| {
             for number in [100, 200, 300] {
                 owner.commit(&batch(&other, number), CommitMode::Buffered).expect(IN_MEMORY);
             }
             assert_eq!(seconds(&owner.inner().title(&key.title).expect(IN_MEMORY)), [2], "it has moved");
-        };
-        *reader.inner().during_read.lock().expect("nothing has panicked") = Some(Box::new(commits));
+        }));
         let mut visited = Vec::new();
         let mut visit = |title: TitleRegisters| {
             visited.extend(seconds(&title.registers));
