@@ -354,9 +354,10 @@ fn one() -> usize {
 mod tests {
     use super::*;
 
+    const ONE_REGION: &str = "cluster = 'demo'\n[[regions]]\nname = 'eu'\n";
+
     fn direction(from: &str, to: &str) -> Direction {
-        let name = |text: &str| RegionName::try_from(text.to_owned()).expect("a plain name");
-        Direction { from: name(from), to: name(to) }
+        Direction { from: region(from), to: region(to) }
     }
 
     #[test]
@@ -374,7 +375,6 @@ mod tests {
 
     #[test]
     fn reads_the_range_of_heartbeat_intervals() {
-        let intervals = |name| Topology::load(name).expect("the topology is built in").viewers.intervals();
         assert_eq!(intervals("nine-regions"), [1, 60].map(Duration::from_secs));
         assert_eq!(intervals("three-regions"), [1, 1].map(Duration::from_secs));
     }
@@ -383,17 +383,29 @@ mod tests {
     fn lines_can_be_cut_from_the_start() {
         for (name, cut) in [("three-regions", 0), ("one-region-dark", 4), ("asymmetric-cut", 1)] {
             let topology = Topology::load(name).expect("the topology is built in");
-            let is_cut = |direction: &&Direction| topology.line(direction).is_some_and(|line| line.cut);
-            assert_eq!(topology.directions().iter().filter(is_cut).count(), cut, "{name}");
+            assert_eq!(
+                topology
+                    .directions()
+                    .iter()
+                    .filter(|direction: &&Direction| topology.line(direction).is_some_and(|line| line.cut))
+                    .count(),
+                cut,
+                "{name}"
+            );
         }
     }
 
     #[test]
     fn a_line_applies_to_both_directions_unless_it_is_one_way() {
         let topology = Topology::load("lossy-ocean").expect("the topology is built in");
-        let delay = |from, to| topology.line(&direction(from, to)).map(|line| line.delay_ms);
-        assert_eq!((delay("eu", "us"), delay("us", "eu")), (Some(60.0), Some(60.0)));
-        assert_eq!((delay("us", "ap"), delay("ap", "us")), (Some(280.0), Some(110.0)));
+        assert_eq!(
+            (delay_ms(&topology, "eu", "us"), delay_ms(&topology, "us", "eu")),
+            (Some(60.0), Some(60.0))
+        );
+        assert_eq!(
+            (delay_ms(&topology, "us", "ap"), delay_ms(&topology, "ap", "us")),
+            (Some(280.0), Some(110.0))
+        );
     }
 
     #[test]
@@ -405,17 +417,37 @@ mod tests {
 
     #[test]
     fn errors_name_the_invalid_key() {
-        let error = |text: &str| format!("{:#}", Topology::parse(text).expect_err("it cannot be built"));
-        let eu = "cluster = 'demo'\n[[regions]]\nname = 'eu'\n";
-        assert!(error(&format!("{eu}[[regions]]\nname = 'eu'")).contains("regions.eu"));
-        assert!(error(&format!("{eu}[[lines]]\nfrom = 'eu'\nto = 'us'")).contains("no region is named us"));
-        assert!(error(&format!("{eu}nodes = 65")).contains("more than 64"));
-        assert!(error(&format!("{eu}[[regions]]\nname = 'E U'")).contains("not a valid region name"));
-        assert!(error(&format!("{eu}[viewers]\ncuont = 3")).contains("cuont"));
-        let viewers = |text: &str| error(&format!("{eu}[viewers]\n{text}"));
-        assert!(viewers("heartbeat_interval_ms = 0").contains("above 0"));
-        assert!(viewers("heartbeat_interval_ms = 60001").contains("60s at most"));
-        assert!(viewers("heartbeat_interval_max_ms = 999").contains("not be below"));
-        assert!(viewers("haste = 0.0").contains("haste"));
+        assert!(error(&format!("{ONE_REGION}[[regions]]\nname = 'eu'")).contains("regions.eu"));
+        assert!(
+            error(&format!("{ONE_REGION}[[lines]]\nfrom = 'eu'\nto = 'us'"))
+                .contains("no region is named us")
+        );
+        assert!(error(&format!("{ONE_REGION}nodes = 65")).contains("more than 64"));
+        assert!(error(&format!("{ONE_REGION}[[regions]]\nname = 'E U'")).contains("not a valid region name"));
+        assert!(error(&format!("{ONE_REGION}[viewers]\ncuont = 3")).contains("cuont"));
+        assert!(viewers_error("heartbeat_interval_ms = 0").contains("above 0"));
+        assert!(viewers_error("heartbeat_interval_ms = 60001").contains("60s at most"));
+        assert!(viewers_error("heartbeat_interval_max_ms = 999").contains("not be below"));
+        assert!(viewers_error("haste = 0.0").contains("haste"));
+    }
+
+    fn region(text: &str) -> RegionName {
+        RegionName::try_from(text.to_owned()).expect("a plain name")
+    }
+
+    fn intervals(name: &str) -> [Duration; 2] {
+        Topology::load(name).expect("the topology is built in").viewers.intervals()
+    }
+
+    fn delay_ms(topology: &Topology, from: &str, to: &str) -> Option<f64> {
+        topology.line(&direction(from, to)).map(|line| line.delay_ms)
+    }
+
+    fn error(text: &str) -> String {
+        format!("{:#}", Topology::parse(text).expect_err("it cannot be built"))
+    }
+
+    fn viewers_error(text: &str) -> String {
+        error(&format!("{ONE_REGION}[viewers]\n{text}"))
     }
 }

@@ -109,11 +109,11 @@ mod tests {
     #[test]
     fn the_seed_determines_the_commands() {
         let (regions, nodes) = (names(&["eu", "us", "ap"]), names(&["eu-1", "us-1", "ap-1"]));
-        let commands = |seed| plan(seed, 5.0, &regions, &nodes);
-        assert_eq!(commands(7), commands(7));
-        assert_ne!(commands(7), commands(8));
-        assert!(commands(7).len() > 40, "{} commands in five minutes", commands(7).len());
-        assert!(commands(7).iter().all(|item| item.after < Duration::from_mins(5)));
+        let commands = plan(7, 5.0, &regions, &nodes);
+        assert_eq!(commands, plan(7, 5.0, &regions, &nodes));
+        assert_ne!(commands, plan(8, 5.0, &regions, &nodes));
+        assert!(commands.len() > 40, "{} commands in five minutes", commands.len());
+        assert!(commands.iter().all(|item| item.after < Duration::from_mins(5)));
     }
 
     #[test]

@@ -165,19 +165,24 @@ mod tests {
         let actions: Vec<_> = (0..10_000).map(|_| behaviour.next_action()).collect();
         let watched: Duration = actions.iter().map(|(after, _)| *after).sum();
         let hours = watched.as_secs_f64() / 3_600.0 * 2.0;
-        let per_hour = |is_kind: fn(&Action) -> bool| {
-            f64::from(
-                u32::try_from(actions.iter().filter(|(_, action)| is_kind(action)).count()).expect("few"),
-            ) / hours
-        };
-        let close = |actual: f64, expected: f64| {
-            assert!((actual / expected - 1.0).abs() < 0.1, "{actual} {expected}");
-        };
-        close(per_hour(|action| matches!(action, Action::Pause(_))), 54.0);
-        close(per_hour(|action| matches!(action, Action::Rewind(_))), 27.0);
-        close(per_hour(|action| matches!(action, Action::Seek(_))), 27.0);
-        close(per_hour(|action| matches!(action, Action::Leave)), 18.0);
-        close(per_hour(|action| matches!(action, Action::ChangeDevice)), 36.0);
+        let (mut pauses, mut rewinds, mut seeks, mut leaves, mut changes) = (0.0, 0.0, 0.0, 0.0, 0.0);
+        for (_, action) in &actions {
+            match action {
+                Action::Pause(_) => pauses += 1.0,
+                Action::Rewind(_) => rewinds += 1.0,
+                Action::Seek(_) => seeks += 1.0,
+                Action::Leave => leaves += 1.0,
+                Action::ChangeDevice => changes += 1.0,
+            }
+        }
+        for (count, per_hour) in
+            [(pauses, 54.0), (rewinds, 27.0), (seeks, 27.0), (leaves, 18.0), (changes, 36.0)]
+        {
+            assert!(
+                (count / hours / per_hour - 1.0).abs() < 0.1,
+                "{count} in {hours} h, not {per_hour} per hour"
+            );
+        }
     }
 
     #[test]

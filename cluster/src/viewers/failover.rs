@@ -62,14 +62,15 @@ mod tests {
     fn prefers_the_fallback_region_until_the_own_region_responds() {
         let nearest: Arc<[Endpoint]> =
             (0..3).map(|region| Endpoint { region, url: region.to_string() }).collect();
-        let regions = |failover: &Failover| {
-            failover.route(&nearest).iter().map(|endpoint| endpoint.region).collect::<Vec<_>>()
-        };
         let mut failover = Failover::new(0);
-        assert_eq!(regions(&failover), [0, 1, 2]);
+        assert_eq!(regions(&nearest, &failover), [0, 1, 2]);
         failover.record_response(2);
-        assert_eq!(regions(&failover), [2, 0, 1]);
+        assert_eq!(regions(&nearest, &failover), [2, 0, 1]);
         failover.record_response(0);
-        assert_eq!(regions(&failover), [0, 1, 2]);
+        assert_eq!(regions(&nearest, &failover), [0, 1, 2]);
+    }
+
+    fn regions(nearest: &Arc<[Endpoint]>, failover: &Failover) -> Vec<usize> {
+        failover.route(nearest).iter().map(|endpoint| endpoint.region).collect::<Vec<_>>()
     }
 }

@@ -275,9 +275,12 @@ mod tests {
     #[test]
     fn stats_contain_what_was_recorded() {
         let recorder = StatsRecorder::new();
-        let last = |region| Some(AckedHeartbeat { region, dot: format!("dot {region}"), at: Instant::now() });
         for number in 0..100 {
-            recorder.acknowledged(film(number), last(usize::from(number % 2 == 1)), Duration::from_millis(2));
+            recorder.acknowledged(
+                film(number),
+                Some(acked_in(usize::from(number % 2 == 1))),
+                Duration::from_millis(2),
+            );
         }
         recorder.acknowledged_in(0, film(1), None, Duration::from_secs(1));
         recorder.started_watching();
@@ -306,5 +309,9 @@ mod tests {
         let recorder = StatsRecorder::new();
         recorder.acknowledged_in(0, film(1), None, Duration::ZERO);
         assert!(recorder.stats_in(60).heartbeats_per_s.abs() < 0.001);
+    }
+
+    fn acked_in(region: usize) -> AckedHeartbeat {
+        AckedHeartbeat { region, dot: format!("dot {region}"), at: Instant::now() }
     }
 }

@@ -136,11 +136,13 @@ mod tests {
     }
 
     fn arrivals(outcomes: &[PacketOutcome]) -> Vec<Duration> {
-        let at = |outcome: &PacketOutcome| match *outcome {
-            PacketOutcome::Delivered { at, .. } => Some(at),
-            PacketOutcome::Lost | PacketOutcome::QueueFull | PacketOutcome::TooLong => None,
-        };
-        outcomes.iter().filter_map(at).collect()
+        let mut arrivals = Vec::new();
+        for outcome in outcomes {
+            if let PacketOutcome::Delivered { at, .. } = outcome {
+                arrivals.push(*at);
+            }
+        }
+        arrivals
     }
 
     #[test]
@@ -161,11 +163,10 @@ mod tests {
 
     #[test]
     fn loses_the_configured_share_reproducibly() {
-        let lost = |seed| outcomes(&mut shaper("loss_percent = 10", seed), 10_000);
-        let count = lost(1).iter().filter(|outcome| **outcome == PacketOutcome::Lost).count();
+        let count = lossy_outcomes(1).iter().filter(|outcome| **outcome == PacketOutcome::Lost).count();
         assert!((900..1_100).contains(&count), "{count} of 10,000 were lost");
-        assert_eq!(lost(1), lost(1));
-        assert_ne!(lost(1), lost(2));
+        assert_eq!(lossy_outcomes(1), lossy_outcomes(1));
+        assert_ne!(lossy_outcomes(1), lossy_outcomes(2));
     }
 
     #[test]
@@ -197,19 +198,26 @@ mod tests {
     #[test]
     fn changes_apply_to_later_packets_and_keep_their_order() {
         let mut changed = shaper("delay_ms = 100", 1);
-        let at = |outcome| match outcome {
-            PacketOutcome::Delivered { at, .. } => at,
-            PacketOutcome::Lost | PacketOutcome::QueueFull | PacketOutcome::TooLong => panic!("{outcome:?}"),
-        };
-        assert_eq!(at(changed.decide(Duration::ZERO, 100, 0)), Duration::from_millis(100));
+        assert_eq!(arrival(changed.decide(Duration::ZERO, 100, 0)), Duration::from_millis(100));
         changed.alter(LineChange { delay: Some(Duration::from_millis(10)), ..LineChange::default() });
-        let later = at(changed.decide(Duration::from_millis(1), 100, 0));
+        let later = arrival(changed.decide(Duration::from_millis(1), 100, 0));
         assert_eq!(later, Duration::from_millis(100), "it does not overtake");
-        assert_eq!(at(changed.decide(Duration::from_secs(1), 100, 0)), Duration::from_millis(1_010));
+        assert_eq!(arrival(changed.decide(Duration::from_secs(1), 100, 0)), Duration::from_millis(1_010));
         changed.alter(LineChange { loss_percent: Some(100.0), ..LineChange::default() });
         assert_eq!(changed.decide(Duration::from_secs(2), 100, 0), PacketOutcome::Lost);
         let mut restored = shaper("delay_ms = 100", 1);
         restored.continue_from(&changed);
-        assert_eq!(at(restored.decide(Duration::from_secs(3), 100, 0)), Duration::from_millis(3_100));
+        assert_eq!(arrival(restored.decide(Duration::from_secs(3), 100, 0)), Duration::from_millis(3_100));
+    }
+
+    fn lossy_outcomes(seed: u64) -> Vec<PacketOutcome> {
+        outcomes(&mut shaper("loss_percent = 10", seed), 10_000)
+    }
+
+    fn arrival(outcome: PacketOutcome) -> Duration {
+        match outcome {
+            PacketOutcome::Delivered { at, .. } => at,
+            PacketOutcome::Lost | PacketOutcome::QueueFull | PacketOutcome::TooLong => panic!("{outcome:?}"),
+        }
     }
 }

@@ -80,7 +80,6 @@ mod tests {
     use super::*;
 
     fn versions(stored: &[(&str, u64)]) -> StoredVersions {
-        let newest = |ms| NewestWrite { version: ms << 16, wall_ms: ms };
         StoredVersions(stored.iter().map(|(origin, ms)| ((*origin).to_owned(), newest(*ms))).collect())
     }
 
@@ -119,5 +118,9 @@ mod tests {
         let second =
             StoredVersions(BTreeMap::from([("a".to_owned(), NewestWrite { version: 2, wall_ms: 5_000 })]));
         assert_eq!(first.divergence_ms(&second, &starts()), 1);
+    }
+
+    fn newest(ms: u64) -> NewestWrite {
+        NewestWrite { version: ms << 16, wall_ms: ms }
     }
 }

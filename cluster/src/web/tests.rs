@@ -134,14 +134,13 @@ async fn rejects_foreign_host_headers() {
     for foreign in
         ["playmark.example", "127.0.0.1.playmark.example", "localhost.example:80", "192.0.2.1", "", "["]
     {
-        let at = |request: RequestBuilder| request.header(header::HOST, foreign);
         for request in [
             console.get("/"),
             console.get("/v1/admin/overview"),
             console.get("/console"),
             console.post_command(CHECK),
         ] {
-            let response = send(at(request)).await;
+            let response = send(request.header(header::HOST, foreign)).await;
             // If the name is invalid, the whole request is.
             let rejections = [StatusCode::MISDIRECTED_REQUEST, StatusCode::BAD_REQUEST];
             assert!(rejections.contains(&response.status()), "{foreign}: {response:?}");

@@ -135,14 +135,9 @@ struct Players {
 impl Players {
     fn start(cluster: &LocalCluster, reference: &LocalCluster) -> Result<Self> {
         let (end, ended) = watch::channel(());
-        let start = |cluster: &LocalCluster| {
-            anyhow::Ok(tokio::spawn(send_heartbeats(
-                cluster.api().clone(),
-                cluster.url("eu")?,
-                ended.clone(),
-            )))
-        };
-        Ok(Self { reporting: [start(cluster)?, start(reference)?], end })
+        let first = send_heartbeats(cluster.api().clone(), cluster.url("eu")?, ended.clone());
+        let second = send_heartbeats(reference.api().clone(), reference.url("eu")?, ended);
+        Ok(Self { reporting: [tokio::spawn(first), tokio::spawn(second)], end })
     }
 
     /// Stops the players. Returns the donor's latency divided by the reference's, at p50 and p99.

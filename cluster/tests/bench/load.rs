@@ -94,9 +94,12 @@ async fn measure(cluster: &LocalCluster, rate: usize) -> Result<String> {
 
 fn format_quantiles(mut lags: Vec<Duration>) -> String {
     lags.sort_unstable();
-    let at =
-        |of_thousand: usize| lags[(lags.len() * of_thousand / 1_000).min(lags.len() - 1)].as_secs_f64() * 1e3;
-    format!("{:.1}, {:.1}, {:.1} ms", at(500), at(990), at(999))
+    format!(
+        "{:.1}, {:.1}, {:.1} ms",
+        quantile_ms(&lags, 500),
+        quantile_ms(&lags, 990),
+        quantile_ms(&lags, 999)
+    )
 }
 
 /// The token of a viewer's session, and when it was requested.
@@ -208,4 +211,8 @@ async fn bytes_sent(cluster: &LocalCluster, node: &str) -> Result<u64> {
 #[expect(clippy::cast_precision_loss, reason = "a rate that is shown without a fraction")]
 fn as_f64(number: usize) -> f64 {
     number as f64
+}
+
+fn quantile_ms(lags: &[Duration], of_thousand: usize) -> f64 {
+    lags[(lags.len() * of_thousand / 1_000).min(lags.len() - 1)].as_secs_f64() * 1e3
 }

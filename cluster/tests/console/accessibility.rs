@@ -45,12 +45,9 @@ impl ConsoleTest {
     /// Role and name of the focused element, as screen readers get them.
     async fn focused_element(&self) -> String {
         let tree = self.browser.send_devtools_command("Accessibility.getFullAXTree", json!({})).await;
-        let is_focused = |node: &&Value| {
-            let properties = node["properties"].as_array().into_iter().flatten();
-            properties.into_iter().any(|it| it["name"] == "focused" && it["value"]["value"] == true)
-        };
         // The page itself comes first.
-        let node = tree["nodes"].as_array().expect("a list").iter().rfind(is_focused).expect("a focus");
+        let node =
+            tree["nodes"].as_array().expect("a list").iter().rfind(|node| is_focused(node)).expect("a focus");
         [&node["role"], &node["name"]].map(|it| it["value"].as_str().unwrap_or_default()).join(" ")
     }
 }
@@ -112,4 +109,9 @@ async fn works_with_a_screen_reader_and_a_keyboard() {
     test.press_key("Tab").await;
     test.wait_for_text("#story", "Watch").await;
     test.tool.stop().await;
+}
+
+fn is_focused(node: &Value) -> bool {
+    let properties = node["properties"].as_array().into_iter().flatten();
+    properties.into_iter().any(|it| it["name"] == "focused" && it["value"]["value"] == true)
 }

@@ -56,13 +56,8 @@ async fn resumes_on_the_other_side_after_a_partition() {
     test.wait_for_text("[data-replica=eu-1]", "won").await;
     // The timeline of each replica now rises with the film.
     let rows = "document.querySelectorAll('.timeline tbody tr').length";
-    let rises = |name: &str| {
-        format!(
-            "[...document.querySelectorAll('.timeline tbody tr')].filter((it) => it.textContent.includes('{name}')).length >= 3"
-        )
-    };
-    test.browser.wait_until(&rises("eu-1")).await;
-    test.browser.wait_until(&rises("us-1")).await;
+    test.browser.wait_until(&has_three_events("eu-1")).await;
+    test.browser.wait_until(&has_three_events("us-1")).await;
     assert!(
         test.browser.evaluate(rows).await.as_f64().expect("a number") <= 30.0,
         "the oldest rows are removed"
@@ -73,4 +68,11 @@ async fn resumes_on_the_other_side_after_a_partition() {
     assert_eq!(test.browser.evaluate(button_positions).await, before, "buttons stay where they are");
     assert_eq!(test.browser.console_errors().await, Vec::<String>::new());
     test.tool.stop().await;
+}
+
+/// Returns a script that checks whether the timeline names a node three times.
+fn has_three_events(name: &str) -> String {
+    format!(
+        "[...document.querySelectorAll('.timeline tbody tr')].filter((it) => it.textContent.includes('{name}')).length >= 3"
+    )
 }
