@@ -63,21 +63,7 @@ impl Pair {
     /// Two replicas with equal vectors. The second one may have lost a register.
     fn new(total: u64, lost: Option<u64>) -> Self {
         let now = now(Duration::ZERO);
-        let open = |index: u128, lost| {
-            let options = ReplicaOptions {
-                id: ReplicaId::from_random(index),
-                region: "eu".parse().expect("a region"),
-                origin: Origin::from_random(100 + index),
-                boot_id: None,
-                retain_rule: RetainRule { select_removed: retain, tombstone: slot::TOMBSTONE },
-                linger: Linger::NONE,
-                start_mode: StartMode::Standalone,
-                solo_timeout: SOLO_TIMEOUT,
-                gc: GcOptions::default(),
-            };
-            Replica::open(options, store(total, lost), now).expect("memory can be read")
-        };
-        let mut replicas = [open(1, None), open(2, lost)];
+        let mut replicas = [open(total, now, 1, None), open(total, now, 2, lost)];
         for index in 0..2 {
             let other = &replicas[1 - index];
             let (peer, origin, region) = (other.id(), other.origin(), other.region().clone());
@@ -183,4 +169,19 @@ fn store(total: u64, lost: Option<u64>) -> MemoryStore {
     }
     store.commit(&batch, CommitMode::Synced).expect("memory can be written");
     store
+}
+
+fn open(total: u64, now: Now, index: u128, lost: Option<u64>) -> Replica<MemoryStore> {
+    let options = ReplicaOptions {
+        id: ReplicaId::from_random(index),
+        region: "eu".parse().expect("a region"),
+        origin: Origin::from_random(100 + index),
+        boot_id: None,
+        retain_rule: RetainRule { select_removed: retain, tombstone: slot::TOMBSTONE },
+        linger: Linger::NONE,
+        start_mode: StartMode::Standalone,
+        solo_timeout: SOLO_TIMEOUT,
+        gc: GcOptions::default(),
+    };
+    Replica::open(options, store(total, lost), now).expect("memory can be read")
 }

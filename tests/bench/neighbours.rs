@@ -123,12 +123,7 @@ fn post(body: &str) -> String {
 }
 
 fn heartbeats(titles: Range<usize>) -> String {
-    let heartbeat = |title| {
-        format!(
-            "{{\"profile\":\"greedy\",\"content\":\"film/{title}\",\"event\":\"playing\",\"position_ms\":9000,\"played_ms\":9000}}"
-        )
-    };
-    post(&titles.map(heartbeat).collect::<Vec<_>>().join("\n"))
+    post(&titles.map(heartbeat_line).collect::<Vec<_>>().join("\n"))
 }
 
 /// Opens the connections of a kind of bad client, and opens each again when the node closes it.
@@ -240,16 +235,24 @@ fn main() {
     println!(
         "p99 of a viewer's heartbeats: alone, with bad clients; median of the ratios (minimum to maximum)"
     );
-    let is_selected = |kind: &&Kind| args.is_empty() || args.iter().any(|arg| kind.name.contains(arg));
-    for kind in KINDS.iter().filter(is_selected) {
+    for kind in
+        KINDS.iter().filter(|kind: &&Kind| args.is_empty() || args.iter().any(|arg| kind.name.contains(arg)))
+    {
         let pairs: Vec<_> = (0..PAIRS).map(|_| (round(&node), round_with_bad_clients(&node, kind))).collect();
-        let median = |mut times: Vec<Duration>| {
-            times.sort_unstable();
-            times[PAIRS / 2]
-        };
         let (baseline, loaded) = pairs.iter().copied().unzip();
         let ratios =
             pairs.iter().map(|(baseline, loaded)| loaded.as_secs_f64() / baseline.as_secs_f64()).collect();
         println!("{}: {:?}, {:?}; {}", kind.name, median(baseline), median(loaded), median_and_range(ratios));
     }
+}
+
+fn heartbeat_line(title: usize) -> String {
+    format!(
+        "{{\"profile\":\"greedy\",\"content\":\"film/{title}\",\"event\":\"playing\",\"position_ms\":9000,\"played_ms\":9000}}"
+    )
+}
+
+fn median(mut times: Vec<Duration>) -> Duration {
+    times.sort_unstable();
+    times[PAIRS / 2]
 }

@@ -52,12 +52,13 @@ fn send_heartbeats(node: &Node) {
     let viewers: Vec<_> = (0..VIEWERS).collect();
     for (number, batch) in viewers.chunks(BATCH).chain(viewers.chunks(BATCH)).enumerate() {
         let session = if number < VIEWERS / BATCH { "TV" } else { "phone" };
-        let line = |viewer: &usize| {
-            format!(
+        let mut body = String::new();
+        for viewer in batch {
+            let line = format!(
                 "{{\"profile\":\"viewer-{viewer}\",\"content\":\"film\",\"session\":\"{session}\",\"event\":\"playing\",\"position_ms\":61000,\"played_ms\":9000}}\n"
-            )
-        };
-        let body: String = batch.iter().map(line).collect();
+            );
+            body += &line;
+        }
         connection.expect_ok(&post_request("/v1/heartbeats", "application/x-ndjson", &body));
     }
 }
@@ -65,15 +66,11 @@ fn send_heartbeats(node: &Node) {
 /// Repeats a request on every connection for a round.
 fn round(clients: &mut [Client], request: fn(&mut Client) -> Duration) -> ResponseTimes {
     let started_at = Instant::now();
-    let run_client = |client: &mut Client| {
-        let mut times = Vec::new();
-        while started_at.elapsed() < ROUND {
-            times.push(request(client));
-        }
-        times
-    };
     thread::scope(|scope| {
-        let started: Vec<_> = clients.iter_mut().map(|client| scope.spawn(|| run_client(client))).collect();
+        let started: Vec<_> = clients
+            .iter_mut()
+            .map(|client| scope.spawn(|| run_client(started_at, request, client)))
+            .collect();
         let times = started.into_iter().flat_map(|handle| handle.join().expect("it answers"));
         ResponseTimes::new(times.collect())
     })
@@ -115,4 +112,16 @@ fn main() {
     send_heartbeats(&node);
     compare(&node, 32);
     compare(&node, 1);
+}
+
+fn run_client(
+    started_at: Instant,
+    request: fn(&mut Client) -> Duration,
+    client: &mut Client,
+) -> Vec<Duration> {
+    let mut times = Vec::new();
+    while started_at.elapsed() < ROUND {
+        times.push(request(client));
+    }
+    times
 }

@@ -59,9 +59,6 @@ fn main() {
     );
     println!("|---|---|---|---|---|---|---|");
     for filled in nodes {
-        let ratio = |own: &[f64], smallest: &[f64]| {
-            median_and_range(own.iter().zip(smallest).map(|(own, smallest)| own / smallest).collect())
-        };
         let (rates, p99) = (ratio(&filled.rates, &smallest.0), ratio(&filled.p99, &smallest.1));
         let (_node, restarted) = started(filled.node.crash());
         println!(
@@ -123,4 +120,8 @@ fn heartbeat(viewer: usize, started_at: Instant) -> String {
         60_000 + started_at.elapsed().as_millis()
     );
     post_request("/v1/heartbeats", "application/json", &body)
+}
+
+fn ratio(own: &[f64], smallest: &[f64]) -> String {
+    median_and_range(own.iter().zip(smallest).map(|(own, smallest)| own / smallest).collect())
 }

@@ -27,12 +27,13 @@ fn open_stream(node: &Node, number: usize) -> TcpStream {
 fn send_heartbeats(node: &Node, position_ms: usize) {
     let viewers: Vec<_> = (0..STREAMS / STREAMS_PER_PROFILE).collect();
     for batch in viewers.chunks(400) {
-        let line = |viewer: &usize| {
-            format!(
+        let mut body = String::new();
+        for viewer in batch {
+            let line = format!(
                 "{{\"profile\":\"viewer-{viewer}\",\"content\":\"film\",\"event\":\"playing\",\"position_ms\":{position_ms},\"played_ms\":9000}}\n"
-            )
-        };
-        let body: String = batch.iter().map(line).collect();
+            );
+            body += &line;
+        }
         let mut stream = node.connect();
         write!(
             stream,
@@ -49,13 +50,13 @@ fn idle_connections() {
     let node = Node::start();
     send_heartbeats(&node, 1_000);
     let empty = node.resident();
-    let idle = |_| {
+    let mut idle = Vec::new();
+    for _ in 0..STREAMS {
         let mut stream = node.connect();
         write!(stream, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n").expect("it listens");
         read_until(&mut stream, "ok\n");
-        stream
-    };
-    let _idle: Vec<_> = (0..STREAMS).map(idle).collect();
+        idle.push(stream);
+    }
     print_memory(&node, empty, "idle connections");
 }
 

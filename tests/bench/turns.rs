@@ -178,14 +178,15 @@ fn put_all(db: &rocksdb::DB, keys: &[Key]) -> Duration {
 }
 
 fn keys(sessions: usize) -> Vec<Key> {
-    let key = |number: usize| {
-        let title = TitleId::parse(&format!("viewer-{number}"), "film").expect("both are ids");
-        title.key(slot::session(SessionId::from_bytes((number as u128).to_le_bytes())))
-    };
     (0..sessions).map(key).collect()
 }
 
 fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
     values[values.len() / 2]
+}
+
+fn key(number: usize) -> Key {
+    let title = TitleId::parse(&format!("viewer-{number}"), "film").expect("both are ids");
+    title.key(slot::session(SessionId::from_bytes((number as u128).to_le_bytes())))
 }

@@ -19,9 +19,6 @@ pub(crate) fn replace_table(page: &str, costs: &[Cost]) -> anyhow::Result<String
     let (before, rest) =
         page.split_once(TABLE_START).context("the page does not say where the table begins")?;
     let (_, after) = rest.split_once(TABLE_END).context("the page does not say where the table ends")?;
-    let row = |(path, cost): (&crate::paths::Path, &Cost)| {
-        format!("| `{}` | {} | {} | {} |\n", path.name, path.description, cost.instructions, cost.allocations)
-    };
     let rows: String = PATHS.iter().zip(costs).map(row).collect();
     Ok(format!(
         "{before}{TABLE_START}| path | what | instructions | allocations |\n|---|---|---|---|\n{rows}{TABLE_END}{after}"
@@ -67,6 +64,10 @@ impl fmt::Display for Comparison {
     }
 }
 
+fn row((path, cost): (&crate::paths::Path, &Cost)) -> String {
+    format!("| `{}` | {} | {} | {} |\n", path.name, path.description, cost.instructions, cost.allocations)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -84,9 +85,11 @@ mod tests {
 
     #[test]
     fn regression_needs_more_instructions_than_tolerated_or_an_allocation() {
-        let is_regression =
-            |instructions, allocations| compare(RECORDED, Cost { instructions, allocations }).is_regression;
         assert!(!is_regression(1_030, 5) && !is_regression(500, 4));
         assert!(is_regression(1_031, 5) && is_regression(900, 6));
+    }
+
+    fn is_regression(instructions: u64, allocations: u64) -> bool {
+        compare(RECORDED, Cost { instructions, allocations }).is_regression
     }
 }
