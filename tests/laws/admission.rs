@@ -3,8 +3,8 @@
 use playmark_core::{
     crdt::{Stamp, WallTime},
     playback::{
-        Accepted, CLOCK_TOLERANCE_MS, Claims, Completion, Heartbeat, Policy, ProfileState, RejectReason,
-        Rights, Sender, Settings, SlotKind, TitleState, accept, reply,
+        Accepted, CLOCK_TOLERANCE_MS, Claims, Completion, Heartbeat, HeartbeatReply, Policy, ProfileState,
+        RejectReason, Rights, Sender, Settings, SlotKind, TitleState, accept, reply,
     },
 };
 
@@ -87,21 +87,19 @@ fn position_playing_time_and_event_select_the_registers() {
 
 #[test]
 fn end_is_near_the_end_of_the_title() {
-    let certain = |length_ms| Some(Completion { is_certain: true, length_ms });
-    let uncertain = |length_ms| Some(Completion { is_certain: false, length_ms });
     for (position_ms, members, expected) in [
         (949_999, r#""duration_ms":1000000"#, None),
-        (950_000, r#""duration_ms":1000000"#, uncertain(1_000_000)),
-        (900_000, r#""duration_ms":1000000,"credits_ms":900000"#, certain(1_000_000)),
+        (950_000, r#""duration_ms":1000000"#, Some(uncertain(1_000_000))),
+        (900_000, r#""duration_ms":1000000,"credits_ms":900000"#, Some(certain(1_000_000))),
         (969_999, r#""duration_ms":1000000,"credits_ms":970000"#, None),
-        (969_999, r#""duration_ms":1000000,"credits_ms":970000,"event":"ended""#, certain(1_000_000)),
+        (969_999, r#""duration_ms":1000000,"credits_ms":970000,"event":"ended""#, Some(certain(1_000_000))),
         (799_999, r#""duration_ms":1000000,"event":"ended""#, None),
-        (800_000, r#""duration_ms":1000000,"event":"ended""#, certain(1_000_000)),
-        (700_000, r#""event":"ended""#, certain(700_000)),
+        (800_000, r#""duration_ms":1000000,"event":"ended""#, Some(certain(1_000_000))),
+        (700_000, r#""event":"ended""#, Some(certain(700_000))),
         // 28:40:00 of 30 hours, and the last ten minutes.
         (103_200_000, r#""duration_ms":108000000"#, None),
         (103_200_000, r#""duration_ms":108000000,"event":"ended""#, None),
-        (107_400_000, r#""duration_ms":108000000"#, uncertain(108_000_000)),
+        (107_400_000, r#""duration_ms":108000000"#, Some(uncertain(108_000_000))),
     ] {
         let members = format!(r#""position_ms":{position_ms},{members}"#);
         let accepted = accept_signed(&members, &claims(), &TitleState::default(), NOW).expect("accepted");
@@ -133,32 +131,36 @@ fn session_that_is_not_recorded_is_validated_and_stores_nothing() {
 
 #[test]
 fn heartbeat_that_its_token_does_not_cover_is_rejected() {
-    let check = |claims: &Claims, now_ms, members: &str, expected: Option<RejectReason>| {
-        let accepted = accept_signed(members, claims, &TitleState::default(), NOW.plus_ms(now_ms));
-        assert_eq!(accepted.err(), expected, "{members}");
-    };
-    let ahead = |excess_ms| Some(RejectReason::ClientClockAhead { excess_ms });
-    check(&claims(), 10_000, r#""elapsed_ms":15000"#, None);
-    check(&claims(), 10_000, r#""elapsed_ms":15001"#, ahead(CLOCK_TOLERANCE_MS + 1));
-    check(&claims(), 10_000, r#""elapsed_ms":1,"sent_elapsed_ms":15001"#, ahead(CLOCK_TOLERANCE_MS + 1));
+    check_rejection(&claims(), 10_000, r#""elapsed_ms":15000"#, None);
+    check_rejection(&claims(), 10_000, r#""elapsed_ms":15001"#, Some(ahead(CLOCK_TOLERANCE_MS + 1)));
+    check_rejection(
+        &claims(),
+        10_000,
+        r#""elapsed_ms":1,"sent_elapsed_ms":15001"#,
+        Some(ahead(CLOCK_TOLERANCE_MS + 1)),
+    );
     // The anchor of an offline session is its own base, so a whole day may have passed since.
     let anchor = NOW.minus_ms(DAY_MS);
     let offline = Claims::open_offline(title(), id(1), None, Rights::ALL, anchor, NOW, &Policy::default());
     assert_eq!(offline.authorised_until(), NOW.plus_ms(DAY_MS), "counted from the upload");
-    check(&offline, 0, r#""elapsed_ms":86400000"#, None);
+    check_rejection(&offline, 0, r#""elapsed_ms":86400000"#, None);
     // Expiry applies to the time of the sample, not of its arrival.
-    check(&claims(), 50 * DAY_MS, r#""elapsed_ms":86400000"#, None);
-    check(&claims(), 50 * DAY_MS, r#""elapsed_ms":86400001"#, Some(RejectReason::Expired));
+    check_rejection(&claims(), 50 * DAY_MS, r#""elapsed_ms":86400000"#, None);
+    check_rejection(&claims(), 50 * DAY_MS, r#""elapsed_ms":86400001"#, Some(RejectReason::Expired));
     let last = claims_opened_at(WallTime::YEAR_2200.minus_ms(1), &TitleState::default());
-    check(&last, last.anchor.ms_since(NOW), r#""elapsed_ms":0"#, None);
-    check(&last, last.anchor.ms_since(NOW), r#""elapsed_ms":1"#, Some(RejectReason::TimestampOutOfRange));
+    check_rejection(&last, last.anchor.ms_since(NOW), r#""elapsed_ms":0"#, None);
+    check_rejection(
+        &last,
+        last.anchor.ms_since(NOW),
+        r#""elapsed_ms":1"#,
+        Some(RejectReason::TimestampOutOfRange),
+    );
     let reader = Claims { rights: Rights { read: true, write: false }, ..claims() };
-    check(&reader, 0, "", Some(RejectReason::TokenReadOnly));
-    let mismatch = |field| Some(RejectReason::TokenMismatch { field });
-    check(&claims(), 0, r#""profile":"ann","content":"film""#, None);
-    check(&claims(), 0, r#""profile":"bob""#, mismatch("profile"));
-    check(&claims(), 0, r#""content":"other""#, mismatch("content"));
-    check(&claims(), 0, r#""session":"other""#, mismatch("session"));
+    check_rejection(&reader, 0, "", Some(RejectReason::TokenReadOnly));
+    check_rejection(&claims(), 0, r#""profile":"ann","content":"film""#, None);
+    check_rejection(&claims(), 0, r#""profile":"bob""#, Some(mismatch("profile")));
+    check_rejection(&claims(), 0, r#""content":"other""#, Some(mismatch("content")));
+    check_rejection(&claims(), 0, r#""session":"other""#, Some(mismatch("session")));
     for (time, expected) in [(NOW, Some(RejectReason::Erased)), (NOW.minus_ms(1), None)] {
         let profile = ProfileState { tombstone: Some(stamp(time, 1)), ..ProfileState::default() };
         let state = TitleState { profile, ..TitleState::default() };
@@ -214,18 +216,17 @@ fn paused_player_without_a_clock_gets_no_new_date() {
 #[test]
 fn each_end_of_a_client_without_tokens_is_kept() {
     let mut state = TitleState::default();
-    let mut report = |minute: u64, position_ms: u64, event: &str| {
-        let members = format!(r#""position_ms":{position_ms},"duration_ms":400000,"event":"{event}""#);
-        state.apply(&accept_unsigned(&members, &state, NOW.plus_ms(60_000 * minute)).writes);
-        state.resume().ends.len()
-    };
     // The credits of one viewing, and a repeated end.
     assert_eq!(
-        [report(7, 390_000, "playing"), report(8, 400_000, "ended"), report(9, 400_000, "ended")],
+        [
+            ends_after(&mut state, 7, 390_000, "playing"),
+            ends_after(&mut state, 8, 400_000, "ended"),
+            ends_after(&mut state, 9, 400_000, "ended")
+        ],
         [1; 3]
     );
-    assert_eq!(report(10, 5_000, "playing"), 1);
-    assert_eq!(report(17, 400_000, "ended"), 2);
+    assert_eq!(ends_after(&mut state, 10, 5_000, "playing"), 1);
+    assert_eq!(ends_after(&mut state, 17, 400_000, "ended"), 2);
 }
 
 #[test]
@@ -242,15 +243,6 @@ fn events_that_end_playback_require_an_fsync() {
 #[test]
 fn reply_has_the_winning_position_and_a_token_if_times_are_far_apart() {
     // Ten seconds after its session was opened, a player reports. Another session is `other_ms` after that.
-    let reply_to = |claims: &Claims, is_recorded, other_ms: u64| {
-        let now = NOW.plus_ms(10_000);
-        let own = played(1, now.as_ms(), &at(100_000));
-        let (title, session, stamp) = (claims.title.clone(), claims.session, own.1.stamp);
-        let accepted =
-            Accepted { title, session, stamp, writes: Vec::new(), is_recorded, requires_sync: false };
-        let state = title_state(&[own, played(9, NOW.as_ms() + other_ms, &at(100_000))]);
-        reply(&accepted, Some(claims), 10_000, &state, now)
-    };
     let earlier = reply_to(&claims(), true, 9_000);
     assert!(!earlier.is_superseded && earlier.resume_point.is_none() && earlier.renewed.is_none());
     assert!(!reply_to(&claims(), false, 20_000).is_superseded, "it stores nothing");
@@ -283,7 +275,6 @@ fn renewed_token_continues_the_timeline_but_never_extends_the_authorisation() {
     // The anchor is an hour ahead, because a register was.
     let ahead = title_state(&[played(9, NOW.as_ms() + HOUR_MS, &at(5_000))]);
     let first = claims_opened_at(NOW, &ahead);
-    let renew = |claims: &Claims, sent_ms, now| claims.renew(sent_ms, &TitleState::default(), now);
     let later = NOW.plus_ms(10_000);
     let renewed = renew(&first, 9_000, later).expect("authorised");
     assert_eq!((renewed.anchor, renewed.base), (first.anchor.plus_ms(9_001), later));
@@ -309,4 +300,46 @@ fn end_has_no_counter_because_a_stop_may_follow_at_the_same_time() {
     let stamps: Vec<_> = accepted.writes.iter().map(|write| write.stamp).collect();
     assert_eq!(stamps, [Stamp { counter: 0, ..accepted.stamp }, accepted.stamp]);
     assert_eq!(accepted.stamp.counter, 7);
+}
+
+fn certain(length_ms: u64) -> Completion {
+    Completion { is_certain: true, length_ms }
+}
+
+fn uncertain(length_ms: u64) -> Completion {
+    Completion { is_certain: false, length_ms }
+}
+
+fn check_rejection(claims: &Claims, now_ms: u64, members: &str, expected: Option<RejectReason>) {
+    let accepted = accept_signed(members, claims, &TitleState::default(), NOW.plus_ms(now_ms));
+    assert_eq!(accepted.err(), expected, "{members}");
+}
+
+fn ahead(excess_ms: u64) -> RejectReason {
+    RejectReason::ClientClockAhead { excess_ms }
+}
+
+fn mismatch(field: &'static str) -> RejectReason {
+    RejectReason::TokenMismatch { field }
+}
+
+/// Applies a report without a token, and returns how many ends the title has then.
+fn ends_after(state: &mut TitleState, minute: u64, position_ms: u64, event: &str) -> usize {
+    let members = format!(r#""position_ms":{position_ms},"duration_ms":400000,"event":"{event}""#);
+    state.apply(&accept_unsigned(&members, state, NOW.plus_ms(60_000 * minute)).writes);
+    state.resume().ends.len()
+}
+
+/// Returns the reply to a report at 10 s, if another session has played at `other_ms`.
+fn reply_to(claims: &Claims, is_recorded: bool, other_ms: u64) -> HeartbeatReply {
+    let now = NOW.plus_ms(10_000);
+    let own = played(1, now.as_ms(), &at(100_000));
+    let (title, session, stamp) = (claims.title.clone(), claims.session, own.1.stamp);
+    let accepted = Accepted { title, session, stamp, writes: Vec::new(), is_recorded, requires_sync: false };
+    let state = title_state(&[own, played(9, NOW.as_ms() + other_ms, &at(100_000))]);
+    reply(&accepted, Some(claims), 10_000, &state, now)
+}
+
+fn renew(claims: &Claims, sent_ms: u64, now: WallTime) -> Option<Claims> {
+    claims.renew(sent_ms, &TitleState::default(), now)
 }

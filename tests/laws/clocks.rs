@@ -81,11 +81,6 @@ fn clock_is_wrong_if_most_peers_agree_on_another_time() {
 
 #[test]
 fn unconfirmed_clock_has_an_offset_to_the_closest_peer() {
-    let unconfirmed_offset = |ahead_ms: &[i64]| {
-        let mut clock_check = ClockCheck::default();
-        (0..).zip(ahead_ms).for_each(|(number, &ahead_ms)| add_reading(&mut clock_check, number, ahead_ms));
-        clock_check.unconfirmed_offset_ms(NOW)
-    };
     assert_eq!(unconfirmed_offset(&[]), None);
     assert_eq!(unconfirmed_offset(&[3_600_000]), Some(-3_600_000));
     assert_eq!(unconfirmed_offset(&[3_600_000, -7_200_000]), Some(-3_600_000), "no two agree");
@@ -178,4 +173,10 @@ fn wrong_clock_remains_wrong_until_it_is_set_or_confirmed() {
     assert_eq!(clock_check.offset_ms(NOW), None, "a peer agrees");
     clock_check.peer_down(ReplicaId::from_random(2));
     assert_eq!(clock_check.offset_ms(NOW), None, "and leaves");
+}
+
+fn unconfirmed_offset(ahead_ms: &[i64]) -> Option<i64> {
+    let mut clock_check = ClockCheck::default();
+    (0..).zip(ahead_ms).for_each(|(number, &ahead_ms)| add_reading(&mut clock_check, number, ahead_ms));
+    clock_check.unconfirmed_offset_ms(NOW)
 }

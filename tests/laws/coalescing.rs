@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use playmark_core::{
-    crdt::{Key, Now, Slot, Stamp, WallTime, WriteResult},
+    crdt::{Key, Now, Slot, Stamp, Timestamp, WallTime, WriteResult},
     playback::{
         SessionId, Write, coalesce,
         slot::{self, TOMBSTONE},
@@ -81,7 +81,6 @@ proptest! {
     ) {
         let [(one_by_one, _), (coalesced, _)] = run_turn_both_ways(&before, &turn);
         prop_assert_eq!(registers_without_dots(&coalesced), registers_without_dots(&one_by_one));
-        let own_version = |replica: &Replica<_>| replica.vector().get(replica.origin());
         prop_assert!(own_version(&coalesced) <= own_version(&one_by_one), "it uses at most as many dots");
     }
 
@@ -99,7 +98,6 @@ proptest! {
                 other.key == write.key && (other.stamp, &other.value) > (write.stamp, &write.value)
             });
             // When coalesced, a lesser write has the result of the greatest one.
-            let is_superseded = |result| matches!(result, WriteResult::Superseded { .. });
             let is_equal = separate_results == coalesced_results || is_superseded(separate_results) && is_superseded(coalesced_results);
             prop_assert!(is_equal || coalesced_results == WriteResult::Stored && greater, "{write:?}");
         }
@@ -108,11 +106,6 @@ proptest! {
 
 #[test]
 fn only_the_greatest_write_of_each_slot_is_made() {
-    let write = |slot: fn(_) -> Slot, ms, value: &[u8]| Write {
-        key: title().key(slot(id(1))),
-        stamp: stamp_ms(ms, 1),
-        value: value.into(),
-    };
     let writes = [
         write(slot::session, 10, b"a"),
         write(slot::completed, 1, b""),
@@ -132,4 +125,16 @@ fn only_the_greatest_write_of_each_slot_is_made() {
     let stored = WriteResult::Stored;
     let expected = vec![stored, stored, stored, stored, stored, superseded(4), superseded(1)];
     assert_eq!(results, Ok(expected));
+}
+
+fn own_version(replica: &Replica<MemoryStore>) -> Timestamp {
+    replica.vector().get(replica.origin())
+}
+
+fn is_superseded(result: WriteResult) -> bool {
+    matches!(result, WriteResult::Superseded { .. })
+}
+
+fn write(slot: fn(SessionId) -> Slot, ms: u64, value: &[u8]) -> Write {
+    Write { key: title().key(slot(id(1))), stamp: stamp_ms(ms, 1), value: value.into() }
 }

@@ -5,8 +5,8 @@ use std::{collections::BTreeSet, sync::Arc};
 use playmark_core::{
     crdt::{Origin, Register, Slot, Stamp, TitleId, WallTime},
     playback::{
-        CommandContext, Deletion, DeletionScope, Deletions, Sample, Series, SessionId, Settings, SlotKind,
-        TitleState, Write, close_account,
+        CommandContext, Deletion, DeletionScope, Deletions, Sample, Series, SessionId, Settings, TitleState,
+        Write, close_account,
         slot::{TOMBSTONE, WATCHED, session},
     },
 };
@@ -76,15 +76,17 @@ fn delete(node: &mut Node, scope: DeletionScope, now: WallTime) {
 /// The minutes of the views that a node shows.
 fn shown(node: &Node, views: &[View]) -> BTreeSet<u64> {
     let titles = node.titles(&View { episode: 0, minute: 0 }.title().profile);
-    let is_shown = |view: &&View| {
-        titles.iter().any(|(content, state)| {
-            *content == view.title().content
-                && state.registers.iter().any(|(slot, _)| {
-                    SlotKind::from_slot(*slot) == Some(SlotKind::Session) && *slot == session(view.session())
-                })
-        })
-    };
-    views.iter().filter(is_shown).map(|view| view.minute).collect()
+    let mut minutes = BTreeSet::new();
+    for view in views {
+        for (content, state) in &titles {
+            if *content == view.title().content
+                && state.registers.iter().any(|(slot, _)| *slot == session(view.session()))
+            {
+                minutes.insert(view.minute);
+            }
+        }
+    }
+    minutes
 }
 
 /// Times below and above 50, when the viewer deletes something.
@@ -140,11 +142,16 @@ proptest! {
         nodes.heal();
         nodes.run_until_converged(&|_| {});
 
-        let is_deleted = |view: &&View| view.minute < 50 && match &scope {
-            DeletionScope::Series(deleted) => *deleted == series(view.episode),
-            DeletionScope::Span(from, to) => (*from..=*to).contains(&minute(view.minute).as_ms()),
-        };
-        let expected: BTreeSet<_> = views.iter().filter(|view| !is_deleted(view)).map(|view| view.minute).collect();
+        let mut expected = BTreeSet::new();
+        for view in &views {
+            let is_in_scope = match &scope {
+                DeletionScope::Series(deleted) => *deleted == series(view.episode),
+                DeletionScope::Span(from, to) => (*from..=*to).contains(&minute(view.minute).as_ms()),
+            };
+            if view.minute >= 50 || !is_in_scope {
+                expected.insert(view.minute);
+            }
+        }
         for node in &nodes.all {
             prop_assert_eq!(&shown(node, &views), &expected);
         }
@@ -162,7 +169,6 @@ fn remaining(deletions: &Deletions, registers: &[(Slot, Register)]) -> Vec<Slot>
 
 #[test]
 fn deletion_covers_marks_but_nothing_later() {
-    let of_series = |n| played(1, 100, &Sample { series: Some(series(n)), ..at(100_000) });
     let marked = register(WATCHED, stamp_ms(90, 7), Arc::default());
     let later = played(2, 101, &at(900_000));
     let deleted = deletions(DeletionScope::Series(series(0)));
@@ -216,4 +222,8 @@ fn closed_account_deletes_what_a_cut_region_still_stores() {
         assert_eq!(node.titles(&account), []);
         assert_eq!(node.slots(&entry), [TOMBSTONE]);
     }
+}
+
+fn of_series(n: u8) -> (Slot, Register) {
+    played(1, 100, &Sample { series: Some(series(n)), ..at(100_000) })
 }

@@ -200,8 +200,6 @@ fn offline_phone(cluster: &Cluster, started_ago_ms: Option<u64>) -> Player {
 
 #[test]
 fn offline_activity_has_the_date_at_which_it_happened() {
-    let on_tv = |cluster: &Cluster, ms| cluster.open_session("tv", ms, &[]).plays(400);
-    let uploaded = |phone: &Player| (1..=5).map(|n| phone.plays(720 * n)).collect::<Vec<_>>();
     example(resumes(3_600), |cluster| {
         [uploaded(&offline_phone(cluster, Some(4 * HOUR))), vec![on_tv(cluster, 0)]].concat()
     });
@@ -228,22 +226,20 @@ fn latest_end_or_mark_decides_whether_a_title_is_watched() {
         let again = cluster.open_session("again", 24 * HOUR, &end);
         [&end[..], &[again.report(seconds(200), seconds(200), &members("playing", 6_900))]].concat()
     });
-    let mark = |cluster: &Cluster, ms, observed: &[Report]| {
-        cluster.command(ms, observed, |context| vec![context.mark_watched(true)])
-    };
-    let late = |cluster: &Cluster| tv(cluster).plays(1_700);
-    example((1_700, 0, true, false), |cluster| vec![late(cluster), mark(cluster, HOUR, &[])]);
+    example((1_700, 0, true, false), |cluster| {
+        vec![tv(cluster).plays(1_700), mark_watched(cluster, HOUR, &[])]
+    });
     // Played again, at first for 30 s.
     for (position_s, expected) in [(30, (1_700, 0, true, false)), (120, (120, 120, true, true))] {
         example(expected, |cluster| {
-            let before = [late(cluster), mark(cluster, HOUR, &[])];
+            let before = [tv(cluster).plays(1_700), mark_watched(cluster, HOUR, &[])];
             let again = cluster.open_session("again", 2 * HOUR, &before);
             [&before[..], &[again.plays(position_s)]].concat()
         });
     }
     // Marked without being played, then opened by mistake.
     example((20, 0, true, false), |cluster| {
-        let mark = mark(cluster, HOUR, &[]);
+        let mark = mark_watched(cluster, HOUR, &[]);
         let again = cluster.open_session("again", 2 * HOUR, std::slice::from_ref(&mark));
         vec![mark, again.plays(20)]
     });
@@ -260,8 +256,6 @@ fn latest_end_or_mark_decides_whether_a_title_is_watched() {
 
 #[test]
 fn end_is_uncertain_while_the_title_may_go_on() {
-    let recording =
-        |cluster: &Cluster| tv(cluster).report(seconds(1_740), seconds(1_740), &members("playing", 1_800));
     example((1_740, 1_740, true, false), |cluster| vec![recording(cluster)]);
     example(resumes(1_745), |cluster| {
         let monday = recording(cluster);
@@ -277,15 +271,6 @@ fn end_is_uncertain_while_the_title_may_go_on() {
 
 #[test]
 fn commands_win_over_what_their_viewer_has_seen() {
-    let stopped = |cluster: &Cluster| {
-        let tv = tv(cluster);
-        [tv.at(1_000, "stopped"), tv.plays(990)]
-    };
-    let dismissed = |cluster: &Cluster| {
-        let [stop, late] = stopped(cluster);
-        let dismiss = cluster.command(HOUR, std::slice::from_ref(&stop), |context| vec![context.dismiss()]);
-        vec![stop, late, dismiss]
-    };
     example((1_000, 1_000, false, false), dismissed);
     example(resumes(1_010), |cluster| {
         let mut reports = dismissed(cluster);
@@ -320,10 +305,13 @@ fn commands_win_over_what_their_viewer_has_seen() {
 
 #[test]
 fn offline_commands_lose_to_later_activity() {
-    let evening = |cluster: &Cluster| cluster.open_session("tv", HOUR, &[]).plays(400);
     example(resumes(400), |cluster| {
         let phone = cluster.open_session("phone", 0, &[]);
-        vec![phone.plays(600), phone.command(seconds(610), CommandKind::Dismissed), evening(cluster)]
+        vec![
+            phone.plays(600),
+            phone.command(seconds(610), CommandKind::Dismissed),
+            cluster.open_session("tv", HOUR, &[]).plays(400),
+        ]
     });
     example(resumes(600), |cluster| {
         let phone = cluster.open_session("phone", 0, &[]);
@@ -336,33 +324,15 @@ fn offline_commands_lose_to_later_activity() {
 fn queue_that_is_sent_late_keeps_its_tokens() {
     // A phone plays offline at 8:00 with the token of 7:50, and sends its queue at noon. The television
     // has played at 10:00.
-    let queue = |cluster: &Cluster, uses_newest_token: bool| {
-        let (ten, noon) = (130 * MINUTE, 250 * MINUTE);
-        let mut phone = cluster.open_session("phone", 0, &[]);
-        if uses_newest_token {
-            let renewed = phone.claims.renew(noon, &TitleState::default(), scenario_time(noon));
-            phone = Player::from_claims(renewed.expect("authorised"), scenario_time(noon));
-        }
-        let mut reports: Vec<_> =
-            (1..=5).map(|n| phone.report_playing(10 * MINUTE + seconds(720 * n), seconds(720 * n))).collect();
-        reports.push(cluster.open_session("tv", ten, &[]).plays(400));
-        reports
-    };
-    example(resumes(400), |cluster| queue(cluster, false));
+    example(resumes(400), |cluster| late_queue(cluster, false));
     // This is why samples keep their token.
-    example(resumes(3_600), |cluster| queue(cluster, true));
+    example(resumes(3_600), |cluster| late_queue(cluster, true));
 }
 
 #[test]
 fn answers_never_go_back_while_late_reports_arrive() {
-    let scenario = |cluster: &Cluster| {
-        let reports = television_left_paused(cluster);
-        let phone = cluster.open_session("phone", HOUR, &reports[..2]);
-        let end = phone.report_playing(seconds(1_200), seconds(2_400));
-        Scenario { before: vec![reports[1].clone(), end], reports }
-    };
     let at_the_end = |node: &Node| assert_eq!(answer(&node.resume()), resumes(2_400));
-    check(scenario, at_the_end, |_| {});
+    check(phone_plays_to_the_end, at_the_end, |_| {});
 }
 
 #[test]
@@ -371,4 +341,53 @@ fn different_positions_with_one_stamp_converge() {
         let tv = tv(cluster);
         [100, 200, 150].map(|s| tv.report_with_seq(1, seconds(10), seconds(s), r#""event":"playing""#)).into()
     });
+}
+
+fn on_tv(cluster: &Cluster, ms: u64) -> Report {
+    cluster.open_session("tv", ms, &[]).plays(400)
+}
+
+fn uploaded(phone: &Player) -> Vec<Report> {
+    (1..=5).map(|n| phone.plays(720 * n)).collect::<Vec<_>>()
+}
+
+fn mark_watched(cluster: &Cluster, ms: u64, observed: &[Report]) -> Report {
+    cluster.command(ms, observed, |context| vec![context.mark_watched(true)])
+}
+
+/// Reports 29 minutes of a recording that has 30 so far.
+fn recording(cluster: &Cluster) -> Report {
+    tv(cluster).report(seconds(1_740), seconds(1_740), &members("playing", 1_800))
+}
+
+/// Returns a stop, and an earlier report that arrives late.
+fn stopped(cluster: &Cluster) -> [Report; 2] {
+    let tv = tv(cluster);
+    [tv.at(1_000, "stopped"), tv.plays(990)]
+}
+
+fn dismissed(cluster: &Cluster) -> Vec<Report> {
+    let [stop, late] = stopped(cluster);
+    let dismiss = cluster.command(HOUR, std::slice::from_ref(&stop), |context| vec![context.dismiss()]);
+    vec![stop, late, dismiss]
+}
+
+fn late_queue(cluster: &Cluster, uses_newest_token: bool) -> Vec<Report> {
+    let (ten, noon) = (130 * MINUTE, 250 * MINUTE);
+    let mut phone = cluster.open_session("phone", 0, &[]);
+    if uses_newest_token {
+        let renewed = phone.claims.renew(noon, &TitleState::default(), scenario_time(noon));
+        phone = Player::from_claims(renewed.expect("authorised"), scenario_time(noon));
+    }
+    let mut reports: Vec<_> =
+        (1..=5).map(|n| phone.report_playing(10 * MINUTE + seconds(720 * n), seconds(720 * n))).collect();
+    reports.push(cluster.open_session("tv", ten, &[]).plays(400));
+    reports
+}
+
+fn phone_plays_to_the_end(cluster: &Cluster) -> Scenario {
+    let reports = television_left_paused(cluster);
+    let phone = cluster.open_session("phone", HOUR, &reports[..2]);
+    let end = phone.report_playing(seconds(1_200), seconds(2_400));
+    Scenario { before: vec![reports[1].clone(), end], reports }
 }

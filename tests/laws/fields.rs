@@ -2,7 +2,7 @@
 
 use playmark_core::{
     crdt::WallTime,
-    playback::{ImportRow, Series},
+    playback::{ImportRow, InvalidRequest, ResumePoint, Series},
 };
 use serde_json::{Value, json};
 
@@ -10,7 +10,6 @@ use crate::fixtures::{title_state, written};
 
 #[test]
 fn imported_row_needs_a_title_a_time_and_a_position_or_mark() {
-    let parse = |row: &Value| ImportRow::from_json(row.to_string().as_bytes());
     let valid = json!({
         "profile": "ann", "content": "film", "time_ms": 1_400_000_000_000_u64,
         "position_ms": 600_000, "duration_ms": 3_600_000, "series": "dark",
@@ -27,17 +26,13 @@ fn imported_row_needs_a_title_a_time_and_a_position_or_mark() {
     for (field, value) in invalid {
         let mut row = valid.clone();
         row[field] = value;
-        assert_eq!(parse(&row).expect_err("it is invalid").field(), Some(field), "{row}");
+        assert_eq!(parse_row(&row).expect_err("it is invalid").field(), Some(field), "{row}");
     }
     for line in ["[]", "7", "{", r#"{"profile":"ann","profile":"bo"}"#] {
         assert_eq!(ImportRow::from_json(line.as_bytes()).expect_err("not a row").field(), None, "{line}");
     }
 
-    let resume = |row: &Value| {
-        let writes = parse(row).expect("a valid row").to_writes(95);
-        title_state(&writes.iter().map(written).collect::<Vec<_>>()).resume()
-    };
-    let point = resume(&valid);
+    let point = resume_after_import(&valid);
     let position = point.position.as_ref().expect("a position");
     assert_eq!((position.stamp.time, position.counts), (WallTime::from_ms(1_400_000_000_000), true));
     assert!(!point.completed && !point.watched);
@@ -46,13 +41,22 @@ fn imported_row_needs_a_title_a_time_and_a_position_or_mark() {
     for (position_ms, counts, completed) in [(60_000, false, false), (3_500_000, true, true)] {
         let mut row = valid.clone();
         row["position_ms"] = json!(position_ms);
-        let point = resume(&row);
+        let point = resume_after_import(&row);
         assert_eq!((point.position.expect("a position").counts, point.completed), (counts, completed));
     }
     let mut watched = valid.clone();
     watched["watched"] = json!(true);
-    assert!(resume(&watched).completed);
+    assert!(resume_after_import(&watched).completed);
     watched["position_ms"] = json!(null);
-    let point = resume(&watched);
+    let point = resume_after_import(&watched);
     assert!(point.watched && point.position.is_none() && point.ends.len() == 1);
+}
+
+fn parse_row(row: &Value) -> Result<ImportRow, InvalidRequest> {
+    ImportRow::from_json(row.to_string().as_bytes())
+}
+
+fn resume_after_import(row: &Value) -> ResumePoint {
+    let writes = parse_row(row).expect("a valid row").to_writes(95);
+    title_state(&writes.iter().map(written).collect::<Vec<_>>()).resume()
 }

@@ -78,8 +78,14 @@ fn any_deliveries() -> impl Strategy<Value = (Vec<View>, Vec<Delivery>)> {
         // Half of the schedules are nearly in order, as most reports are.
         let orders = prop_oneof![Just(order.clone()), Just(order).prop_shuffle()];
         (Just(views), orders, targets).prop_map(|(views, order, targets)| {
-            let delivery = |(view, (node, cut))| Delivery { view, node, cut };
-            (views, order.into_iter().zip(targets).map(delivery).collect())
+            (
+                views,
+                order
+                    .into_iter()
+                    .zip(targets)
+                    .map(|(view, (node, cut))| Delivery { view, node, cut })
+                    .collect(),
+            )
         })
     })
 }
@@ -121,12 +127,14 @@ proptest! {
 
 #[test]
 fn tombstone_covers_the_latest_title_beyond_the_quota() {
-    let erased = |times: &[u64]| {
-        let stamps = times.iter().map(|&ms| stamp_ms(ms, 1)).collect();
-        erase_oldest(&title().profile, stamps, 2).map(|write| write.stamp.time.as_ms())
-    };
     assert_eq!(
-        [erased(&[]), erased(&[5, 7]), erased(&[5, 9, 7]), erased(&[1, 9, 3, 7])],
+        [erased_up_to(&[]), erased_up_to(&[5, 7]), erased_up_to(&[5, 9, 7]), erased_up_to(&[1, 9, 3, 7])],
         [None, None, Some(5), Some(3)]
     );
+}
+
+/// Returns the time of the tombstone that leaves two of some titles.
+fn erased_up_to(times: &[u64]) -> Option<u64> {
+    let stamps = times.iter().map(|&ms| stamp_ms(ms, 1)).collect();
+    erase_oldest(&title().profile, stamps, 2).map(|write| write.stamp.time.as_ms())
 }

@@ -48,8 +48,10 @@ pub(crate) fn colliding_register(key: Key) -> impl Strategy<Value = Register> {
 
 pub(crate) fn colliding_vector() -> impl Strategy<Value = VersionVector> {
     vec((0..4_u128, 0..4_u64), 0..5).prop_map(|entries| {
-        let entry = |(origin, version)| (Origin::from_random(origin), Timestamp::from_u64(version));
-        entries.into_iter().map(entry).collect()
+        entries
+            .into_iter()
+            .map(|(origin, version)| (Origin::from_random(origin), Timestamp::from_u64(version)))
+            .collect()
     })
 }
 

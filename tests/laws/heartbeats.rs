@@ -51,7 +51,6 @@ fn position_is_enough_and_null_is_absent() {
 
 #[test]
 fn position_is_any_finite_number() {
-    let position = |json: &str| parse(&format!(r#"{{"position_ms":{json}}}"#)).map(|item| item.position_ms);
     for (json, expected) in [
         ("61000.00000000001", 61_000),
         ("-0.5", 0),
@@ -69,11 +68,6 @@ fn position_is_any_finite_number() {
 
 #[test]
 fn length_that_players_report_for_an_unknown_one_is_absent() {
-    let duration = |json: &str| {
-        let heartbeat = parse(&format!(r#"{{"position_ms":100000,"duration_ms":{json}}}"#)).expect(json);
-        assert_eq!(heartbeat.ignored, [""; 0], "it means something: {json}");
-        heartbeat.duration_ms
-    };
     for json in ["-1", "0", "4294967296000", "94999", "1e300"] {
         assert_eq!(duration(json), None, "{json}");
     }
@@ -131,12 +125,8 @@ fn invalid_title_or_token_is_named_in_the_error() {
 
 #[test]
 fn ids_may_be_numbers_and_have_one_unicode_spelling() {
-    let title = |content: &str| {
-        let json = format!(r#"{{"position_ms":1,"profile":7,"content":{content}}}"#);
-        parse(&json).expect(&json).title_and_session().expect("both ids").0.to_string()
-    };
-    assert_eq!(title("42"), "7/42");
-    assert_eq!(title("\"Ame\u{301}lie\""), title("\"Am\u{e9}lie\""));
+    assert_eq!(title_of("42"), "7/42");
+    assert_eq!(title_of("\"Ame\u{301}lie\""), title_of("\"Am\u{e9}lie\""));
 }
 
 #[test]
@@ -176,4 +166,19 @@ fn missing_fields_are_derived_from_the_group() {
         (Some(5), Some(9_000), None),
     ];
     assert_eq!(actual, expected);
+}
+
+fn position(json: &str) -> Result<u64, InvalidRequest> {
+    parse(&format!(r#"{{"position_ms":{json}}}"#)).map(|item| item.position_ms)
+}
+
+fn duration(json: &str) -> Option<u64> {
+    let heartbeat = parse(&format!(r#"{{"position_ms":100000,"duration_ms":{json}}}"#)).expect(json);
+    assert_eq!(heartbeat.ignored, [""; 0], "it means something: {json}");
+    heartbeat.duration_ms
+}
+
+fn title_of(content: &str) -> String {
+    let json = format!(r#"{{"position_ms":1,"profile":7,"content":{content}}}"#);
+    parse(&json).expect(&json).title_and_session().expect("both ids").0.to_string()
 }

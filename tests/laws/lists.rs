@@ -85,7 +85,6 @@ fn check_series(entries: &[RowEntry], expected: &[(&str, u64)]) {
 
 #[test]
 fn next_episode_is_offered_after_the_end_of_one() {
-    let at_92_s = |name, ms| left(name, ms, series("dark"));
     check_series(&[finished("e3", 100, "e4")], &[("e4", 0)]);
     check_series(&[at_92_s("e6", 50), finished("e3", 100, "e4")], &[("e4", 0)]);
     // A late report of the second episode.
@@ -95,22 +94,19 @@ fn next_episode_is_offered_after_the_end_of_one() {
     check_series(&[finished("e3", 100, "e4"), finished("e4", 200, "e5")], &[("e5", 0)]);
     check_series(&[finished("e3", 200, "e4"), finished("e4", 100, "e5")], &[("e4", 0)]);
     // Its first minute does not count, but the series continues there.
-    let first_minute = |name| entry(name, &[started(1, 150, 20_000)]);
     check_series(&[finished("e3", 100, "e4"), first_minute("e7")], &[("e4", 0)]);
     check_series(&[at_92_s("e1", 50), finished("e3", 100, "e4"), first_minute("e4")], &[("e4", 20_000)]);
-    let dismissed = |ms| entry("e4", &[dismissed_at(ms)]);
-    check_series(&[finished("e3", 100, "e4"), dismissed(150)], &[]);
-    check_series(&[finished("e3", 100, "e4"), dismissed(50)], &[("e4", 0)]);
+    check_series(&[finished("e3", 100, "e4"), entry("e4", &[dismissed_at(150)])], &[]);
+    check_series(&[finished("e3", 100, "e4"), entry("e4", &[dismissed_at(50)])], &[("e4", 0)]);
     // Marked as watched long after it was played, or without being played.
     let marks = [mark(WATCHED, 200, Watched(true).encode()), mark(NEXT, 200, Arc::from(*b"e4"))];
     let marked = [&[played(1, 50, &at(92_000))], &marks[..]].concat();
-    check_series(&[entry("e3", &marked), dismissed(150)], &[("e4", 0)]);
+    check_series(&[entry("e3", &marked), entry("e4", &[dismissed_at(150)])], &[("e4", 0)]);
     check_series(&[entry("e3", &marks)], &[("e4", 0)]);
 }
 
 #[test]
 fn dismissed_title_hides_its_series_until_that_is_played_again() {
-    let episode = |ms: u64| Sample { series: series("dark"), ..at(100_000 + ms) };
     let dismissed = entry("e3", &[played(1, 200, &episode(0)), dismissed_at(300)]);
     let earlier = entry("e1", &[played(1, 100, &episode(0))]);
     check_series(&[dismissed.clone(), earlier.clone()], &[]);
@@ -131,9 +127,6 @@ fn latest_title_represents_its_series_on_all_pages() {
         left("b/1", 40, series("b")),
         left("other film", 5, None),
     ];
-    let contents = |page: &Page<ContinueWatchingItem>| {
-        page.items.iter().map(|title| title.content.to_string()).collect::<Vec<_>>()
-    };
     let ungrouped = page(&titles, Grouping::Titles, None, 100);
     assert_eq!(contents(&ungrouped), ["b/1", "a/2", "film", "a/1", "other film"]);
     let first = page(&titles, Grouping::Series, None, 2);
@@ -153,17 +146,15 @@ fn title_keeps_its_series_if_a_later_player_omits_it() {
 
 #[test]
 fn history_has_each_title_with_its_latest_activity_or_command() {
-    let item =
-        |registers: &[(Slot, Register)]| HistoryItem::from_title(content("film"), &title_state(registers));
     let mut registers = vec![played(1, 100, &at(990_000)), ended(1, 100, true, 990_000)];
-    let title = item(&registers).expect("it was played");
+    let title = history_item(&registers).expect("it was played");
     assert_eq!((title.latest.time.as_ms(), title.point.completed), (100, true));
     registers.push(mark(WATCHED, 200, Watched(false).encode()));
-    let title = item(&registers).expect("it was played");
+    let title = history_item(&registers).expect("it was played");
     assert_eq!((title.latest.time.as_ms(), title.point.watched), (200, false));
     let marked = mark(WATCHED, 10, Watched(true).encode());
-    assert!(item(std::slice::from_ref(&marked)).expect("it was marked").point.position.is_none());
-    assert_eq!(item(&[marked, mark(TOMBSTONE, 20, Arc::default())]), None);
+    assert!(history_item(std::slice::from_ref(&marked)).expect("it was marked").point.position.is_none());
+    assert_eq!(history_item(&[marked, mark(TOMBSTONE, 20, Arc::default())]), None);
 }
 
 #[test]
@@ -175,4 +166,24 @@ fn every_end_is_listed_with_its_date() {
     times.sort_unstable();
     assert_eq!(times, (1..=12).map(|n| n * 100).collect::<Vec<_>>());
     assert!(ends.iter().all(|end| end.series == series("dark")));
+}
+
+fn at_92_s(name: &str, ms: u64) -> RowEntry {
+    left(name, ms, series("dark"))
+}
+
+fn first_minute(name: &str) -> RowEntry {
+    entry(name, &[started(1, 150, 20_000)])
+}
+
+fn episode(ms: u64) -> Sample {
+    Sample { series: series("dark"), ..at(100_000 + ms) }
+}
+
+fn contents(page: &Page<ContinueWatchingItem>) -> Vec<String> {
+    page.items.iter().map(|title| title.content.to_string()).collect::<Vec<_>>()
+}
+
+fn history_item(registers: &[(Slot, Register)]) -> Option<HistoryItem> {
+    HistoryItem::from_title(content("film"), &title_state(registers))
 }

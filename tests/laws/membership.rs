@@ -94,15 +94,16 @@ proptest! {
             }
             lists.push(members);
         }
-        let merge = |lists: &[Members]| {
-            let mut merged = Members::default();
-            for members in lists {
-                merged.merge(members);
-            }
-            merged
-        };
         let expected = merge(&lists);
         let (first, second) = lists.split_at(split.min(lists.len()));
         prop_assert_eq!(&merge(&[merge(second), merge(first), merge(second)]), &expected);
     }
+}
+
+fn merge(lists: &[Members]) -> Members {
+    let mut merged = Members::default();
+    for members in lists {
+        merged.merge(members);
+    }
+    merged
 }

@@ -3,7 +3,7 @@
 use playmark_core::{
     crdt::{ContentId, Stamp, WallTime},
     playback::{
-        Claims, CommandKind, OfflineCommand, OfflineSession, Policy, RejectReason, Rights, SessionId,
+        Claims, CommandKind, OfflineCommand, OfflineSession, Policy, RejectReason, Rights, SessionId, Write,
         slot::{DISMISSED, NEXT, WATCHED},
     },
 };
@@ -108,16 +108,27 @@ fn commands_given_at_the_same_time_keep_the_order_of_their_request() {
 #[test]
 fn offline_command_is_checked_like_a_sample() {
     let dismissed = command(CommandKind::Dismissed);
-    let check = |command: &OfflineCommand, claims: &Claims, tombstone, expected| {
-        assert_eq!(command.to_writes(0, claims, tombstone, NOW), expected);
-    };
     let other = OfflineCommand { content: ContentId::parse("other").ok(), ..dismissed.clone() };
-    check(&other, &claims(), None, Err(RejectReason::TokenMismatch { field: "content" }));
+    check_command(&other, &claims(), None, &Err(RejectReason::TokenMismatch { field: "content" }));
     let reader = Claims { rights: Rights { read: true, write: false }, ..claims() };
-    check(&dismissed, &reader, None, Err(RejectReason::TokenReadOnly));
-    check(&dismissed, &claims(), Some(stamp(claims().anchor, 0)), Err(RejectReason::Erased));
+    check_command(&dismissed, &reader, None, &Err(RejectReason::TokenReadOnly));
+    check_command(&dismissed, &claims(), Some(stamp(claims().anchor, 0)), &Err(RejectReason::Erased));
     let too_fast = OfflineCommand { sent_elapsed_ms: Some(5 * HOUR_MS), ..dismissed.clone() };
-    check(&too_fast, &claims(), None, Err(RejectReason::ClientClockAhead { excess_ms: HOUR_MS }));
-    check(&dismissed, &Claims { expires: claims().anchor, ..claims() }, None, Err(RejectReason::Expired));
-    check(&dismissed, &Claims { incognito: true, ..claims() }, None, Ok(Vec::new()));
+    check_command(&too_fast, &claims(), None, &Err(RejectReason::ClientClockAhead { excess_ms: HOUR_MS }));
+    check_command(
+        &dismissed,
+        &Claims { expires: claims().anchor, ..claims() },
+        None,
+        &Err(RejectReason::Expired),
+    );
+    check_command(&dismissed, &Claims { incognito: true, ..claims() }, None, &Ok(Vec::new()));
+}
+
+fn check_command(
+    command: &OfflineCommand,
+    claims: &Claims,
+    tombstone: Option<Stamp>,
+    expected: &Result<Vec<Write>, RejectReason>,
+) {
+    assert_eq!(&command.to_writes(0, claims, tombstone, NOW), expected);
 }

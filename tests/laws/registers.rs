@@ -5,7 +5,7 @@ use std::sync::Arc;
 use playmark_core::{
     crdt::{Origin, Register, Slot, Stamp, WallTime},
     playback::{
-        Bookmark, CommandContext, Policy, ProfileState, SessionId, Settings, TitleState, retain,
+        Bookmark, CommandContext, Policy, ProfileState, SessionId, Settings, TitleState, Write, retain,
         slot::{SETTINGS, TOMBSTONE, WATCHED, clip, completed, session, start, state},
     },
 };
@@ -32,14 +32,13 @@ fn bookmark(position_ms: u64) -> Bookmark {
 
 #[test]
 fn command_stamp_is_the_wall_time_above_all_stamps_that_the_node_knows() {
-    let profile = |tombstone| ProfileState { tombstone: Some(tombstone), ..ProfileState::default() };
     let tombstone = stamp(NOW.plus_ms(2_000), 1);
     for (state, ahead_ms) in [
         (TitleState::default(), 0),
         (title_state(&[played_at(0, 2)]), 1),
         (title_state(&[played_at(2_000, 2)]), 2_001),
         (title_state(&[register(TOMBSTONE, tombstone, Arc::default())]), 2_001),
-        (TitleState { profile: profile(tombstone), ..TitleState::default() }, 2_001),
+        (TitleState { profile: erased_profile(tombstone), ..TitleState::default() }, 2_001),
     ] {
         let stamp = stamp(NOW.plus_ms(ahead_ms), 9);
         command(&state, |context| {
@@ -72,16 +71,13 @@ fn repeated_bookmark_with_the_same_id_is_the_stored_one() {
     let mut state = title_state(&[played_at(0, 2)]);
     let writes = command(&state, |context| context.set_position(id(1), &at_end, &policy));
     state.apply(&writes);
-    let repeated = |state: &TitleState, n, bookmark: &Bookmark| {
-        command(state, |context| context.repeat_position(id(n), bookmark, &policy))
-    };
-    assert_eq!(repeated(&state, 1, &at_end), Some(writes.clone()));
-    assert_eq!(repeated(&state, 1, &bookmark(990_000)), None, "another length");
-    assert_eq!(repeated(&state, 2, &bookmark(3_180_000)), None, "a session that has played");
-    assert_eq!(repeated(&state, 3, &at_end), None, "another name");
+    assert_eq!(repeated(&policy, &state, 1, &at_end), Some(writes.clone()));
+    assert_eq!(repeated(&policy, &state, 1, &bookmark(990_000)), None, "another length");
+    assert_eq!(repeated(&policy, &state, 2, &bookmark(3_180_000)), None, "a session that has played");
+    assert_eq!(repeated(&policy, &state, 3, &at_end), None, "another name");
     let profile = ProfileState { tombstone: Some(writes[0].stamp), ..ProfileState::default() };
     let erased = TitleState { profile, ..state.clone() };
-    assert_eq!(repeated(&erased, 1, &at_end), None);
+    assert_eq!(repeated(&policy, &erased, 1, &at_end), None);
     assert!(state.resume().completed, "it follows the rules for reports");
 }
 
@@ -104,9 +100,8 @@ fn title_retains_its_latest_start_sessions_clips_and_ends() {
         let title: Vec<_> = (1..=11).map(|n| (slot(id(n)), stamp_ms(50, n))).collect();
         check_removed(&title, None, none, &[slot(id(1)), slot(id(2)), slot(id(3))]);
     }
-    let completed = |n: u32| completed(SessionId::from_random(n.into()));
-    let title: Vec<_> = (0..258).map(|n| (completed(n), stamp_ms(1_000 - u64::from(n), 1))).collect();
-    check_removed(&title, None, none, &[completed(257), completed(256)]);
+    let title: Vec<_> = (0..258).map(|n| (nth_end(n), stamp_ms(1_000 - u64::from(n), 1))).collect();
+    check_removed(&title, None, none, &[nth_end(257), nth_end(256)]);
 }
 
 #[test]
@@ -126,4 +121,16 @@ fn tombstones_and_the_gc_horizon_remove_what_is_older() {
     check_removed(&title, None, WallTime::from_ms(5), &[]);
     check_removed(&title, None, WallTime::from_ms(6), &[TOMBSTONE]);
     check_removed(&title, None, WallTime::from_ms(9), &[TOMBSTONE, WATCHED]);
+}
+
+fn repeated(policy: &Policy, state: &TitleState, n: u8, bookmark: &Bookmark) -> Option<Vec<Write>> {
+    command(state, |context| context.repeat_position(id(n), bookmark, policy))
+}
+
+fn nth_end(n: u32) -> Slot {
+    completed(SessionId::from_random(n.into()))
+}
+
+fn erased_profile(tombstone: Stamp) -> ProfileState {
+    ProfileState { tombstone: Some(tombstone), ..ProfileState::default() }
 }

@@ -61,10 +61,6 @@ fn each_session_is_explained() {
 
 #[test]
 fn equal_times_are_ordered_by_counter_and_session() {
-    let tied = |n, counter| {
-        let (slot, register) = played(n, 600, &at(100_000 + u64::from(n)));
-        self::register(slot, Stamp { counter, ..register.stamp }, register.value)
-    };
     let point = resume(&[tied(4, 7), tied(5, 7), tied(6, 3)]);
     let sessions: Vec<_> = point.positions().map(|position| position.session).collect();
     assert_eq!(sessions, [id(5), id(4), id(6)]);
@@ -101,15 +97,14 @@ fn longer_length_takes_back_an_uncertain_end() {
 
 #[test]
 fn latest_end_or_mark_decides() {
-    let mark = |ms, watched| register(WATCHED, stamp_ms(ms, 9), Watched(watched).encode());
     let position = played(1, 100, &at(500_000));
     for (registers, watched, completed) in [
         (vec![position.clone()], false, false),
-        (vec![position.clone(), mark(101, true)], true, true),
-        (vec![position.clone(), mark(99, true)], true, false),
-        (vec![position.clone(), ended(1, 100, true, 500_000), mark(101, false)], false, false),
-        (vec![position, ended(1, 100, true, 500_000), mark(99, false)], true, true),
-        (vec![mark(1, true)], true, true),
+        (vec![position.clone(), mark_at(101, true)], true, true),
+        (vec![position.clone(), mark_at(99, true)], true, false),
+        (vec![position.clone(), ended(1, 100, true, 500_000), mark_at(101, false)], false, false),
+        (vec![position, ended(1, 100, true, 500_000), mark_at(99, false)], true, true),
+        (vec![mark_at(1, true)], true, true),
     ] {
         let point = resume(&registers);
         assert_eq!((point.watched, point.completed), (watched, completed), "{registers:?}");
@@ -130,4 +125,13 @@ fn latest_session_that_says_so_hides_the_title_or_names_its_series() {
 fn verdicts_keep_their_names() {
     let all = [Verdict::Won, Verdict::Earlier, Verdict::Start, Verdict::Advertisement, Verdict::Erased];
     assert_eq!(all.map(Verdict::as_str).join(" "), "won earlier start advertisement erased");
+}
+
+fn tied(n: u8, counter: u32) -> (Slot, Register) {
+    let (slot, register) = played(n, 600, &at(100_000 + u64::from(n)));
+    self::register(slot, Stamp { counter, ..register.stamp }, register.value)
+}
+
+fn mark_at(ms: u64, watched: bool) -> (Slot, Register) {
+    register(WATCHED, stamp_ms(ms, 9), Watched(watched).encode())
 }

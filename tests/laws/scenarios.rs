@@ -138,9 +138,14 @@ fn any_schedule(reports: usize) -> impl Strategy<Value = Schedule> {
     let count = deliveries.len();
     let targets = vec((0..3_usize, prop::bool::weighted(1.0 / f64::from(DELIVERIES_PER_TURN))), count);
     (Just(deliveries).prop_shuffle(), targets, uniform3(any::<bool>()), 0..=count).prop_map(
-        |(order, targets, cut, heal_before)| {
-            let step = |(report, (node, turn))| Step { report, node, turn };
-            Schedule { steps: order.into_iter().zip(targets).map(step).collect(), cut, heal_before }
+        |(order, targets, cut, heal_before)| Schedule {
+            steps: order
+                .into_iter()
+                .zip(targets)
+                .map(|(report, (node, turn))| Step { report, node, turn })
+                .collect(),
+            cut,
+            heal_before,
         },
     )
 }
@@ -148,9 +153,12 @@ fn any_schedule(reports: usize) -> impl Strategy<Value = Schedule> {
 impl Schedule {
     /// Delivers each report once, to one node after the other, without links until the end.
     fn each_once(order: &[usize]) -> Self {
-        let step = |(&report, node)| Step { report, node, turn: true };
         Self {
-            steps: order.iter().zip((0..3).cycle()).map(step).collect(),
+            steps: order
+                .iter()
+                .zip((0..3).cycle())
+                .map(|(&report, node)| Step { report, node, turn: true })
+                .collect(),
             cut: [true; 3],
             heal_before: order.len(),
         }

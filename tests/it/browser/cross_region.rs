@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::{Browser, TestPlayer, TestSite};
 use crate::{
-    harness::{Authority, HttpClient, Node, ServeCommand},
+    harness::{Authority, HttpClient, Node},
     wait::wait_until,
 };
 
@@ -19,10 +19,12 @@ async fn start_regions() -> (Authority, Node, Node) {
     let authority = Authority::create().await;
     let file = authority.certs_dir().join("pages.toml");
     fs::write(&file, "[http]\ncors_origins = [\"*\"]\n").expect("a file can be written");
-    let with_cors = |serve: ServeCommand| serve.with_flag("--config", &file);
-    let serve_eu = with_cors(authority.prepare_node("eu", &[]).await);
+    let serve_eu = authority.prepare_node("eu", &[]).await.with_flag("--config", &file);
     let eu = serve_eu.start().await;
-    let us = with_cors(authority.prepare_node("us", &[("eu", serve_eu.replication_address())]).await)
+    let us = authority
+        .prepare_node("us", &[("eu", serve_eu.replication_address())])
+        .await
+        .with_flag("--config", &file)
         .start()
         .await;
     us.wait_until_ready().await;

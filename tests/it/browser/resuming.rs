@@ -3,7 +3,7 @@
 use playmark::node::Clock;
 use serde_json::{Value, json};
 
-use super::{Network, TestPlayer, test_site::ProxyMode};
+use super::{Browser, Network, TestPlayer, test_site::ProxyMode};
 use crate::{
     harness::{claims, session_heartbeat},
     wait::{wait_for, wait_until},
@@ -86,19 +86,12 @@ async fn page_sends_its_position_when_hidden_and_reads_it_when_shown() {
     player.set_next_session_with_interval(&claims("film", Clock::wall()), 3_600_000);
     player.play(3_500).await;
     assert!(site.requests("/v1/heartbeats").is_empty());
-    let set_visibility = async |state: &str| {
-        let set_visibility = format!(
-            "void (Object.defineProperty(document, 'visibilityState', {{ value: '{state}', configurable: true }}), \
-             document.dispatchEvent(new Event('visibilitychange')))"
-        );
-        browser.evaluate(&set_visibility).await;
-    };
-    set_visibility("hidden").await;
+    set_visibility(browser, "hidden").await;
     player.wait_for_resume_point(|point| point["position_ms"].as_u64() >= Some(3_400)).await;
     browser.pause().await;
     player.wait_for_event("paused").await;
     play_on_other_device(&player).await;
-    set_visibility("visible").await;
+    set_visibility(browser, "visible").await;
     browser.wait_until("!video.seeking && video.currentTime === 90").await;
     assert_eq!(resume_causes(&player).await, json!(["shown"]));
 }
@@ -145,11 +138,10 @@ async fn state_and_row_are_stored_with_the_position() {
 
     browser.seek(60).await; // a position near the start is not listed
     player.wait_for_resume_point(|point| point["position_ms"].as_u64() >= Some(60_000)).await;
-    let continue_watching = async || node.get_profile_path("continue-watching").await["titles"].clone();
-    assert_eq!(continue_watching().await[0]["content"], "film");
+    assert_eq!(node.get_profile_path("continue-watching").await["titles"][0]["content"], "film");
     assert_eq!(browser.evaluate("playmark.attach(video, 'film', { row: false }) === session").await, true);
     browser.play_until(65_000).await;
-    wait_until(async || continue_watching().await == json!([])).await;
+    wait_until(async || node.get_profile_path("continue-watching").await["titles"] == json!([])).await;
 }
 
 #[tokio::test]
@@ -171,4 +163,12 @@ async fn next_title_is_offered_from_the_credits_on() {
         titles.iter().any(|title| title["content"] == "faust")
     })
     .await;
+}
+
+async fn set_visibility(browser: &Browser, state: &str) {
+    let script = format!(
+        "void (Object.defineProperty(document, 'visibilityState', {{ value: '{state}', configurable: true }}), \
+             document.dispatchEvent(new Event('visibilitychange')))"
+    );
+    browser.evaluate(&script).await;
 }

@@ -213,8 +213,10 @@ impl TestSite {
 
     /// Waits until the node has answered all delayed requests.
     pub(super) async fn wait_for_delayed_responses(&self) {
-        let delayed = || self.state.delayed.load(Ordering::SeqCst);
-        wait_until(async || self.state.late.load(Ordering::SeqCst) == delayed()).await;
+        wait_until(async || {
+            self.state.late.load(Ordering::SeqCst) == self.state.delayed.load(Ordering::SeqCst)
+        })
+        .await;
     }
 }
 

@@ -1,9 +1,9 @@
 //! Rejected, expired and outdated tokens.
 
 use playmark::{node::Clock, playback::Claims};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::{TestPlayer, test_site::ProxyMode};
+use super::{TestPlayer, TestSite, test_site::ProxyMode};
 use crate::{
     harness::{claims, title_path},
     wait::wait_for,
@@ -66,15 +66,8 @@ async fn late_response_does_not_replace_a_newer_token() {
     browser.evaluate("void playmark.send()").await;
     site.wait_for_delayed_request().await;
     browser.evaluate("void dispatchEvent(new Event('online'))").await;
-    let find_token = |is_single: bool| {
-        let requests = [site.requests("/v1/sync"), site.requests("/v1/heartbeats")].concat();
-        let mut answered = requests.iter().filter(|request| request.response.is_object());
-        let response = &answered.find(|request| request.body["position_ms"].is_u64() == is_single)?.response;
-        let results = response.get("results").or(response.get("heartbeats"))?;
-        results.as_array()?.last()?.get("token").cloned()
-    };
-    let newer = wait_for(async || find_token(true)).await;
-    let older = find_token(false).expect("the node has responded, but the page has not received it");
+    let newer = wait_for(async || find_token(site, true)).await;
+    let older = find_token(site, false).expect("the node has responded, but the page has not received it");
     site.set_mode(ProxyMode::Forward);
     player.wait_until_acknowledged().await;
     browser.play_until(2_000).await;
@@ -93,4 +86,13 @@ async fn page_stops_reporting_once_the_profile_is_closed() {
     let count = site.requests("/v1/sessions").len();
     browser.play_until(9_000).await;
     assert_eq!(site.requests("/v1/sessions").len(), count, "it must not try again with each sample");
+}
+
+/// Returns the token in the response to a single heartbeat, or to a batch.
+fn find_token(site: &TestSite, is_single: bool) -> Option<Value> {
+    let requests = [site.requests("/v1/sync"), site.requests("/v1/heartbeats")].concat();
+    let mut answered = requests.iter().filter(|request| request.response.is_object());
+    let response = &answered.find(|request| request.body["position_ms"].is_u64() == is_single)?.response;
+    let results = response.get("results").or(response.get("heartbeats"))?;
+    results.as_array()?.last()?.get("token").cloned()
 }

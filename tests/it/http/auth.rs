@@ -178,20 +178,21 @@ async fn write_scope_allows_commands_but_hides_the_resume_point() {
     let node = keys.start_node(home.path()).await;
     let [player, writer] = [player, writer].map(|key| node.with_bearer(&key));
     player.store_position("metropolis", 61_000).await;
-    let path = |resource| title_path(resource, "ada", "metropolis");
+    let resume_point = title_path("resume-points", "ada", "metropolis");
+    let title = title_path("titles", "ada", "metropolis");
     let body = json!({ "position_ms": 5_000 });
-    expect_problem(player.put(&path("resume-points"), &body).await, 403, "forbidden", "a player").await;
-    expect_problem(player.delete(&path("titles")).await, 403, "forbidden", "a player").await;
+    expect_problem(player.put(&resume_point, &body).await, 403, "forbidden", "a player").await;
+    expect_problem(player.delete(&title).await, 403, "forbidden", "a player").await;
     let other_path = title_path("resume-points", "eve", "metropolis");
     expect_problem(writer.put(&other_path, &body).await, 403, "forbidden", "another's").await;
 
-    let response = writer.put(&path("resume-points"), &body).await;
+    let response = writer.put(&resume_point, &body).await;
     assert_eq!(response.status(), StatusCode::NO_CONTENT);
     assert!(
         response.headers().contains_key("playmark-dot") && !response.headers().contains_key(header::ETAG)
     );
     assert_eq!(player.position("metropolis").await, Some(5_000));
-    let erased = writer.delete(&path("titles")).await;
+    let erased = writer.delete(&title).await;
     assert_eq!(erased.status(), StatusCode::ACCEPTED);
     let location = erased.headers()[header::LOCATION].to_str().expect("it is ASCII").to_owned();
     assert_eq!(writer.get(&location).await.status(), StatusCode::OK);
@@ -248,34 +249,20 @@ async fn key_file_is_reloaded_unless_it_is_invalid() {
     let node = keys.start_node(home.path()).await;
     let key = keys.add_key("admin", &["admin"], &[]).await;
     let admin = node.with_bearer(&key);
-    let wait_for_status = async |status: u16| {
-        wait_until(async || admin.get("/v1/admin/status").await.status() == status).await;
-    };
-    wait_for_status(200).await;
+    wait_for_status(&admin, 200).await;
     let good = fs::read_to_string(&keys.file).expect("it is there");
     fs::write(&keys.file, "[[key]]\nname = \"half\"").expect("a file can be written");
     node.wait_until_logged(&["keeping its last valid content"]).await;
     assert_eq!(admin.get("/v1/admin/status").await.status(), StatusCode::OK);
     fs::write(&keys.file, "").expect("a file can be written");
-    wait_for_status(401).await;
+    wait_for_status(&admin, 401).await;
     fs::write(&keys.file, good).expect("a file can be written");
-    wait_for_status(200).await;
+    wait_for_status(&admin, 200).await;
 }
 
 /// Operators and an alert compare these settings of all nodes.
 #[tokio::test]
 async fn credential_files_are_settings_that_nodes_compare() {
-    let settings_with = async |secret: u8| {
-        let home = TempDir::new().expect("a directory can be made");
-        let keys = KeyFile::empty(home.path());
-        let key = keys.add_key("admin", &["admin"], &[]).await;
-        let file = home.path().join("jwt.secret");
-        fs::write(&file, [secret; 32]).expect("a file can be written");
-        let serve = ServeCommand::new(home.path()).with_flag("--auth-keys-file", &keys.file);
-        let node = serve.with_flag("--auth-jwt-secret-file", &file).start().await;
-        let status = node.with_bearer(&key).get_json("/v1/admin/status").await;
-        status["settings"].clone()
-    };
     let (first, same, other) =
         (settings_with(b'a').await, settings_with(b'a').await, settings_with(b'b').await);
     assert_eq!(first["auth.jwt_secret_file"], same["auth.jwt_secret_file"]);
@@ -333,22 +320,15 @@ async fn log_contains_no_credentials() {
 #[tokio::test]
 async fn unauthenticated_node_accepts_only_local_and_allowed_hosts() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    let get = async |host: &str, path: &str| {
-        let mut line = RawConnection::connect(&node).await;
-        line.send(format!("GET {path} HTTP/1.1\r\n{host}Connection: close\r\n\r\n")).await;
-        let response = line.read_to_end().await;
-        let (status, body) = split_response(&response);
-        (status, body.to_owned())
-    };
     let path = "/v1/admin/status";
     for host in ["Host: localhost\r\n", "Host: 127.0.0.1:7080\r\n", "Host: [::1]:80\r\n"] {
-        assert_eq!(get(host, path).await.0, 200, "{host}");
+        assert_eq!(get_with_host(&node, host, path).await.0, 200, "{host}");
     }
     for host in ["Host: evil.example\r\n", "Host: 127.0.0.1.evil.example:7080\r\n", "Host: 192.0.2.1\r\n"] {
-        let (status, body) = get(host, path).await;
+        let (status, body) = get_with_host(&node, host, path).await;
         let body: Value = serde_json::from_str(&body).expect("it is JSON");
         assert_eq!((status, parse_problem(&body)), (403, (403, "forbidden")), "{host}");
-        assert_eq!(get(host, "/healthz").await.0, 200, "{host}");
+        assert_eq!(get_with_host(&node, host, "/healthz").await.0, 200, "{host}");
     }
     let (_home, node) = Node::start_with_config("http.allowed_hosts = ['tv.example']").await;
     let mut line = RawConnection::connect(&node).await;
@@ -397,4 +377,28 @@ async fn sync_needs_the_scope_of_each_part() {
             expect_problem(response, status, kind, field).await;
         }
     }
+}
+
+async fn wait_for_status(admin: &HttpClient, status: u16) {
+    wait_until(async || admin.get("/v1/admin/status").await.status() == status).await;
+}
+
+async fn settings_with(secret: u8) -> Value {
+    let home = TempDir::new().expect("a directory can be made");
+    let keys = KeyFile::empty(home.path());
+    let key = keys.add_key("admin", &["admin"], &[]).await;
+    let file = home.path().join("jwt.secret");
+    fs::write(&file, [secret; 32]).expect("a file can be written");
+    let serve = ServeCommand::new(home.path()).with_flag("--auth-keys-file", &keys.file);
+    let node = serve.with_flag("--auth-jwt-secret-file", &file).start().await;
+    let status = node.with_bearer(&key).get_json("/v1/admin/status").await;
+    status["settings"].clone()
+}
+
+async fn get_with_host(node: &Node, host: &str, path: &str) -> (u16, String) {
+    let mut line = RawConnection::connect(node).await;
+    line.send(format!("GET {path} HTTP/1.1\r\n{host}Connection: close\r\n\r\n")).await;
+    let response = line.read_to_end().await;
+    let (status, body) = split_response(&response);
+    (status, body.to_owned())
 }

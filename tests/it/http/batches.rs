@@ -57,16 +57,11 @@ async fn batch_rejects_invalid_heartbeats_and_stores_the_rest() {
 async fn batch_stores_the_last_heartbeat_of_a_session_and_its_completion() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let opened = node.open_session("metropolis").await;
-    let with_duration = |seq, position_ms, event| {
-        let mut heartbeat = session_heartbeat(&opened, seq, position_ms, event);
-        heartbeat["duration_ms"] = json!(100_000);
-        heartbeat
-    };
     let queue = [
-        with_duration(1, 98_000, "playing"),
-        with_duration(2, 100_000, "ended"),
-        with_duration(3, 91_000, "seeked"),
-        with_duration(4, 92_000, "playing"),
+        with_duration(&opened, 1, 98_000, "playing"),
+        with_duration(&opened, 2, 100_000, "ended"),
+        with_duration(&opened, 3, 91_000, "seeked"),
+        with_duration(&opened, 4, 92_000, "playing"),
     ];
     let body = json!(queue).to_string();
     let response = post_batch(&node, "application/json", body.clone()).await;
@@ -123,11 +118,18 @@ async fn repeated_batch_returns_the_same_dots() {
     let body = lines.collect::<Vec<_>>().join("\n");
     let first = post_batch(&node, "text/plain", body.clone()).await;
     let again = post_batch(&node, "text/plain", body).await;
-    let dots = |response: &Value| {
-        let dots = response["results"].as_array().expect("a list").iter().map(|item| item["dot"].clone());
-        dots.collect::<Vec<_>>()
-    };
     assert_eq!(dots(&first), dots(&again));
     assert!(again["results"].as_array().expect("a list").iter().all(|item| item["result"] == "acknowledged"));
     assert_eq!(node.resume_point("metropolis").await["dot"], dots(&again)[19]);
+}
+
+fn with_duration(opened: &Value, seq: u32, position_ms: u64, event: &str) -> Value {
+    let mut heartbeat = session_heartbeat(opened, seq, position_ms, event);
+    heartbeat["duration_ms"] = json!(100_000);
+    heartbeat
+}
+
+fn dots(response: &Value) -> Vec<Value> {
+    let dots = response["results"].as_array().expect("a list").iter().map(|item| item["dot"].clone());
+    dots.collect::<Vec<_>>()
 }

@@ -69,7 +69,6 @@ async fn session_body_must_be_a_single_json_object() {
 #[tokio::test]
 async fn every_body_format_is_accepted() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    let to_lines = |heartbeats: &[Value]| heartbeats.iter().map(Value::to_string).collect::<Vec<_>>();
     let formats: [(&str, BodyFormat); 8] = [
         (JSON, |heartbeats| format!("[{}]", heartbeats.join(","))),
         ("Application/JSON; charset=utf-8", |heartbeats| format!(" [ {} ] ", heartbeats.join(" , "))),
@@ -139,4 +138,8 @@ fn padded(body: &str, bytes: usize) -> Vec<u8> {
     let mut padded = body.as_bytes().to_vec();
     padded.resize(bytes, b' ');
     padded
+}
+
+fn to_lines(heartbeats: &[Value]) -> Vec<String> {
+    heartbeats.iter().map(Value::to_string).collect::<Vec<_>>()
 }

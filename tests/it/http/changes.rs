@@ -28,10 +28,11 @@ impl Page {
     }
 
     fn positions(&self) -> Vec<(&str, u64)> {
-        let position_ms = |line: &'_ Value| line["position_ms"].as_u64().unwrap_or_default();
         self.lines
             .iter()
-            .map(|line| (line["content"].as_str().expect("a title"), position_ms(line)))
+            .map(|line| {
+                (line["content"].as_str().expect("a title"), line["position_ms"].as_u64().unwrap_or_default())
+            })
             .collect()
     }
 }

@@ -3,7 +3,7 @@
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 
-use crate::harness::{Node, expect_invalid, expect_problem, session_heartbeat, title_path};
+use crate::harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat, title_path};
 
 const FILM: &str = "metropolis";
 
@@ -47,19 +47,19 @@ async fn title_can_be_marked_as_watched_without_being_played() {
 #[tokio::test]
 async fn completion_counts_once_and_a_later_command_overrides_it() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    let watched = async || {
-        let point = node.resume_point(FILM).await;
-        (point["watched"].as_bool(), point["plays"].as_u64())
-    };
     let opened = play_to_end(&node).await;
     node.store_heartbeat(&session_heartbeat(&opened, 1, 3_600_000, "ended")).await;
-    assert_eq!(watched().await, (Some(true), Some(1)));
+    assert_eq!(watched_and_plays(&node).await, (Some(true), Some(1)));
     send_command(&node, "watched", &json!({ "watched": false })).await;
-    assert_eq!(watched().await, (Some(false), Some(1)));
+    assert_eq!(watched_and_plays(&node).await, (Some(false), Some(1)));
     node.store_heartbeat(&session_heartbeat(&opened, 2, 3_600_000, "ended")).await;
-    assert_eq!(watched().await, (Some(false), Some(1)), "its session was open when the title was unmarked");
+    assert_eq!(
+        watched_and_plays(&node).await,
+        (Some(false), Some(1)),
+        "its session was open when the title was unmarked"
+    );
     play_to_end(&node).await;
-    assert_eq!(watched().await, (Some(true), Some(2)));
+    assert_eq!(watched_and_plays(&node).await, (Some(true), Some(2)));
 }
 
 #[tokio::test]
@@ -145,4 +145,9 @@ async fn invalid_command_is_rejected_and_writes_nothing() {
         expect_invalid(node.put(&long, &body).await, "content", command).await;
     }
     node.assert_no_writes("all of them").await;
+}
+
+async fn watched_and_plays(node: &HttpClient) -> (Option<bool>, Option<u64>) {
+    let point = node.resume_point(FILM).await;
+    (point["watched"].as_bool(), point["plays"].as_u64())
 }

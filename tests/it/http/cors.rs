@@ -1,6 +1,9 @@
 //! CORS: web pages of other origins.
 
-use reqwest::{Client, Method, Response, StatusCode, header};
+use reqwest::{
+    Client, Method, Response, StatusCode,
+    header::{self, HeaderMap},
+};
 use serde_json::Value;
 
 use crate::{
@@ -38,12 +41,11 @@ async fn allowed_origin_passes_preflight_and_reads_exposed_headers() {
     assert!(response.status().is_success());
     let headers = response.headers();
     assert_eq!(headers["access-control-allow-origin"], ALLOWED_ORIGIN);
-    let header_value = |name: &str| headers[name].to_str().expect("it is ASCII").to_ascii_lowercase();
     for method in ["get", "post", "put", "delete"] {
-        assert!(header_value("access-control-allow-methods").contains(method), "{method}");
+        assert!(lowercase(headers, "access-control-allow-methods").contains(method), "{method}");
     }
     for name in ["authorization", "content-type", "if-none-match", "last-event-id"] {
-        assert!(header_value("access-control-allow-headers").contains(name), "{name}");
+        assert!(lowercase(headers, "access-control-allow-headers").contains(name), "{name}");
     }
     assert!(headers.contains_key(header::ACCESS_CONTROL_MAX_AGE));
 
@@ -103,4 +105,8 @@ async fn wildcard_allows_every_origin() {
         assert_eq!(response.status(), StatusCode::OK, "{origin}");
         assert_eq!(response.headers()["access-control-allow-origin"], "*", "{origin}");
     }
+}
+
+fn lowercase(headers: &HeaderMap, name: &str) -> String {
+    headers[name].to_str().expect("it is ASCII").to_ascii_lowercase()
 }

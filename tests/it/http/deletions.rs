@@ -16,9 +16,6 @@ async fn open_episode(node: &HttpClient, content: &str) -> Value {
 }
 
 async fn import(node: &HttpClient, rows: &[(&str, u64)]) -> Value {
-    let row = |(content, time_ms): &(&str, u64)| {
-        json!({"profile": "ada", "content": content, "time_ms": time_ms, "position_ms": 610_000}).to_string()
-    };
     let rows: Vec<_> = rows.iter().map(row).collect();
     let response = node.post("/v1/import", "application/x-ndjson", rows.join("\n")).await;
     response.json().await.expect("it is JSON")
@@ -92,4 +89,8 @@ async fn span_without_limits_or_with_its_end_first_is_invalid() {
         let refused = node.delete(&format!("/v1/profiles/ada/history{query}")).await;
         expect_invalid(refused, field, query).await;
     }
+}
+
+fn row((content, time_ms): &(&str, u64)) -> String {
+    json!({"profile": "ada", "content": content, "time_ms": time_ms, "position_ms": 610_000}).to_string()
 }

@@ -109,12 +109,8 @@ async fn export_contains_completions_and_deletions_of_a_part() {
     node.delete("/v1/profiles/ada/history?to_ms=1000").await;
     let export = exported(&node).await;
     let [profile, metropolis, _] = &export[..] else { panic!("{export:?}") };
-    let find = |line: &Value, slot: &str| {
-        let registers = line["registers"].as_array().expect("a list");
-        registers.iter().find(|register| register["slot"] == slot).cloned().expect(slot)
-    };
-    assert_eq!(find(metropolis, "completed")["certain"], true);
-    let deletion = find(profile, "tombstone");
+    assert_eq!(find_register(metropolis, "completed")["certain"], true);
+    let deletion = find_register(profile, "tombstone");
     assert_eq!((&deletion["from_ms"], &deletion["to_ms"]), (&json!(0), &json!(1_000)));
 }
 
@@ -138,9 +134,7 @@ const TITLE_BYTES: usize = 4 * 1_024;
 async fn large_export_is_sent_in_bounded_chunks() {
     let (_home, node) = Node::start_in_temp_dir().await;
     for first in (0..TITLES).step_by(100) {
-        let title =
-            |number: usize| anonymous_heartbeat(&format!("film/{number:04}"), 5_000, "playing").to_string();
-        let body: Vec<_> = (first..first + 100).map(title).collect();
+        let body: Vec<_> = (first..first + 100).map(film_heartbeat).collect();
         let response = node.post("/v1/heartbeats", "application/x-ndjson", body.join("\n")).await;
         assert!(response.status().is_success());
     }
@@ -162,4 +156,13 @@ async fn large_export_is_sent_in_bounded_chunks() {
     for (number, title) in export[1..=TITLES].iter().enumerate() {
         assert_eq!(title["content"], format!("film/{number:04}"));
     }
+}
+
+fn find_register(line: &Value, slot: &str) -> Value {
+    let registers = line["registers"].as_array().expect("a list");
+    registers.iter().find(|register| register["slot"] == slot).cloned().expect(slot)
+}
+
+fn film_heartbeat(number: usize) -> String {
+    anonymous_heartbeat(&format!("film/{number:04}"), 5_000, "playing").to_string()
 }

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Stdio};
 
-use reqwest::StatusCode;
+use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;
@@ -123,14 +123,7 @@ async fn export_can_be_imported_under_another_profile() {
 async fn import_stops_at_an_export_that_was_cut() {
     let (home, node) = Node::start_in_temp_dir().await;
     let end = r#"{"end":true,"titles":1}"#;
-    let export = |profile: &str| {
-        format!(
-            "{{\"profile\":\"{profile}\",\"registers\":[]}}\n{}\n",
-            json!({"content": format!("film of {profile}"), "registers": [], "resume_point":
-                {"position_ms": 5_000, "stamp": {"time_ms": TIME_MS}}})
-        )
-    };
-    let (ada, bob) = (export("ada"), export("bob") + end);
+    let (ada, bob) = (export_without_end("ada"), export_without_end("bob") + end);
     for (cut, why) in [(&ada[..], "between lines"), (&ada[..ada.len() - 9], "within a line")] {
         let file = write(&home, "all.jsonl", &format!("{cut}{bob}"));
         let output = node.run_command(&["import", &file]).await.expect_failure(1);
@@ -145,8 +138,7 @@ async fn import_stops_at_an_export_that_was_cut() {
 async fn interrupted_import_continues() {
     const ROWS: usize = 8_000;
     let (home, node) = Node::start_in_temp_dir().await;
-    let row = |number: usize| format!("viewer-{},film-{number},95,1400000000\n", number / 100);
-    let table: String = (0..ROWS).map(row).collect();
+    let table: String = (0..ROWS).map(csv_row).collect();
     let file = write(&home, "old.csv", &("profile,content,position_s,time\n".to_owned() + &table));
     let mut command = Command::new(env!("CARGO_BIN_EXE_playmark"));
     command.args(["import", &file, "--http", &node.address.to_string()]);
@@ -170,15 +162,11 @@ async fn each_row_of_a_request_is_checked_alone() {
     let [writer, player] =
         [keys.add_key("migration", &["write"], &["ada"]).await, keys.add_key("tv", &["play"], &["*"]).await];
     let node = keys.start_node(home.path()).await;
-    let row = |profile: &str, time_ms: u64| {
-        json!({"profile": profile, "content": "metropolis", "time_ms": time_ms, "position_ms": 5}).to_string()
-    };
     let year_2100_ms = 4_102_444_800_000;
-    let body = [row("ada", TIME_MS), row("eve", TIME_MS), String::new(), row("ada", year_2100_ms)].join("\n");
-    let post = async |key: &str, media_type: &str, body: &str| {
-        node.with_bearer(key).post("/v1/import", media_type, body.to_owned()).await
-    };
-    let response = post(&writer, "application/x-ndjson", &body).await;
+    let body =
+        [json_row("ada", TIME_MS), json_row("eve", TIME_MS), String::new(), json_row("ada", year_2100_ms)]
+            .join("\n");
+    let response = post_import(&node, &writer, "application/x-ndjson", &body).await;
     assert_eq!(response.status(), StatusCode::OK);
     let result: Value = response.json().await.expect("it is JSON");
     assert_eq!((&result["stored"], &result["unchanged"]), (&json!(1), &json!(0)));
@@ -186,10 +174,23 @@ async fn each_row_of_a_request_is_checked_alone() {
     assert_eq!((&other["line"], &other["problem"]["type"]), (&json!(2), &json!("/problems/forbidden")));
     assert_eq!((&future["line"], &future["problem"]["field"]), (&json!(4), &json!("time_ms")));
 
-    expect_problem(post(&player, "application/x-ndjson", &body).await, 403, "forbidden", "play").await;
-    expect_problem(post(&writer, "application/json", &body).await, 422, "invalid", "JSON").await;
+    expect_problem(
+        post_import(&node, &player, "application/x-ndjson", &body).await,
+        403,
+        "forbidden",
+        "play",
+    )
+    .await;
+    expect_problem(post_import(&node, &writer, "application/json", &body).await, 422, "invalid", "JSON")
+        .await;
     let many = "{}\n".repeat(playmark::api::IMPORT_ROWS_MAX + 1);
-    expect_problem(post(&writer, "application/x-ndjson", &many).await, 413, "too-large", "many").await;
+    expect_problem(
+        post_import(&node, &writer, "application/x-ndjson", &many).await,
+        413,
+        "too-large",
+        "many",
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -243,4 +244,24 @@ async fn compare_names_viewers_that_resume_at_another_place() {
     let expected = "ada / metropolis: 0:41:07 in the file, 1:23:20 in Playmark, which is newer\n";
     assert_eq!(differences, expected);
     assert!(summary.contains("1 of 1 viewers") && summary.contains(": 1 titles differ"), "{summary}");
+}
+
+fn export_without_end(profile: &str) -> String {
+    format!(
+        "{{\"profile\":\"{profile}\",\"registers\":[]}}\n{}\n",
+        json!({"content": format!("film of {profile}"), "registers": [], "resume_point":
+                {"position_ms": 5_000, "stamp": {"time_ms": TIME_MS}}})
+    )
+}
+
+fn csv_row(number: usize) -> String {
+    format!("viewer-{},film-{number},95,1400000000\n", number / 100)
+}
+
+fn json_row(profile: &str, time_ms: u64) -> String {
+    json!({"profile": profile, "content": "metropolis", "time_ms": time_ms, "position_ms": 5}).to_string()
+}
+
+async fn post_import(node: &HttpClient, key: &str, media_type: &str, body: &str) -> Response {
+    node.with_bearer(key).post("/v1/import", media_type, body.to_owned()).await
 }

@@ -61,12 +61,7 @@ async fn request_limit_applies_to_each_subject() {
     let lines = "[limits]\nsubject_requests_per_s = 1\n";
     let serve = ServeCommand::with_config(home.path(), lines);
     let node = serve.with_flag("--auth-jwt-secret-file", issuer.secret_file(home.path())).start().await;
-    let client_of = |subject: &str| {
-        let mut claims = ada_claims();
-        claims["sub"] = json!(subject);
-        node.with_bearer(&issuer.sign("HS256", "", &claims))
-    };
-    let (one, other) = (client_of("one"), client_of("other"));
+    let (one, other) = (client_of(&node, &issuer, "one"), client_of(&node, &issuer, "other"));
     let opened = open(&one, "ada", "metropolis").await.json().await.expect("it is JSON");
     let mut refused = None;
     for _ in 0..100 {
@@ -120,4 +115,10 @@ async fn heartbeats_of_a_batch_share_the_title_quota() {
     assert_eq!(many.status(), 200);
     node.store_position("greed", 5_000).await;
     assert!(node.history_titles().await.len() <= 2);
+}
+
+fn client_of(node: &HttpClient, issuer: &Issuer, subject: &str) -> HttpClient {
+    let mut claims = ada_claims();
+    claims["sub"] = json!(subject);
+    node.with_bearer(&issuer.sign("HS256", "", &claims))
 }

@@ -61,7 +61,6 @@ async fn pagination_is_stable_while_titles_are_played() {
     assert_eq!(contents(&first), ["film/7", "film/6", "film/5"]);
     play(&node, "film/6", None, 600_000).await;
     play(&node, "film/8", None, 500_000).await;
-    let cursor = |page: &Value| page["cursor"].as_str().expect("more follow").to_owned();
     let second = node.get_profile_path(&format!("continue-watching?limit=3&cursor={}", cursor(&first))).await;
     assert_eq!(contents(&second), ["film/4", "film/3", "film/2"]);
     let third = node.get_profile_path(&format!("continue-watching?limit=3&cursor={}", cursor(&second))).await;
@@ -131,9 +130,7 @@ async fn invalid_list_parameters_are_named() {
 #[tokio::test]
 async fn every_end_of_a_title_is_listed_with_its_date() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    let march = |day: u64| 1_772_323_200_000 + day * 86_400_000;
-    let row = |day| json!({"profile": "ada", "content": "cartoon", "series": "mice", "time_ms": march(day), "position_ms": 600_000, "watched": true});
-    let rows: Vec<_> = (0..12).map(|day| row(day).to_string()).collect();
+    let rows: Vec<_> = (0..12).map(|day| watched_cartoon(day).to_string()).collect();
     node.post("/v1/import", "application/x-ndjson", rows.join("\n")).await;
     play(&node, "film", None, 990_000).await;
     let first = node.get_profile_path("watched?limit=7").await;
@@ -146,4 +143,16 @@ async fn every_end_of_a_title_is_listed_with_its_date() {
     let week = node.get_profile_path(&format!("watched?from_ms={}&to_ms={}", march(2), march(4))).await;
     assert_eq!(contents(&week), ["cartoon"; 3]);
     assert_eq!(week["titles"][0]["series"], "mice");
+}
+
+fn cursor(page: &Value) -> String {
+    page["cursor"].as_str().expect("more follow").to_owned()
+}
+
+fn march(day: u64) -> u64 {
+    1_772_323_200_000 + day * 86_400_000
+}
+
+fn watched_cartoon(day: u64) -> Value {
+    json!({"profile": "ada", "content": "cartoon", "series": "mice", "time_ms": march(day), "position_ms": 600_000, "watched": true})
 }

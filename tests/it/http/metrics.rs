@@ -45,6 +45,9 @@ async fn metrics_are_in_the_prometheus_text_format() {
     let busy = text.lines().find_map(|line| line.strip_prefix("playmark_driver_busy_seconds_total "));
     assert!(busy.expect("there is one").contains('.'), "it counts fractions of a second: {busy:?}");
     let prefixes = ["#", "playmark_", "process_"];
-    let is_expected = |line: &str| line.is_empty() || prefixes.iter().any(|prefix| line.starts_with(prefix));
-    assert!(text.lines().all(is_expected), "{text}");
+    assert!(
+        text.lines()
+            .all(|line: &str| line.is_empty() || prefixes.iter().any(|prefix| line.starts_with(prefix))),
+        "{text}"
+    );
 }

@@ -6,7 +6,7 @@
 use reqwest::{Response, StatusCode};
 use serde_json::{Map, Value, json};
 
-use crate::harness::{Node, expect_problem, playmark};
+use crate::harness::{HttpClient, Node, expect_problem, playmark};
 
 #[tokio::test]
 async fn node_serves_the_openapi_document_that_the_command_prints() {
@@ -47,9 +47,6 @@ async fn request_bodies_are_validated_as_documented() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let document = document(&node).await;
     // An import has no other type than JSON lines. `import.rs` tests it.
-    let has_json_body = |operation: &Operation<'_>| {
-        operation.definition["requestBody"]["content"]["application/json"].is_object()
-    };
     let with_body = operations(&document).into_iter().filter(has_json_body);
     let mut tried = 0;
     for operation in with_body {
@@ -90,20 +87,14 @@ async fn sync_items_are_validated_as_documented() {
             example.insert("elapsed_ms".into(), json!(5));
             example.insert("sent_elapsed_ms".into(), json!(5));
         }
-        let send = async |item: &Value| {
-            let body = json!({"profile": "ada", part: [item]});
-            let response = node.post_json("/v1/sync", &body).await;
-            assert_eq!(response.status(), StatusCode::OK, "{body}");
-            response.json::<Value>().await.expect("it is JSON")[part][0].clone()
-        };
-        let accepted = send(&Value::Object(example.clone())).await;
+        let accepted = sync_item(&node, part, &Value::Object(example.clone())).await;
         assert_eq!(accepted["problem"], Value::Null, "{accepted}");
         for (field, wrong) in invalid_values(&document, schema, &example) {
             let mut item = example.clone();
             if ["dismissed", "position"].contains(&field.as_str()) {
                 item.remove("watched");
             }
-            let refused = send(&with_field(&item, &field, wrong.clone())).await;
+            let refused = sync_item(&node, part, &with_field(&item, &field, wrong.clone())).await;
             assert_eq!(refused["problem"]["field"], json!(field), "{part} {field} {wrong:?}: {refused}");
         }
     }
@@ -195,4 +186,15 @@ fn resolve<'a>(document: &'a Value, schema: &'a Value) -> &'a Value {
 
 async fn document(node: &Node) -> Value {
     node.get_json("/openapi.json").await
+}
+
+fn has_json_body(operation: &Operation<'_>) -> bool {
+    operation.definition["requestBody"]["content"]["application/json"].is_object()
+}
+
+async fn sync_item(node: &HttpClient, part: &str, item: &Value) -> Value {
+    let body = json!({"profile": "ada", part: [item]});
+    let response = node.post_json("/v1/sync", &body).await;
+    assert_eq!(response.status(), StatusCode::OK, "{body}");
+    response.json::<Value>().await.expect("it is JSON")[part][0].clone()
 }

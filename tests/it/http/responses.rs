@@ -3,7 +3,7 @@
 use reqwest::{StatusCode, header};
 use serde_json::{Value, json};
 
-use crate::harness::{Node, resume_point_path, session_heartbeat};
+use crate::harness::{HttpClient, Node, resume_point_path, session_heartbeat};
 
 const RESUME_POINT: &str = "/v1/profiles/ada/resume-points/metropolis";
 
@@ -99,17 +99,15 @@ async fn acknowledgement_has_its_durability_and_the_heartbeat_interval() {
 async fn read_waits_for_the_requested_write_or_is_marked_as_stale() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let dot = node.store_position("metropolis", 61_000).await;
-    let read_after = async |content: &str, dot: &str| {
-        let response = node.get(&format!("{}?after={dot}", resume_point_path("ada", content))).await;
-        (response.status().as_u16(), response.json::<Value>().await.expect("it is JSON"))
-    };
-    let (status, point) = read_after("metropolis", &dot).await;
+    let (status, point) = read_after(&node, "metropolis", &dot).await;
     assert_eq!((status, &point["stale"]), (200, &Value::Null), "{point}");
     assert_eq!(point["dot"], dot);
 
     let unknown_dot = format!("{}:1", "5".repeat(32));
-    let (played, unplayed) =
-        tokio::join!(read_after("metropolis", &unknown_dot), read_after("nosferatu", &unknown_dot));
+    let (played, unplayed) = tokio::join!(
+        read_after(&node, "metropolis", &unknown_dot),
+        read_after(&node, "nosferatu", &unknown_dot)
+    );
     assert_eq!((played.0, &played.1["stale"], &played.1["dot"]), (200, &json!(true), &json!(dot)));
     assert_eq!(
         (unplayed.0, &unplayed.1["stale"], &unplayed.1["position_ms"]),
@@ -136,4 +134,9 @@ async fn new_session_resumes_where_the_last_one_stopped() {
     let point = node.resume_point("metropolis").await;
     assert_eq!(point["position_ms"], 500_000, "the later activity wins, backwards too");
     assert_eq!(point["alternatives"][0]["session"], first["session"]);
+}
+
+async fn read_after(node: &HttpClient, content: &str, dot: &str) -> (u16, Value) {
+    let response = node.get(&format!("{}?after={dot}", resume_point_path("ada", content))).await;
+    (response.status().as_u16(), response.json::<Value>().await.expect("it is JSON"))
 }

@@ -1,6 +1,6 @@
 //! Serving the JavaScript module and its types.
 
-use reqwest::StatusCode;
+use reqwest::{Response, StatusCode};
 
 use crate::harness::Node;
 
@@ -13,10 +13,9 @@ async fn sdk_files_are_served_with_etags() {
     ] {
         let response = node.get(path).await;
         assert_eq!(response.status(), StatusCode::OK, "{path}");
-        let header = |name| response.headers()[name].to_str().expect("it is ASCII").to_owned();
-        assert!(header("content-type").starts_with(kind), "{path}");
-        assert_eq!(header("cache-control"), "no-cache", "{path}");
-        let tag = header("etag");
+        assert!(header_text(&response, "content-type").starts_with(kind), "{path}");
+        assert_eq!(header_text(&response, "cache-control"), "no-cache", "{path}");
+        let tag = header_text(&response, "etag");
         assert!(response.text().await.expect("it is text").contains(word), "{path}");
         let again = node.get_with_header(path, "if-none-match", &tag).await;
         assert_eq!(again.status(), StatusCode::NOT_MODIFIED, "{path}");
@@ -30,9 +29,11 @@ async fn sdk_files_are_served_with_etags() {
 async fn browsers_can_keep_the_compressed_module() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let response = node.get_with_header("/sdk/playmark.js", "accept-encoding", "gzip, br").await;
-    let header = |name| response.headers()[name].to_str().expect("it is ASCII").to_owned();
-    assert_eq!((header("content-encoding"), header("vary")), ("gzip".into(), "accept-encoding".into()));
-    let versioned = header("content-location");
+    assert_eq!(
+        (header_text(&response, "content-encoding"), header_text(&response, "vary")),
+        ("gzip".into(), "accept-encoding".into())
+    );
+    let versioned = header_text(&response, "content-location");
     assert!(response.bytes().await.expect("it is read").len() < 10_000);
 
     let kept = node.get(&versioned).await;
@@ -42,4 +43,8 @@ async fn browsers_can_keep_the_compressed_module() {
     let old = node.get("/sdk/0123456789abcdef/playmark.js").await;
     assert_eq!(old.status(), StatusCode::OK);
     assert_eq!(old.headers()["cache-control"], "no-cache");
+}
+
+fn header_text(response: &Response, name: &str) -> String {
+    response.headers()[name].to_str().expect("it is ASCII").to_owned()
 }

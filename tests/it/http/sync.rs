@@ -73,18 +73,12 @@ async fn upload(node: &HttpClient, position_ms: u64) -> Value {
 async fn session_has_the_time_at_which_it_began() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let mut request = offline_hour();
-    let anchor_before_now = async |request: &Value| {
-        let response = sync(&node, request.clone()).await;
-        assert_eq!(response["sessions"][0]["session"], PHONE);
-        response["now_ms"].as_u64().expect("a time")
-            - response["sessions"][0]["anchor_ms"].as_u64().expect("a time")
-    };
-    assert_eq!(anchor_before_now(&request).await, 4 * HOUR_MS);
+    assert_eq!(anchor_before_now(&node, &request).await, 4 * HOUR_MS);
     // Without a clock, it counts as if it had begun when the device was last online.
     let session = request["sessions"][0].as_object_mut().expect("an object");
     session.remove("started_ago_ms");
     session.insert("last_server_time_ms".into(), json!(now_ms() - 5 * HOUR_MS));
-    let before_ms = anchor_before_now(&request).await;
+    let before_ms = anchor_before_now(&node, &request).await;
     assert!((5 * HOUR_MS..5 * HOUR_MS + 60_000).contains(&before_ms), "{before_ms}");
     node.assert_no_writes("deriving").await;
 }
@@ -190,17 +184,13 @@ async fn sync_repeated_at_another_node_has_the_same_result() {
 async fn offline_command_loses_to_a_later_command() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let token = upload(&node, 610_000).await;
-    let send_watched = |watched: bool| {
-        let command = json!({"token": token, "seq": 2, "elapsed_ms": HOUR_MS, "watched": watched});
-        sync(&node, json!({ "commands": [command] }))
-    };
-    assert_eq!(send_watched(true).await["commands"][0]["result"], "stored");
+    assert_eq!(send_watched(&node, &token, true).await["commands"][0]["result"], "stored");
     assert_eq!(node.resume_point(FILM).await["watched"], true);
     let path = title_path("watched", "ada", FILM);
     let response = node.put(&path, &json!({"watched": false})).await;
     assert_eq!(response.status(), StatusCode::NO_CONTENT);
     assert_eq!(
-        send_watched(true).await["commands"][0]["result"],
+        send_watched(&node, &token, true).await["commands"][0]["result"],
         "acknowledged",
         "a later command is current"
     );
@@ -229,16 +219,10 @@ async fn invalid_item_does_not_affect_other_items() {
     let mut others = claims(FILM, Clock::wall());
     others.title.profile = "eve".to_owned().try_into().expect("an id");
     let others = signer.sign(&others);
-    let session = |content: &str, elapsed_ms: u64| json!({"content": content, "session": PHONE, "elapsed_ms": elapsed_ms});
-    let command = |token: &Value| json!({"token": token, "seq": 2, "elapsed_ms": 2, "watched": true});
-    let with_field = |mut item: Value, field: &str, value: Value| {
-        item[field] = value;
-        item
-    };
     let response = sync(
         &node,
         json!({
-            "sessions": [session("", 0), session("nosferatu", 0), session("x", HOUR_MS), 7],
+            "sessions": [phone_session("", 0), phone_session("nosferatu", 0), phone_session("x", HOUR_MS), 7],
             "heartbeats": [
                 anonymous_heartbeat("nosferatu", 1_000, "playing"),
                 with_field(good.clone(), "elapsed_ms", json!(null)),
@@ -247,17 +231,17 @@ async fn invalid_item_does_not_affect_other_items() {
                 good,
             ],
             "commands": [
-                command(&json!("pm1.AAAA")),
-                command(&json!(others)),
-                with_field(command(&opened["token"]), "dismissed", json!(true)),
-                with_field(command(&opened["token"]), "watched", json!("yes")),
-                with_field(command(&opened["token"]), "content", json!("nosferatu")),
-                with_field(command(&opened["token"]), "token", json!(null)),
+                watched_command(&json!("pm1.AAAA")),
+                watched_command(&json!(others)),
+                with_field(watched_command(&opened["token"]), "dismissed", json!(true)),
+                with_field(watched_command(&opened["token"]), "watched", json!("yes")),
+                with_field(watched_command(&opened["token"]), "content", json!("nosferatu")),
+                with_field(watched_command(&opened["token"]), "token", json!(null)),
                 {"token": opened["token"], "seq": 2, "elapsed_ms": 2, "position": {}},
                 {"token": opened["token"], "seq": 2, "elapsed_ms": 2, "position": 7},
                 {"token": opened["token"], "seq": 2, "elapsed_ms": 2, "dismissed": false},
                 7,
-                command(&opened["token"]),
+                watched_command(&opened["token"]),
             ],
         }),
     )
@@ -395,4 +379,29 @@ async fn expired_cursor_returns_a_change_of_the_whole_profile() {
         contents(&next).iter().all(|content| *content == FILM),
         "the new cursor continues from there: {next}"
     );
+}
+
+async fn anchor_before_now(node: &HttpClient, request: &Value) -> u64 {
+    let response = sync(node, request.clone()).await;
+    assert_eq!(response["sessions"][0]["session"], PHONE);
+    response["now_ms"].as_u64().expect("a time")
+        - response["sessions"][0]["anchor_ms"].as_u64().expect("a time")
+}
+
+async fn send_watched(node: &HttpClient, token: &Value, watched: bool) -> Value {
+    let command = json!({"token": token, "seq": 2, "elapsed_ms": HOUR_MS, "watched": watched});
+    sync(node, json!({ "commands": [command] })).await
+}
+
+fn phone_session(content: &str, elapsed_ms: u64) -> Value {
+    json!({"content": content, "session": PHONE, "elapsed_ms": elapsed_ms})
+}
+
+fn watched_command(token: &Value) -> Value {
+    json!({"token": token, "seq": 2, "elapsed_ms": 2, "watched": true})
+}
+
+fn with_field(mut item: Value, field: &str, value: Value) -> Value {
+    item[field] = value;
+    item
 }

@@ -3,7 +3,11 @@
 use std::{fs, net::SocketAddr, path::Path, process::Stdio, sync::Arc};
 
 use http_body_util::{BodyExt, Full};
-use hyper::{Request, body::Bytes, client::conn::http2};
+use hyper::{
+    Request,
+    body::{Bytes, Incoming},
+    client::conn::http2,
+};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls_pki_types::ServerName;
 use tempfile::TempDir;
@@ -94,15 +98,9 @@ async fn http2_multiplexes_heartbeats_and_events() {
         .await
         .expect("both speak it");
     tokio::spawn(connection);
-    let send = async |method: &str, path: &str, body: String| {
-        let uri = format!("https://localhost{path}");
-        let request = Request::builder().method(method).uri(uri).header("content-type", "application/json");
-        let request = request.body(Full::<Bytes>::from(body)).expect("it is one");
-        with_timeout(page.clone().send_request(request)).await.expect("it answers")
-    };
-    let mut events = send("GET", "/v1/profiles/ada/events", String::new()).await.into_body();
+    let mut events = send(&page, "GET", "/v1/profiles/ada/events", String::new()).await.into_body();
     let heartbeat = anonymous_heartbeat("metropolis", 61_000, "playing").to_string();
-    assert_eq!(send("POST", "/v1/heartbeats", heartbeat).await.status(), 204);
+    assert_eq!(send(&page, "POST", "/v1/heartbeats", heartbeat).await.status(), 204);
     let mut received = String::new();
     while !received.contains("61000") {
         let frame = with_timeout(events.frame()).await.expect("it goes on").expect("it is whole");
@@ -190,4 +188,16 @@ async fn operators_reach_a_node_whose_certificate_has_another_name() {
     let address = line.strip_prefix("admin listens on ").expect("this one comes first");
     let output = playmark(["status", "--http", address]).await;
     assert!(output.expect_success().contains("node.local.local"));
+}
+
+async fn send(
+    page: &http2::SendRequest<Full<Bytes>>,
+    method: &str,
+    path: &str,
+    body: String,
+) -> hyper::Response<Incoming> {
+    let uri = format!("https://localhost{path}");
+    let request = Request::builder().method(method).uri(uri).header("content-type", "application/json");
+    let request = request.body(Full::<Bytes>::from(body)).expect("it is one");
+    with_timeout(page.clone().send_request(request)).await.expect("it answers")
 }

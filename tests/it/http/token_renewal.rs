@@ -97,11 +97,6 @@ async fn player_with_a_fast_clock_is_rejected_and_gets_a_renewed_token() {
 fn renewed_results(response: &Value) -> Vec<bool> {
     assert_eq!(response.as_object().map(Map::len), Some(1), "only results: {response}");
     let results = response["results"].as_array().expect("a list").iter();
-    let is_renewed = |result: &Value| {
-        assert!(result["problem"].get("token").is_none(), "{result}");
-        assert_eq!(result["token"].is_string(), result["anchor_ms"].is_u64(), "{result}");
-        result["token"].is_string()
-    };
     results.map(is_renewed).collect()
 }
 
@@ -169,4 +164,10 @@ async fn superseded_heartbeat_returns_the_resume_point_but_no_token() {
         );
         assert!(reply.get("token").is_none() && reply.get("anchor_ms").is_none(), "{reply}");
     }
+}
+
+fn is_renewed(result: &Value) -> bool {
+    assert!(result["problem"].get("token").is_none(), "{result}");
+    assert_eq!(result["token"].is_string(), result["anchor_ms"].is_u64(), "{result}");
+    result["token"].is_string()
 }

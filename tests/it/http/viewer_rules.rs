@@ -3,7 +3,7 @@
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
-use crate::harness::{Node, title_path};
+use crate::harness::{HttpClient, Node, title_path};
 
 fn report(members: &Value) -> Value {
     let mut report = json!({"profile": "ada", "content": "metropolis"});
@@ -42,9 +42,6 @@ async fn both_spellings_of_an_accented_letter_are_one_title() {
 #[tokio::test]
 async fn recording_that_grows_is_not_completed() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    let at = |position_ms, duration_ms| {
-        report(&json!({"position_ms": position_ms, "duration_ms": duration_ms, "played_ms": 600_000}))
-    };
     node.post_heartbeat(&at(1_740_000, 1_800_000)).await;
     let point = node.resume_point("metropolis").await;
     assert_eq!((&point["completed"], &point["resume_position_ms"]), (&json!(true), &json!(1_740_000)));
@@ -69,15 +66,9 @@ async fn live_stream_never_ends() {
 async fn state_is_returned_with_the_position() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let state = "subtitles=de;".repeat(60);
-    let send = async |position_ms: u64, event: &str, state: Option<&str>| {
-        let members = json!({
-            "position_ms": position_ms, "event": event, "played_ms": 600_000, "state": state,
-        });
-        assert_eq!(node.post_heartbeat(&report(&members)).await.status(), StatusCode::NO_CONTENT);
-    };
-    send(1_200_000, "paused", Some(&state)).await;
-    send(1_210_000, "playing", None).await;
-    send(10_800_000, "playing", None).await;
+    send_state(&node, 1_200_000, "paused", Some(&state)).await;
+    send_state(&node, 1_210_000, "playing", None).await;
+    send_state(&node, 10_800_000, "playing", None).await;
     let point = node.resume_point("metropolis").await;
     let members = ["position_ms", "state", "state_position_ms"];
     let expected = [json!(10_800_000), json!(state), json!(1_200_000)];
@@ -87,14 +78,10 @@ async fn state_is_returned_with_the_position() {
 #[tokio::test]
 async fn client_keeps_a_title_out_of_continue_watching() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    let listed = async || {
-        let row = node.get_profile_path("continue-watching").await;
-        row["titles"].as_array().expect("a list").len()
-    };
     node.post_heartbeat(&report(&json!({"position_ms": 1_200_000, "row": false}))).await;
-    assert_eq!(listed().await, 0);
+    assert_eq!(count_listed(&node).await, 0);
     node.post_heartbeat(&report(&json!({"position_ms": 1_300_000, "row": true}))).await;
-    assert_eq!(listed().await, 1);
+    assert_eq!(count_listed(&node).await, 1);
 }
 
 #[tokio::test]
@@ -128,14 +115,29 @@ async fn next_episode_follows_in_continue_watching() {
 #[tokio::test]
 async fn next_episode_follows_one_that_was_marked_as_watched() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    let mark = async |content, body| node.put(&title_path("watched", "ada", content), &body).await;
-    mark("e3", json!({ "watched": true, "next": "e4" })).await;
+    node.put(&title_path("watched", "ada", "e3"), &json!({ "watched": true, "next": "e4" })).await;
     let row = node.get_profile_path("continue-watching").await;
     assert_eq!(
         (&row["titles"][0]["content"], &row["titles"][0]["follows"]),
         (&json!("e4"), &json!("e3")),
         "{row}"
     );
-    mark("e4", json!({ "watched": true })).await;
+    node.put(&title_path("watched", "ada", "e4"), &json!({ "watched": true })).await;
     assert_eq!(node.get_profile_path("continue-watching").await["titles"], json!([]));
+}
+
+fn at(position_ms: u64, duration_ms: u64) -> Value {
+    report(&json!({"position_ms": position_ms, "duration_ms": duration_ms, "played_ms": 600_000}))
+}
+
+async fn send_state(node: &HttpClient, position_ms: u64, event: &str, state: Option<&str>) {
+    let members = json!({
+        "position_ms": position_ms, "event": event, "played_ms": 600_000, "state": state,
+    });
+    assert_eq!(node.post_heartbeat(&report(&members)).await.status(), StatusCode::NO_CONTENT);
+}
+
+async fn count_listed(node: &HttpClient) -> usize {
+    let row = node.get_profile_path("continue-watching").await;
+    row["titles"].as_array().expect("a list").len()
 }

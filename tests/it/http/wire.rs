@@ -43,21 +43,13 @@ async fn invalid_http_is_rejected_and_the_node_continues() {
 async fn incomplete_body_is_rejected_and_stores_nothing() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let good = anonymous_heartbeat("metropolis", 61_000, "playing").to_string();
-    let head = |headers: &str| {
-        format!("{POST} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}\r\n\r\n")
-    };
     let cases = [
         (head("Transfer-Encoding: chunked") + "nothing\r\n", 422, "invalid"),
         (head("Content-Length: 9999") + &good, 408, "body-too-slow"),
         (head("Content-Length: 99999999999"), 408, "body-too-slow"),
         (head("Transfer-Encoding: chunked") + &chunks(&good, 70_000), 413, "too-large"),
     ];
-    let send = async |bytes: &str| {
-        let mut connection = RawConnection::connect(&node).await;
-        connection.send(bytes).await;
-        connection.read_to_end().await
-    };
-    let [one, two, three, four] = cases.each_ref().map(|(bytes, ..)| send(bytes));
+    let [one, two, three, four] = cases.each_ref().map(|(bytes, ..)| send_raw(&node, bytes));
     let (one, two, three, four) = tokio::join!(one, two, three, four);
     for (response, (_, status, kind)) in [one, two, three, four].iter().zip(&cases) {
         let (actual, body) = split_response(response);
@@ -140,4 +132,14 @@ async fn rejected_request_with_an_unread_body_announces_the_close() {
 fn chunks(body: &str, spaces: usize) -> String {
     let body = " ".repeat(spaces) + body;
     format!("{:x}\r\n{body}\r\n0\r\n\r\n", body.len())
+}
+
+fn head(headers: &str) -> String {
+    format!("{POST} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}\r\n\r\n")
+}
+
+async fn send_raw(node: &Node, bytes: &str) -> String {
+    let mut connection = RawConnection::connect(node).await;
+    connection.send(bytes).await;
+    connection.read_to_end().await
 }

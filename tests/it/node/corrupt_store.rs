@@ -15,12 +15,7 @@ const VIEWERS: usize = 300;
 #[tokio::test]
 async fn single_node_with_a_corrupt_table_serves_the_rest_and_reports_damage() {
     let (home, node) = Node::start_in_temp_dir().await;
-    let heartbeat = |viewer| {
-        format!(
-            "{{\"profile\":\"{viewer}\",\"content\":\"film\",\"event\":\"stopped\",\"position_ms\":60000,\"played_ms\":60000}}\n"
-        )
-    };
-    let heartbeats: String = (0..VIEWERS).map(heartbeat).collect();
+    let heartbeats: String = (0..VIEWERS).map(heartbeat_line).collect();
     assert!(node.post("/v1/heartbeats", "application/x-ndjson", heartbeats).await.status().is_success());
     node.kill().await;
     let serve = ServeCommand::new(home.path());
@@ -135,4 +130,10 @@ async fn check_flipped_bit(home: &Path, file: &Path, bit: usize) {
             assert!(point["position_ms"].is_null() && is_noticed, "{flipped}: {point}, {damage:?}");
         }
     }
+}
+
+fn heartbeat_line(viewer: usize) -> String {
+    format!(
+        "{{\"profile\":\"{viewer}\",\"content\":\"film\",\"event\":\"stopped\",\"position_ms\":60000,\"played_ms\":60000}}\n"
+    )
 }

@@ -3,10 +3,11 @@
 use std::{fs, path::Path};
 
 use reqwest::StatusCode;
+use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::{
-    harness::{Issuer, ServeCommand, ada_claims, session_heartbeat, title_json},
+    harness::{HttpClient, Issuer, ServeCommand, ada_claims, session_heartbeat, title_json},
     wait::{wait_for, wait_until},
 };
 
@@ -26,16 +27,12 @@ async fn secret_of_session_tokens_is_replaced_without_errors() {
     write(&file, &SECRETS[..1]);
     let node = ServeCommand::new(home.path()).with_flag("--tokens-secret-file", &file).start().await;
     let old = node.open_session("metropolis").await;
-    let report = async |session, seq, status| {
-        let response = node.post_heartbeat(&session_heartbeat(session, seq, 61_000, "playing")).await;
-        assert_eq!(response.status(), status, "heartbeat {seq}");
-    };
     node.reload(&file, &[SECRETS[1], SECRETS[0]].join("\n"), "file reloaded").await;
     let new = node.open_session("nosferatu").await;
-    report(&old, 1, StatusCode::NO_CONTENT).await;
+    check_heartbeat(&node, &old, 1, StatusCode::NO_CONTENT).await;
     node.reload(&file, SECRETS[1], "file reloaded").await;
-    report(&old, 2, StatusCode::UNAUTHORIZED).await;
-    report(&new, 1, StatusCode::NO_CONTENT).await;
+    check_heartbeat(&node, &old, 2, StatusCode::UNAUTHORIZED).await;
+    check_heartbeat(&node, &new, 1, StatusCode::NO_CONTENT).await;
 }
 
 #[tokio::test]
@@ -78,4 +75,9 @@ async fn invalid_file_is_reported_until_it_is_fixed() {
     assert!(output.contains("would not start again"), "{output}");
     write(&file, &SECRETS[..1]);
     wait_until(async || node.status().await["reload_errors"].as_array().is_some_and(Vec::is_empty)).await;
+}
+
+async fn check_heartbeat(node: &HttpClient, session: &Value, seq: u32, status: StatusCode) {
+    let response = node.post_heartbeat(&session_heartbeat(session, seq, 61_000, "playing")).await;
+    assert_eq!(response.status(), status, "heartbeat {seq}");
 }

@@ -16,10 +16,9 @@ fn variables(pod: &BTreeMap<&str, &str>) -> BTreeMap<String, String> {
     let entries =
         MANIFEST.lines().filter_map(|line| line.trim().strip_prefix("- { name: ")?.split_once(", "));
     for (name, entry) in entries {
-        let between = |before, after| Some(entry.split_once(before)?.1.split_once(after)?.0);
-        if let Some(field) = between("fieldPath: ", " }") {
+        if let Some(field) = between(entry, "fieldPath: ", " }") {
             variables.insert(name.to_owned(), pod[field].to_owned());
-        } else if let Some(value) = between("value: \"", "\"") {
+        } else if let Some(value) = between(entry, "value: \"", "\"") {
             let previous = variables.iter().map(|(name, value)| (format!("$({name})"), value));
             let value = previous.fold(value.to_owned(), |text, (name, value)| text.replace(&name, value));
             variables.insert(name.to_owned(), value);
@@ -88,4 +87,8 @@ async fn first_pod_of_the_manifest_waits_for_playmark_init() {
         .expect_success();
     assert!(output.contains("eu-playmark-0.eu"), "{output}");
     assert!(node.get(ready[0]).await.status().is_success());
+}
+
+fn between<'a>(entry: &'a str, before: &str, after: &str) -> Option<&'a str> {
+    Some(entry.split_once(before)?.1.split_once(after)?.0)
 }

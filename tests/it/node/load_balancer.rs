@@ -87,8 +87,7 @@ impl Players {
     /// Waits until each player has sent about this number of heartbeats.
     async fn wait_for_heartbeats(&self, count: usize) {
         let before = self.sent.load(Ordering::Relaxed);
-        let sent = || self.sent.load(Ordering::Relaxed) - before;
-        wait_until(async || sent() >= count * PLAYERS).await;
+        wait_until(async || self.sent.load(Ordering::Relaxed) - before >= count * PLAYERS).await;
     }
 
     /// Stops all players. Returns the last position of each title.
@@ -164,8 +163,7 @@ async fn write_secrets(authority: &Authority, secrets: &[&str]) {
     fs::write(authority.certs_dir().join("cluster.secret"), secrets.join("\n"))
         .expect("a file can be written");
     wait_until(async || {
-        let is_reloaded = |(region, before)| count_reloads(region) > before;
-        regions.into_iter().zip(before).all(is_reloaded)
+        regions.into_iter().zip(before).all(|(region, before)| count_reloads(region) > before)
     })
     .await;
 }

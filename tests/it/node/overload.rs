@@ -2,7 +2,7 @@
 
 use playmark::{node::INBOX_WRITES_MAX, playback::HEARTBEATS_MAX};
 use reqwest::{Response, StatusCode};
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::{
@@ -84,7 +84,6 @@ impl BatchResult {
 
 /// Sends requests concurrently, each with a full batch for a separate title.
 async fn send(node: &HttpClient, count: usize) -> Vec<BatchResult> {
-    let heartbeat = |number: u64| json!({ "profile": "ada", "content": "TITLE", "event": "playing", "position_ms": number * 5_000 });
     let body = json!((1..=HEARTBEATS_MAX as u64).map(heartbeat).collect::<Vec<_>>()).to_string();
     let mut sent = JoinSet::new();
     for number in 0..count {
@@ -100,4 +99,8 @@ async fn send(node: &HttpClient, count: usize) -> Vec<BatchResult> {
 
 fn interval_ms(response: &Response) -> Option<u64> {
     response.headers().get("playmark-heartbeat-interval-ms")?.to_str().ok()?.parse().ok()
+}
+
+fn heartbeat(number: u64) -> Value {
+    json!({ "profile": "ada", "content": "TITLE", "event": "playing", "position_ms": number * 5_000 })
 }

@@ -10,23 +10,18 @@ use playmark::{
 };
 use tempfile::TempDir;
 
-use crate::harness::{FaultInjection, Node, ServeCommand, anonymous_heartbeat, playmark};
+use crate::harness::{FaultInjection, HttpClient, Node, ServeCommand, anonymous_heartbeat, playmark};
 
 #[tokio::test]
 async fn requests_are_logged_with_their_id_while_the_filter_says_so() {
     let (home, node) = Node::start_with_config("log.filter = 'info'").await;
     let file = home.path().join("playmark.toml");
-    let get = async |id: &str| {
-        let path = "/v1/profiles/ada/history";
-        let response = node.get_with_header(path, "X-Request-Id", id).await;
-        assert_eq!(response.headers()["x-request-id"], id);
-    };
-    get("before").await;
+    get_with_id(&node, "before").await;
     node.reload(&file, "log.filter = 'info,access=debug'", "log.filter applied").await;
-    get("during").await;
+    get_with_id(&node, "during").await;
     node.wait_until_logged(&["during", "/v1/profiles/ada/history", "200"]).await;
     node.reload(&file, "log.filter = 'info,audit=debug'", "log.filter applied").await;
-    get("after").await;
+    get_with_id(&node, "after").await;
     assert!(node.delete("/v1/profiles/ada/titles/metropolis").await.status().is_success());
     let _ = node.post("/v1/admin/backups", "application/json", "").await;
     node.wait_until_logged(&["audit", "DELETE", "/v1/profiles/ada/titles/metropolis"]).await;
@@ -115,4 +110,10 @@ async fn support_bundle_has_no_secret() {
     for hidden in [key, hash.trim_matches('"'), secret, "8d1f"] {
         assert!(!bundle.contains(hidden), "{hidden} is in\n{bundle}");
     }
+}
+
+async fn get_with_id(node: &HttpClient, id: &str) {
+    let path = "/v1/profiles/ada/history";
+    let response = node.get_with_header(path, "X-Request-Id", id).await;
+    assert_eq!(response.headers()["x-request-id"], id);
 }

@@ -32,24 +32,25 @@ async fn node_notifies_systemd_when_it_is_ready_and_when_it_stops() {
     std::fs::write(&configuration, "[http]\nlisten = \"127.0.0.1:0\"\ndrain_s = 0\n")
         .expect("a file can be written");
     let supervisor = UnixDatagram::bind(&socket).expect("the path is free");
-    let recv_notification = async || {
-        let mut buffer = [0; 1_024];
-        let count = with_timeout(supervisor.recv(&mut buffer)).await.expect("it is bound");
-        String::from_utf8(buffer[..count].to_vec()).expect("it is text")
-    };
     let mut command = command(&configuration);
     command.env("NOTIFY_SOCKET", &socket).current_dir(home.path()).kill_on_drop(true);
     command.stdout(Stdio::null()).stderr(Stdio::null());
     let mut node = command.spawn().expect("it can be started");
-    assert!(recv_notification().await.contains("READY=1"));
+    assert!(recv_notification(&supervisor).await.contains("READY=1"));
     let address =
         std::fs::read_to_string(home.path().join("playmark-data/http.addr")).expect("it is written");
     assert!(TcpStream::connect(address.trim()).await.is_ok(), "it serves players");
     send_signal("TERM", node.id().expect("it runs")).await;
-    assert!(recv_notification().await.contains("STOPPING=1"));
+    assert!(recv_notification(&supervisor).await.contains("STOPPING=1"));
     assert_eq!(with_timeout(node.wait()).await.expect("it is our child").code(), Some(0));
     assert!(
         home.path().join("playmark-data/store").exists(),
         "the data directory is in the working directory"
     );
+}
+
+async fn recv_notification(supervisor: &UnixDatagram) -> String {
+    let mut buffer = [0; 1_024];
+    let count = with_timeout(supervisor.recv(&mut buffer)).await.expect("it is bound");
+    String::from_utf8(buffer[..count].to_vec()).expect("it is text")
 }

@@ -23,12 +23,12 @@ async fn start_without_peers() -> (Authority, Node) {
 
 /// A batch with the maximum number of heartbeats, for one title.
 fn batch(content: &str) -> String {
-    let heartbeat = |number| {
-        json!({
+    let mut heartbeats = Vec::new();
+    for number in 1..=HEARTBEATS_MAX {
+        heartbeats.push(json!({
             "profile": "ada", "content": content, "event": "ended", "position_ms": 90_000 + number * 5_000,
-        })
-    };
-    let heartbeats: Vec<_> = (1..=HEARTBEATS_MAX).map(heartbeat).collect();
+        }));
+    }
     json!(heartbeats).to_string()
 }
 
@@ -119,9 +119,10 @@ async fn writes_that_wait_for_a_peer_get_a_response_before_shutdown() {
 async fn offline_commands_wait_only_once_for_a_missing_peer() {
     let (_authority, node) = start_without_peers().await;
     let opened = node.open_session("metropolis").await;
-    let command = |seq| json!({"token": opened["token"], "seq": seq, "elapsed_ms": seq, "watched": true});
     // Together, their waits would exceed the limit of a request.
-    let commands: Vec<_> = (1..=8).map(command).collect();
+    let commands: Vec<_> = (1..=8)
+        .map(|seq| json!({"token": opened["token"], "seq": seq, "elapsed_ms": seq, "watched": true}))
+        .collect();
     let body = json!({"profile": "ada", "commands": commands}).to_string();
     let response = node.post("/v1/sync?durability=replicated", "application/json", body).await;
     assert_eq!(

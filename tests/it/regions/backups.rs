@@ -59,7 +59,6 @@ async fn files_restored_by_root_belong_to_the_owner_of_the_parent_directory() {
     let service = TempDir::new().expect("a directory can be made");
     // Only root may do this. For other users, all files have one owner anyway.
     let _ = chown(service.path(), Some(12_345), Some(12_345));
-    let owner = |path: &Path| fs::metadata(path).expect("it is there").uid();
     let data = service.path().join("data");
     restore(&backup, &data, &[]).await.expect_success();
     for file in [&data, &data.join("store"), &data.join("store/CURRENT")] {
@@ -270,4 +269,8 @@ async fn restore_applies_erasures_that_are_newer_than_the_backup() {
     assert_eq!(eu.position("erased").await, None, "it was erased after the backup was made");
     let bobs_point = eu.get_json("/v1/profiles/bob/resume-points/kept").await;
     assert_eq!(bobs_point.get("position_ms"), Some(&Value::Null), "the profile was erased: {bobs_point}");
+}
+
+fn owner(path: &Path) -> u32 {
+    fs::metadata(path).expect("it is there").uid()
 }

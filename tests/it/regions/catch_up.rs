@@ -7,6 +7,7 @@ use playmark::{
     transport::{Advertise, PeerAddress},
 };
 use serde_json::json;
+use tempfile::TempDir;
 use tokio::net::UdpSocket;
 
 use super::three_regions::established_links;
@@ -86,18 +87,7 @@ async fn restarted_node_without_peers_serves_its_data_after_a_timeout() {
     let serve = authority.prepare_node("eu", &[]).await;
     let (_socket, address) = unreachable_address().await;
 
-    let home = tempfile::TempDir::new().expect("a directory can be made");
-    let start = |init_cluster, solo_timeout| {
-        let identity = authority.identity("eu");
-        let peers = vec![PeerAddress { name: Authority::name("us"), address: address.to_string() }];
-        let listen = SocketAddr::from(([127, 0, 0, 1], 0));
-        let (advertise, join) = (Advertise::Listen, Vec::new());
-        let replication =
-            Some(Replication { listen, identity, advertise, peers, join, init_cluster, solo_timeout });
-        let options =
-            node::Options { name: Authority::name("eu"), replication, ..single_node_options(&home) };
-        node::Node::start(options, Clock::start()).expect("the directory is ours")
-    };
+    let home = TempDir::new().expect("a directory can be made");
     drop(serve);
     for (init_cluster, solo_timeout, initial, expected) in [
         (false, Duration::ZERO, Readiness::Uninitialized, Readiness::Uninitialized),
@@ -105,7 +95,7 @@ async fn restarted_node_without_peers_serves_its_data_after_a_timeout() {
         (true, Duration::MAX, Readiness::NoReadyPeer, Readiness::NoReadyPeer),
         (false, Duration::from_millis(50), Readiness::NoReadyPeer, Readiness::CaughtUp),
     ] {
-        let node = start(init_cluster, solo_timeout);
+        let node = start_with_peer(&authority, &home, address, init_cluster, solo_timeout);
         let handle = node.handle();
         assert_eq!(
             handle.health().readiness,
@@ -115,4 +105,21 @@ async fn restarted_node_without_peers_serves_its_data_after_a_timeout() {
         wait_until(async || handle.health().readiness == Some(expected)).await;
         with_timeout(node.shut_down()).await.expect("the store is sound");
     }
+}
+
+fn start_with_peer(
+    authority: &Authority,
+    home: &TempDir,
+    address: SocketAddr,
+    init_cluster: bool,
+    solo_timeout: Duration,
+) -> node::Node {
+    let identity = authority.identity("eu");
+    let peers = vec![PeerAddress { name: Authority::name("us"), address: address.to_string() }];
+    let listen = SocketAddr::from(([127, 0, 0, 1], 0));
+    let (advertise, join) = (Advertise::Listen, Vec::new());
+    let replication =
+        Some(Replication { listen, identity, advertise, peers, join, init_cluster, solo_timeout });
+    let options = node::Options { name: Authority::name("eu"), replication, ..single_node_options(home) };
+    node::Node::start(options, Clock::start()).expect("the directory is ours")
 }

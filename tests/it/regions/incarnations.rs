@@ -17,10 +17,11 @@ const INCARNATIONS: u64 = 3_000;
 fn add_incarnations(store: &Path) {
     let mut store = RocksStore::open(store, RocksOptions::default()).expect("it has ended");
     let first = Timestamp::new(WallTime::from_ms(1_700_000_000_000), 0).as_u64();
-    let incarnation = |incarnation: u64| {
-        (Origin::from_random(u128::from(incarnation) << 64 | 1), Timestamp::from_u64(first + incarnation))
-    };
-    let batch = Batch { vector: (1..=INCARNATIONS).map(incarnation).collect(), ..Batch::default() };
+    let mut batch = Batch::default();
+    for incarnation in 1..=INCARNATIONS {
+        let origin = Origin::from_random(u128::from(incarnation) << 64 | 1);
+        batch.vector.advance(origin, Timestamp::from_u64(first + incarnation));
+    }
     assert!(encode(1, &batch.vector).len() > FRAME_BYTES_MAX);
     store.commit(&batch, CommitMode::Synced).expect("the disk can be written");
 }

@@ -9,7 +9,7 @@ use tokio::process::{Child, Command};
 
 use super::three_regions::ThreeRegions;
 use crate::{
-    harness::percent_encode,
+    harness::{HttpClient, percent_encode},
     wait::{wait_for, wait_until, with_timeout},
 };
 
@@ -135,11 +135,14 @@ async fn lag_grows_while_a_region_is_cut_off() {
     assert_eq!(cluster.eu.status_view().await.region_lag_ms["ap"], 0);
     // It answers nobody, like a node behind a cut line.
     cluster.ap.signal("STOP").await;
-    let lag = async || Duration::from_millis(cluster.eu.status_view().await.region_lag_ms["ap"]);
-    wait_until(async || lag().await > Duration::from_secs(1)).await;
+    wait_until(async || lag_to_ap(&cluster.eu).await > Duration::from_secs(1)).await;
     assert_eq!(cluster.eu.status_view().await.region_lag_ms["us"], 0);
     cluster.eu.wait_until_logged(&["region cut off"]).await;
     cluster.ap.signal("CONT").await;
-    wait_until(async || lag().await.is_zero()).await;
+    wait_until(async || lag_to_ap(&cluster.eu).await.is_zero()).await;
     cluster.eu.wait_until_logged(&["region reachable again"]).await;
+}
+
+async fn lag_to_ap(node: &HttpClient) -> Duration {
+    Duration::from_millis(node.status_view().await.region_lag_ms["ap"])
 }

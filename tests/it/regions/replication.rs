@@ -46,13 +46,10 @@ async fn write_stored_in_another_region_is_acked_as_replicated() {
 async fn offline_sync_with_replicated_durability_is_stored_in_another_region() {
     let cluster = ThreeRegions::start().await;
     let token = cluster.eu.open_session("metropolis").await["token"].clone();
-    let sync_body = |member: &str, fields: serde_json::Value| {
-        let mut item = json!({"token": token, "seq": 1, "elapsed_ms": 1});
-        item.as_object_mut().expect("an object").extend(fields.as_object().expect("an object").clone());
-        json!({"profile": "ada", member: [item]}).to_string()
-    };
     let position = json!({"position_ms": 61_000, "event": "playing", "played_ms": 4_000});
-    for body in [sync_body("heartbeats", position), sync_body("commands", json!({"watched": true}))] {
+    for body in
+        [sync_body(&token, "heartbeats", &position), sync_body(&token, "commands", &json!({"watched": true}))]
+    {
         let response =
             cluster.eu.post("/v1/sync?durability=replicated", "application/json", body.clone()).await;
         assert_eq!(response.status(), StatusCode::OK, "{body}");
@@ -81,4 +78,10 @@ async fn region_replicates_its_last_writes_before_it_shuts_down() {
             assert_eq!(resume_point_after(node, &format!("film {number}"), dot).await["position_ms"], 5_000);
         }
     }
+}
+
+fn sync_body(token: &serde_json::Value, member: &str, fields: &serde_json::Value) -> String {
+    let mut item = json!({"token": token, "seq": 1, "elapsed_ms": 1});
+    item.as_object_mut().expect("an object").extend(fields.as_object().expect("an object").clone());
+    json!({"profile": "ada", member: [item]}).to_string()
 }

@@ -22,11 +22,14 @@ async fn slow_peer_does_not_delay_the_others_and_catches_up() {
     let before_kb = cluster.eu.peak_memory_kb();
     let faults = FaultInjection::start(&cluster.ap, "recvmmsg,recvmsg", READ_DELAY).await;
     for request in 0..REQUESTS {
-        let heartbeat = |number: u64| {
+        let mut items = Vec::new();
+        for number in 0..HEARTBEATS_MAX {
             let content = format!("film {request}/{number}");
-            json!({ "profile": "ada", "content": content, "event": "playing", "position_ms": 61_000 })
-        };
-        let heartbeats = json!((0..HEARTBEATS_MAX as u64).map(heartbeat).collect::<Vec<_>>()).to_string();
+            items.push(
+                json!({ "profile": "ada", "content": content, "event": "playing", "position_ms": 61_000 }),
+            );
+        }
+        let heartbeats = json!(items).to_string();
         let response = cluster.eu.post("/v1/heartbeats", "text/plain", heartbeats).await;
         assert_eq!(response.status(), StatusCode::OK);
     }

@@ -85,8 +85,7 @@ fn read_rounds(reader: &CachedReader<RocksReader>, done: &AtomicBool) -> u64 {
 
 fn title(reader: &CachedReader<RocksReader>) -> Vec<u64> {
     let title = reader.title(&key(0, 0).title).expect("the device is sound");
-    let round = |value: &[u8]| u64::from_be_bytes(value.try_into().expect("the value is a number"));
-    title.iter().map(|(_, register)| round(&register.value)).collect()
+    title.iter().map(|(_, register)| decode_round(&register.value)).collect()
 }
 
 fn entries(reader: &CachedReader<RocksReader>) -> Vec<u64> {
@@ -98,4 +97,8 @@ fn entries(reader: &CachedReader<RocksReader>) -> Vec<u64> {
 
 fn vector(store: &impl Read) -> VersionVector {
     store.vector().expect("the device is sound")
+}
+
+fn decode_round(value: &[u8]) -> u64 {
+    u64::from_be_bytes(value.try_into().expect("the value is a number"))
 }

@@ -53,15 +53,14 @@ fn missing_store_is_not_created_on_reopen() {
     let [mounted, moved] = ["store", "gone"].map(|name| parent.path().join(name));
     drop(open(&mounted).expect("it is new"));
     fs::rename(&mounted, &moved).expect("it is ours");
-    let reopen = || RocksStore::reopen(&mounted, RocksOptions::default());
-    assert!(matches!(reopen(), Err(StoreError::Io(_))), "it may come back");
+    assert!(matches!(reopen(&mounted), Err(StoreError::Io(_))), "it may come back");
     fs::create_dir(&mounted).expect("a mount point stays");
-    assert!(matches!(reopen(), Err(StoreError::Io(_))), "it may come back");
+    assert!(matches!(reopen(&mounted), Err(StoreError::Io(_))), "it may come back");
     assert_eq!(files(&mounted), []);
     fs::remove_dir(&mounted).expect("it is empty");
     fs::rename(&moved, &mounted).expect("it is ours");
-    let reopened = reopen().expect("it is back");
-    assert!(matches!(reopen(), Err(StoreError::Io(_))), "its holder may end");
+    let reopened = reopen(&mounted).expect("it is back");
+    assert!(matches!(reopen(&mounted), Err(StoreError::Io(_))), "its holder may end");
     drop(reopened);
 }
 
@@ -124,4 +123,8 @@ fn files(directory: &Path) -> Vec<(PathBuf, Vec<u8>)> {
         paths.map(|path| (path.clone(), fs::read(path).expect("it can be read"))).collect();
     files.sort();
     files
+}
+
+fn reopen(path: &Path) -> Result<RocksStore, StoreError> {
+    RocksStore::reopen(path, RocksOptions::default())
 }

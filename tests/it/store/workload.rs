@@ -129,8 +129,8 @@ impl Model {
             assert_eq!(read(store, &title), self.title(&title), "{title} after {}", self.last());
         }
         assert_eq!(entries(store), entries(&self.store), "the index after {}", self.last());
-        let vector = |store: &dyn Read| store.vector().expect("the device is sound");
-        assert_eq!(vector(store), vector(&self.store));
+        let expected = self.store.vector().expect("memory can be read");
+        assert_eq!(store.vector().expect("the device is sound"), expected);
         assert_eq!(last(store), self.last());
     }
 }

@@ -1,6 +1,10 @@
 //! Creating certificate files.
 
-use std::{fs, os::unix::fs::PermissionsExt, path::Path};
+use std::{
+    fs,
+    os::unix::fs::PermissionsExt,
+    path::{Path, PathBuf},
+};
 
 use playmark::{
     node::Clock,
@@ -40,11 +44,7 @@ fn existing_files_are_not_overwritten() {
     let region = "eu".parse().expect("a region");
     make_ca("demo", &out, Clock::wall()).expect("an authority");
     make_node(&out, "eu-1", &region, &out, Clock::wall()).expect("a node");
-    let read_files = || {
-        let files = fs::read_dir(&out).expect("a directory").map(|file| file.expect("a file").path());
-        files.map(|path| (fs::read(&path).expect("a file"), path)).collect::<Vec<_>>()
-    };
-    let before = read_files();
+    let before = read_files(&out);
     for error in [
         make_ca("demo", &out, Clock::wall()).expect_err("it is there"),
         make_node(&out, "eu-1", &region, &out, Clock::wall()).expect_err("it is there"),
@@ -56,8 +56,8 @@ fn existing_files_are_not_overwritten() {
     fs::remove_file(out.join("ca.key")).expect("a file");
     make_ca("demo", &out, Clock::wall()).expect_err("the others are there");
     assert!(!out.join("ca.key").exists());
-    assert_eq!(read_files().len(), before.len() - 1);
-    assert!(read_files().iter().all(|file| before.contains(file)));
+    assert_eq!(read_files(&out).len(), before.len() - 1);
+    assert!(read_files(&out).iter().all(|file| before.contains(file)));
 }
 
 #[test]
@@ -79,4 +79,9 @@ fn invalid_names_and_ca_files_are_rejected_with_a_short_error() {
         let error = error.expect_err("it cannot work").to_string();
         assert!(error.contains(expected) && !error.contains('\n'), "{error}");
     }
+}
+
+fn read_files(out: &Path) -> Vec<(Vec<u8>, PathBuf)> {
+    let files = fs::read_dir(out).expect("a directory").map(|file| file.expect("a file").path());
+    files.map(|path| (fs::read(&path).expect("a file"), path)).collect::<Vec<_>>()
 }

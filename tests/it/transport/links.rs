@@ -5,8 +5,8 @@ use std::{net::SocketAddr, time::Duration};
 use playmark::{
     crdt::{ReplicaId, Timestamp},
     transport::{
-        CloseReason, FRAME_BYTES_MAX, Link, LinkEvent, PeerState, Priority, QUEUE_FRAMES_MAX, RemoveError,
-        SendError, TransportOptions,
+        CloseReason, FRAME_BYTES_MAX, Link, LinkEvent, PeerAddress, PeerState, Priority, QUEUE_FRAMES_MAX,
+        RemoveError, SendError, TransportOptions,
     },
 };
 
@@ -26,13 +26,10 @@ async fn frames_of_each_priority_arrive_in_order_in_both_directions() {
     assert_eq!((hello_a.name, hello_b.name), (demo.name("a"), demo.name("b")));
     assert_eq!((hello_a.replica, hello_b.replica), (to_a.peer(), to_b.peer()));
 
-    let bytes = |priority: Priority, number: u8| {
-        noise(u64::from(number) * 3 + priority as u64, 1 + 500 * (priority as usize))
-    };
     for priority in Priority::ALL {
         for number in 0..50 {
-            to_b.send(bytes(priority, number), priority).expect("there is room");
-            to_a.send(bytes(priority, number), priority).expect("there is room");
+            to_b.send(frame_bytes(priority, number), priority).expect("there is room");
+            to_a.send(frame_bytes(priority, number), priority).expect("there is room");
         }
     }
     for (node, id) in [(&mut a, to_b.id()), (&mut b, to_a.id())] {
@@ -41,7 +38,7 @@ async fn frames_of_each_priority_arrive_in_order_in_both_directions() {
             let (link, frame) = node.next_frame().await;
             assert_eq!(link, id);
             let priority = Priority::ALL[frame.len() / 500];
-            assert_eq!(frame, bytes(priority, next[priority as usize]), "{priority:?}");
+            assert_eq!(frame, frame_bytes(priority, next[priority as usize]), "{priority:?}");
             next[priority as usize] += 1;
         }
     }
@@ -137,7 +134,6 @@ async fn full_queue_rejects_frames_until_the_peer_reads() {
 async fn control_frames_go_first_if_bandwidth_is_low() {
     let demo = Authority::new("demo");
     // On a busy machine the path may be full for longer than the default idle timeout.
-    let with_long_timeout = |options| TransportOptions { idle_timeout: TEST_TIMEOUT, ..options };
     let mut b = Node::start(with_long_timeout(demo.options("b", 2)));
     let relay = Relay::in_front_of(&b).await;
     // 16 frames per second: slow enough for any machine to queue the other frames in time.
@@ -231,17 +227,12 @@ async fn dial_backoff_grows_while_links_are_closed_at_once() {
 #[tokio::test]
 async fn removed_node_disappears_everywhere_and_is_rejected() {
     let demo = Authority::new("demo");
-    let join = |name, replica, address: SocketAddr| TransportOptions {
-        join: vec![address.to_string()],
-        ..demo.options(name, replica)
-    };
     let a = Node::start(demo.options("a", 1));
-    let b = Node::start(join("b", 2, a.address()));
-    let removed = join("c", 3, a.address());
+    let b = Node::start(join_options(&demo, "b", 2, a.address()));
+    let removed = join_options(&demo, "c", 3, a.address());
     let c = Node::start(removed.clone());
-    let is_up = |node: &Node, name| node.status(&demo.name(name)).is_some_and(|it| it.state == PeerState::Up);
     for node in [&a, &b] {
-        wait_until(async || is_up(node, "c")).await;
+        wait_until(async || is_up(&demo, node, "c")).await;
     }
     assert!(matches!(a.transport.remove("c"), Err(RemoveError::Up { .. })));
     assert!(matches!(a.transport.remove("d"), Err(RemoveError::Unknown(_))));
@@ -256,9 +247,9 @@ async fn removed_node_disappears_everywhere_and_is_rejected() {
     assert!(members.is_removed(ReplicaId::from_random(3)), "it must not start again");
     assert_eq!(a.status(&demo.name("c")), None);
     // With an empty disk, it is a new replica.
-    let _new = Node::start(join("c", 4, a.address()));
+    let _new = Node::start(join_options(&demo, "c", 4, a.address()));
     for node in [&a, &b] {
-        wait_until(async || is_up(node, "c")).await;
+        wait_until(async || is_up(&demo, node, "c")).await;
     }
 }
 
@@ -267,14 +258,31 @@ async fn later_process_of_a_replica_keeps_the_link() {
     let demo = Authority::new("demo");
     let mut b = Node::start(demo.options("b", 2));
     let peers = vec![demo.peer("b", b.address())];
-    let start = |started_at: u64| {
-        let mut options = demo.options("a", 1);
-        options.peers.clone_from(&peers);
-        options.started_at = Timestamp::from_u64(started_at);
-        Node::start(options)
-    };
-    let _later = start(9);
+    let _later = start_process(&demo, &peers, 9);
     assert_eq!(b.wait_up().await.0.started_at, Timestamp::from_u64(9));
-    let earlier = start(8);
+    let earlier = start_process(&demo, &peers, 8);
     earlier.wait_for_error(&demo.name("b"), &["was started again", "stop one of two nodes"]).await;
+}
+
+fn frame_bytes(priority: Priority, number: u8) -> Vec<u8> {
+    noise(u64::from(number) * 3 + priority as u64, 1 + 500 * (priority as usize))
+}
+
+fn with_long_timeout(options: TransportOptions) -> TransportOptions {
+    TransportOptions { idle_timeout: TEST_TIMEOUT, ..options }
+}
+
+fn join_options(demo: &Authority, name: &str, replica: u128, address: SocketAddr) -> TransportOptions {
+    TransportOptions { join: vec![address.to_string()], ..demo.options(name, replica) }
+}
+
+fn is_up(demo: &Authority, node: &Node, name: &str) -> bool {
+    node.status(&demo.name(name)).is_some_and(|it| it.state == PeerState::Up)
+}
+
+fn start_process(demo: &Authority, peers: &[PeerAddress], started_at: u64) -> Node {
+    let mut options = demo.options("a", 1);
+    options.peers = peers.to_vec();
+    options.started_at = Timestamp::from_u64(started_at);
+    Node::start(options)
 }

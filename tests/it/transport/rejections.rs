@@ -129,7 +129,6 @@ async fn hello_of_another_cluster_is_rejected() {
     let (demo, other) = (Authority::new("demo"), Authority::new("other"));
     // Misconfigured: the CA file contains both authorities.
     let both_cas = create_directory().join("both.crt");
-    let pem = |authority: &Authority| fs::read_to_string(authority.directory.join("ca.crt")).expect("a file");
     fs::write(&both_cas, pem(&demo) + &pem(&other)).expect("a file");
     let mut options = demo.options("a", 1);
     options.identity.ca.clone_from(&both_cas);
@@ -304,13 +303,6 @@ async fn peer_that_violates_the_protocol_is_disconnected() {
 #[tokio::test]
 async fn invalid_options_are_rejected_with_a_helpful_error() {
     let demo = Authority::new("demo");
-    let rejection = |change: &dyn Fn(&mut TransportOptions)| {
-        let mut options = demo.options("a", 1);
-        change(&mut options);
-        let (events, _receiver) = mpsc::channel::<LinkEvent>(1);
-        let error: TransportError = Transport::start(options, events).expect_err("it cannot work");
-        error.to_string()
-    };
     let running = Node::start(demo.options("b", 2));
     let not_pem = create_directory().join("nothing.crt");
     fs::write(&not_pem, "no PEM at all").expect("a file");
@@ -325,8 +317,20 @@ async fn invalid_options_are_rejected_with_a_helpful_error() {
         (&|options| options.listen = running.address(), "cannot listen on 127.0.0.1:"),
     ] as [(&dyn Fn(&mut TransportOptions), &str); 5]
     {
-        let error = rejection(change);
+        let error = start_error(&demo, change);
         assert!(error.contains(expected) && !error.contains('\n'), "{error}");
     }
     assert!(running.transport.certificate_expires() > WallTime::from_ms(0));
+}
+
+fn pem(authority: &Authority) -> String {
+    fs::read_to_string(authority.directory.join("ca.crt")).expect("a file")
+}
+
+fn start_error(demo: &Authority, change: &dyn Fn(&mut TransportOptions)) -> String {
+    let mut options = demo.options("a", 1);
+    change(&mut options);
+    let (events, _receiver) = mpsc::channel::<LinkEvent>(1);
+    let error: TransportError = Transport::start(options, events).expect_err("it cannot work");
+    error.to_string()
 }

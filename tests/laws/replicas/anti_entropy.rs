@@ -181,18 +181,20 @@ fn leaf_that_a_peer_repeats_is_compared_once() {
     let items = vec![(unknown.clone(), stamp(10), 1)];
     let leaf = Leaf { shard: unknown.title.profile.shard(), leaf: 0, after: None, up_to: None, items };
     let begin = Step::Begin { hash: 0, total: None, vector: Some(net.replicas[1].vector().clone()) };
-    let mut answer = |step| {
-        let comparison = Comparison { round: 5, is_initiator: true, step };
-        let replica = &mut net.replicas[1];
-        replica.handle_message(id(0), Message::Comparison(comparison), now).expect("it is valid");
-        replica.commit(CommitMode::Buffered, now).expect("memory can be written");
-        while let Some(transmit) = replica.poll_transmit(now).expect("memory can be read") {
-            if let Message::Comparison(Comparison { step, .. }) = transmit.message {
-                return step;
-            }
+    assert!(matches!(answer(&mut net, now, begin), Step::InFlight { .. }));
+    assert_eq!(answer(&mut net, now, Step::Items(vec![leaf; 300])), Step::Request(vec![unknown]));
+}
+
+/// Returns how the second replica answers a step of a comparison.
+fn answer(net: &mut Net, now: Now, step: Step) -> Step {
+    let comparison = Comparison { round: 5, is_initiator: true, step };
+    let replica = &mut net.replicas[1];
+    replica.handle_message(id(0), Message::Comparison(comparison), now).expect("it is valid");
+    replica.commit(CommitMode::Buffered, now).expect("memory can be written");
+    while let Some(transmit) = replica.poll_transmit(now).expect("memory can be read") {
+        if let Message::Comparison(Comparison { step, .. }) = transmit.message {
+            return step;
         }
-        panic!("no answer")
-    };
-    assert!(matches!(answer(begin), Step::InFlight { .. }));
-    assert_eq!(answer(Step::Items(vec![leaf; 300])), Step::Request(vec![unknown]));
+    }
+    panic!("no answer")
 }

@@ -7,6 +7,7 @@ use super::*;
 use playmark_core::{
     crdt::{SHARDS, Timestamp},
     replica::{CHUNK_TIMEOUT, HandleError, Readiness},
+    store::TitleRegisters,
 };
 
 /// Number of titles, each of another profile: enough for a dozen chunks.
@@ -44,19 +45,9 @@ impl Net {
     }
 
     fn assert_all_converged(&self) {
-        let all = |index: usize| {
-            let mut titles = Vec::new();
-            let mut visit = |title| {
-                titles.push(title);
-                ControlFlow::Continue(())
-            };
-            let visited = self.replicas[index].store().visit_titles(0..SHARDS, None, &mut visit);
-            visited.expect("memory can be read");
-            titles
-        };
         for index in 1..self.replicas.len() {
             assert_eq!(self.replicas[index].vector(), self.replicas[0].vector(), "vector of {index}");
-            assert!(all(index) == all(0), "registers of {index}");
+            assert!(all_titles(self, index) == all_titles(self, 0), "registers of {index}");
         }
     }
 }
@@ -108,7 +99,6 @@ fn bootstrap_includes_concurrent_writes_and_deletions() {
 #[test]
 fn tombstone_written_during_a_bootstrap_comes_with_the_next_chunk() {
     let mut net = Net::new(1);
-    let film = |number| TitleId::parse("ann", &format!("film-{number}")).expect("both are ids");
     for number in 0..400 {
         net.stage(0, &film(number).key(slot(1)), 10, &[1; 200]);
     }
@@ -117,8 +107,6 @@ fn tombstone_written_during_a_bootstrap_comes_with_the_next_chunk() {
     let tombstone = film(0).profile.profile_entry().key(TOMBSTONE);
     for _ in 0..2 {
         assert_eq!(net.value(1, &tombstone), None);
-        let is_title_chunk =
-            |message| matches!(message, Message::Chunk(chunk) if chunk.donor_position == Timestamp::ZERO);
         while !is_title_chunk(net.deliver_next().expect("there is more to copy")) {}
         if net.value(0, &tombstone).is_none() {
             net.write(0, &tombstone, 20, b"");
@@ -180,4 +168,23 @@ fn replica_recovers_after_a_restore_to_its_empty_state() {
         assert_eq!(net.value(0, &viewer_key(1)).as_deref(), Some(&b"forgotten here"[..]));
         assert_eq!(net.value(0, &viewer_key(2)).as_deref() == Some(b"known here alone"), has_written);
     }
+}
+
+fn film(number: usize) -> TitleId {
+    TitleId::parse("ann", &format!("film-{number}")).expect("both are ids")
+}
+
+fn is_title_chunk(message: Message) -> bool {
+    matches!(message, Message::Chunk(chunk) if chunk.donor_position == Timestamp::ZERO)
+}
+
+fn all_titles(net: &Net, index: usize) -> Vec<TitleRegisters> {
+    let mut titles = Vec::new();
+    let mut visit = |title| {
+        titles.push(title);
+        ControlFlow::Continue(())
+    };
+    let visited = net.replicas[index].store().visit_titles(0..SHARDS, None, &mut visit);
+    visited.expect("memory can be read");
+    titles
 }

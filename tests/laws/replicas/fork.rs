@@ -97,13 +97,8 @@ fn versions_start_above_the_reissued_writes_if_the_clock_is_set_back() {
 #[test]
 fn a_clock_that_is_set_back_or_advances_with_the_monotonic_clock_is_no_fork() {
     let mut net = Net::new(1);
-    let after = |wall_ms: i64, mono_ms| Now {
-        wall: WallTime::from_ms(net.now.wall.as_ms().saturating_add_signed(wall_ms)),
-        mono: Monotonic::since_start(
-            net.now.mono.since(Monotonic::default()) + Duration::from_millis(mono_ms),
-        ),
-    };
-    let checks = [after(60_000, 60_000), after(-3_600_000, 60_001), after(-3_598_000, 60_001)];
+    let checks =
+        [after(&net, 60_000, 60_000), after(&net, -3_600_000, 60_001), after(&net, -3_598_000, 60_001)];
     for now in checks {
         assert_eq!(net.replicas[0].check_clock(now), None, "{now:?}");
     }
@@ -118,5 +113,14 @@ fn an_interrupted_recovery_continues_after_a_restart() {
     net.advance_time(STALL_TIMEOUT + 3 * STATUS_INTERVAL);
     for replica in 0..3 {
         assert_eq!(net.value(replica, &key(3)).as_deref(), Some(&b"known here alone"[..]), "{replica}");
+    }
+}
+
+fn after(net: &Net, wall_ms: i64, mono_ms: u64) -> Now {
+    Now {
+        wall: WallTime::from_ms(net.now.wall.as_ms().saturating_add_signed(wall_ms)),
+        mono: Monotonic::since_start(
+            net.now.mono.since(Monotonic::default()) + Duration::from_millis(mono_ms),
+        ),
     }
 }

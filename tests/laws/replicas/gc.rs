@@ -55,22 +55,17 @@ fn later(now: Now, by: Duration) -> Now {
 #[test]
 fn a_write_is_stored_superseded_or_rejected() {
     let mut net = Net::new(1);
-    let mut write = |key: &Key, time, value: &[u8]| {
-        let replica = &mut net.replicas[0];
-        replica.write(key, stamp(time), value.into(), net.now).expect("the incarnation is running")
-    };
-    let superseded = |time| WriteResult::Superseded { by: stamp(time) };
-    assert_eq!(write(&key(1), 20, b"a"), WriteResult::Stored);
-    assert_eq!(write(&key(1), 20, b"a"), superseded(20), "it is stored already");
-    assert_eq!(write(&key(1), 19, b"b"), superseded(20));
-    assert_eq!(write(&key(2), 30, b"c"), WriteResult::Stored);
-    assert_eq!(write(&key(3), 40, b"d"), WriteResult::Stored);
-    assert_eq!(write(&key(4), 10, b"e"), superseded(20), "the title keeps three greater ones");
+    assert_eq!(write(&mut net, &key(1), 20, b"a"), WriteResult::Stored);
+    assert_eq!(write(&mut net, &key(1), 20, b"a"), superseded(20), "it is stored already");
+    assert_eq!(write(&mut net, &key(1), 19, b"b"), superseded(20));
+    assert_eq!(write(&mut net, &key(2), 30, b"c"), WriteResult::Stored);
+    assert_eq!(write(&mut net, &key(3), 40, b"d"), WriteResult::Stored);
+    assert_eq!(write(&mut net, &key(4), 10, b"e"), superseded(20), "the title keeps three greater ones");
     let title_tombstone = title().key(TOMBSTONE);
-    assert_eq!(write(&title_tombstone, 50, b""), WriteResult::Stored);
-    assert_eq!(write(&key(1), 45, b"f"), superseded(50));
-    assert_eq!(write(&tombstone(), 60, b""), WriteResult::Stored);
-    assert_eq!(write(&other_title().key(slot(1)), 60, b"g"), superseded(60));
+    assert_eq!(write(&mut net, &title_tombstone, 50, b""), WriteResult::Stored);
+    assert_eq!(write(&mut net, &key(1), 45, b"f"), superseded(50));
+    assert_eq!(write(&mut net, &tombstone(), 60, b""), WriteResult::Stored);
+    assert_eq!(write(&mut net, &other_title().key(slot(1)), 60, b"g"), superseded(60));
 
     net.raise_horizon(0, 100);
     let rejected = net.replicas[0].write(&key(1), stamp(99), b"h"[..].into(), net.now);
@@ -151,4 +146,13 @@ fn gc_state_keeps_its_metadata_key_and_format() {
     assert_eq!(golden::encode_hex(&value), "0182a13106a13200");
     net.restart(0, |_| ());
     assert_eq!(net.replicas[0].gc().horizon, WallTime::from_ms(6));
+}
+
+fn write(net: &mut Net, key: &Key, time: u64, value: &[u8]) -> WriteResult {
+    let replica = &mut net.replicas[0];
+    replica.write(key, stamp(time), value.into(), net.now).expect("the incarnation is running")
+}
+
+fn superseded(time: u64) -> WriteResult {
+    WriteResult::Superseded { by: stamp(time) }
 }

@@ -6,7 +6,7 @@
 use std::fmt::Write;
 
 use playmark_core::{
-    crdt::{Dot, ProfileId, Register, Slot, Timestamp, VersionVector, WallTime},
+    crdt::{Dot, ProfileId, Register, Slot, Timestamp, TitleId, VersionVector, WallTime},
     replica::{
         Ack, Chunk, ChunkRange, ChunkRequest, Comparison, Delta, Item, Leaf, Message, Part, SetDigest,
         ShardSet, Status, Step, Subscribe,
@@ -39,8 +39,10 @@ pub(super) fn encode_hex(bytes: &[u8]) -> String {
 }
 
 pub(super) fn decode_hex(hex: &str) -> Vec<u8> {
-    let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect("two digits");
-    (0..hex.len()).step_by(2).map(byte).collect()
+    (0..hex.len())
+        .step_by(2)
+        .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).expect("two digits"))
+        .collect()
 }
 
 fn part(items: Vec<Item>, up_to: Option<Timestamp>) -> Message {
@@ -75,8 +77,9 @@ fn every_message() -> Vec<(&'static str, Message)> {
         ("part, the last", part(vec![pruned], Some(Timestamp::from_u64(6)))),
         ("ack", Message::Ack(ack)),
     ];
-    let comparison = |step| Message::Comparison(Comparison { round: 4, is_initiator: true, step });
-    all.extend(every_step().into_iter().map(|(name, step)| (name, comparison(step))));
+    for (name, step) in every_step() {
+        all.push((name, Message::Comparison(Comparison { round: 4, is_initiator: true, step })));
+    }
     all.extend(every_bootstrap_message());
     all
 }
@@ -84,8 +87,6 @@ fn every_message() -> Vec<(&'static str, Message)> {
 fn every_bootstrap_message() -> Vec<(&'static str, Message)> {
     let up_to = Timestamp::from_u64(4);
     let entries = ChunkRange::Entries { origin: origin(7), after: Timestamp::from_u64(3), up_to };
-    let titles = |after| ChunkRange::Titles { first: 3, end: 5, after };
-    let request = |range| Message::ChunkRequest(ChunkRequest { number: 6, range });
     let item = Item { position: Timestamp::ZERO, key: key(1), registers: vec![(slot(1), register())] };
     let chunk = Chunk {
         number: 6,
@@ -168,4 +169,12 @@ fn comparison_can_request_a_profile_entry() {
     let step = Step::Request(vec![profile_entry.key(Slot::FIRST)]);
     let message = Message::Comparison(Comparison { round: 1, is_initiator: true, step });
     assert_eq!(decode(&encode(&message)), Ok(message));
+}
+
+fn titles(after: Option<TitleId>) -> ChunkRange {
+    ChunkRange::Titles { first: 3, end: 5, after }
+}
+
+fn request(range: ChunkRange) -> Message {
+    Message::ChunkRequest(ChunkRequest { number: 6, range })
 }

@@ -11,9 +11,6 @@ const INCARNATIONS: u64 = 4_000;
 
 /// A store with writes of all these incarnations.
 fn store_with_incarnations() -> SharedStore {
-    let incarnation = |incarnation: u64| {
-        (origin(u128::from(incarnation) << 64 | 1), Timestamp::from_u64(1_000 + incarnation))
-    };
     let batch = Batch { vector: (0..INCARNATIONS).map(incarnation).collect(), ..Batch::default() };
     assert!(encode(1, &batch.vector).len() > wire::FRAME_BYTES_MAX);
     let mut store = SharedStore::default();
@@ -24,19 +21,18 @@ fn store_with_incarnations() -> SharedStore {
 #[test]
 fn thousands_of_restarts_add_no_origin_unless_the_machine_was_down() {
     let mut net = Net::new(2);
-    let origins = |net: &Net| net.replicas[1].vector().len();
     for restart in 1..=2_000 {
         net.restart(0, |options| options.boot_id = Some(1));
         net.write(0, &key(1), restart, b"position");
         net.deliver_all();
     }
-    assert_eq!(origins(&net), 1);
+    assert_eq!(net.replicas[1].vector().len(), 1);
     net.assert_converged();
 
     net.restart(0, |options| options.boot_id = Some(2));
     net.write(0, &key(1), 3_000, b"after a power cut");
     net.deliver_all();
-    assert_eq!(origins(&net), 2);
+    assert_eq!(net.replicas[1].vector().len(), 2);
 
     let closed = net.replicas.remove(0);
     let store = closed.store().clone();
@@ -46,7 +42,7 @@ fn thousands_of_restarts_add_no_origin_unless_the_machine_was_down() {
     net.link_all(0);
     net.write(0, &key(1), 4_000, b"after a clean shutdown");
     net.deliver_all();
-    assert_eq!(origins(&net), 2);
+    assert_eq!(net.replicas[1].vector().len(), 2);
     net.assert_converged();
 }
 
@@ -70,4 +66,8 @@ fn writes_are_replicated_after_thousands_of_incarnations() {
         synced.len(),
         vector.len()
     );
+}
+
+fn incarnation(incarnation: u64) -> (Origin, Timestamp) {
+    (origin(u128::from(incarnation) << 64 | 1), Timestamp::from_u64(1_000 + incarnation))
 }

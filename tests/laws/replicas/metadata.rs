@@ -26,8 +26,11 @@ fn metadata_keeps_its_keys_and_encoding() {
     replica.write(&key(2), stamp(5), b"here"[..].into(), now).expect("staged");
     replica.commit(CommitMode::Buffered, now).expect("memory");
     let mut sent = std::iter::from_fn(|| replica.poll_transmit(now).expect("memory"));
-    let subscribes = |transmit: &Transmit| matches!(transmit.message, Message::Subscribe(_));
-    let Message::Subscribe(subscribe) = sent.find(subscribes).expect("a peer").message else {
+    let Message::Subscribe(subscribe) = sent
+        .find(|transmit: &Transmit| matches!(transmit.message, Message::Subscribe(_)))
+        .expect("a peer")
+        .message
+    else {
         unreachable!()
     };
     // An entry is answered with a register of another origin, of which nothing is known yet.

@@ -80,21 +80,13 @@ fn send_window_grows_with_acks_up_to_its_maximum() {
     let mut net = Net::new(2);
     net.deliver_all();
     let mut rounds = 0..4 * WINDOW_PARTS;
-    let write = |net: &mut Net, rounds: &mut dyn Iterator<Item = u64>| {
-        for round in rounds {
-            net.write(0, &key(u8::try_from(round % 256).expect("less than 256")), 100 + round, &[7; 400]);
-            net.deliver_all();
-        }
-        net.replicas[0].in_flight().map(|(_, parts)| parts).max()
-    };
-    let acks_lost = |_, _, message: &Message| matches!(message, Message::Ack(_));
-    net.is_lost = acks_lost;
-    assert_eq!(write(&mut net, &mut rounds.by_ref().take(5)), Some(2));
+    net.is_lost = is_ack;
+    assert_eq!(parts_in_flight_after(&mut net, &mut rounds.by_ref().take(5)), Some(2));
     net.is_lost = |_, _, _| false;
     net.advance_time(STALL_TIMEOUT + 2 * STATUS_INTERVAL);
-    assert_eq!(write(&mut net, &mut rounds.by_ref().take(150)), Some(0));
-    net.is_lost = acks_lost;
-    assert_eq!(write(&mut net, &mut rounds), Some(WINDOW_PARTS));
+    assert_eq!(parts_in_flight_after(&mut net, &mut rounds.by_ref().take(150)), Some(0));
+    net.is_lost = is_ack;
+    assert_eq!(parts_in_flight_after(&mut net, &mut rounds), Some(WINDOW_PARTS));
 }
 
 #[test]
@@ -132,8 +124,11 @@ struct Net {
 impl Net {
     fn new(size: usize) -> Self {
         let now = Now::at_ms(1_000);
-        let open = |index| Replica::open(options(index, 100 + index as u128), SharedStore::default(), now);
-        let replicas = (0..size).map(|index| open(index).expect("memory can be read")).collect();
+        let mut replicas = Vec::new();
+        for index in 0..size {
+            let options = options(index, 100 + index as u128);
+            replicas.push(Replica::open(options, SharedStore::default(), now).expect("memory can be read"));
+        }
         let mut net = Self {
             replicas,
             queue: VecDeque::new(),
@@ -334,4 +329,16 @@ fn key(session: u8) -> Key {
 
 fn stamp(time: u64) -> Stamp {
     Stamp { time: WallTime::from_ms(time), counter: 0, writer: [0; 16] }
+}
+
+fn parts_in_flight_after(net: &mut Net, rounds: &mut dyn Iterator<Item = u64>) -> Option<u64> {
+    for round in rounds {
+        net.write(0, &key(u8::try_from(round % 256).expect("less than 256")), 100 + round, &[7; 400]);
+        net.deliver_all();
+    }
+    net.replicas[0].in_flight().map(|(_, parts)| parts).max()
+}
+
+fn is_ack(_: usize, _: usize, message: &Message) -> bool {
+    matches!(message, Message::Ack(_))
 }

@@ -44,8 +44,7 @@ impl Net {
 }
 
 pub(super) fn keys(count: usize) -> Vec<Key> {
-    let key = |number| TitleId::parse("ada", &format!("film {number}")).expect("both are ids").key(slot(1));
-    (0..count).map(key).collect()
+    (0..count).map(film).collect()
 }
 
 #[test]
@@ -89,4 +88,8 @@ fn backlog_longer_than_the_list_is_replicated() {
     assert_eq!(net.replicas[1].vector(), net.replicas[0].vector());
     let last = keys.last().expect("there are many");
     assert_eq!(net.register(1, last), net.register(0, last));
+}
+
+fn film(number: usize) -> Key {
+    TitleId::parse("ada", &format!("film {number}")).expect("both are ids").key(slot(1))
 }

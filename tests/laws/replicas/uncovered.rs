@@ -47,7 +47,6 @@ fn span_with_reissued_writes_is_sent_from_its_start() {
 
 #[test]
 fn replica_on_a_salvaged_store_recovers_and_loses_no_other_write() {
-    let film = |number: u16| TitleId::parse("ada", &format!("film {number}")).expect("an id").key(slot(1));
     let mut net = Net::new(2);
     for number in 0..100 {
         net.write(usize::from(number % 2), &film(number), 10, b"everywhere");
@@ -86,4 +85,8 @@ fn replica_on_a_salvaged_store_recovers_and_loses_no_other_write() {
             assert_eq!(net.value(index, &film(number)).as_deref(), Some(value), "film {number} at {index}");
         }
     }
+}
+
+fn film(number: u16) -> Key {
+    TitleId::parse("ada", &format!("film {number}")).expect("an id").key(slot(1))
 }
