@@ -66,10 +66,19 @@ impl Target<'_> {
     fn round(&self, duration: Duration) -> Result<f64> {
         let senders = (0..SENDERS).map(|_| (self.sender)()).collect::<Result<Vec<_>>>()?;
         let started_at = Instant::now();
+        let send = |number: u64, mut sender: Sender| {
+            let (mut sent, share) = (0, VIEWERS / SENDERS);
+            while started_at.elapsed() < duration {
+                let first = number * share + sent % (share - BATCH);
+                sender(first..first + BATCH)?;
+                sent += BATCH;
+            }
+            anyhow::Ok(sent)
+        };
         let sent = thread::scope(|scope| {
             let sending: Vec<_> = (0..)
                 .zip(senders)
-                .map(|(number, sender)| scope.spawn(move || send(started_at, duration, number, sender)))
+                .map(|(number, sender)| scope.spawn(move || send(number, sender)))
                 .collect();
             sending
                 .into_iter()
@@ -120,14 +129,4 @@ fn to_rocksdb(db: &rocksdb::DB) -> Sender<'_> {
         }
         Ok(db.write(batch)?)
     })
-}
-
-fn send(started_at: Instant, duration: Duration, number: u64, mut sender: Sender) -> Result<u64> {
-    let (mut sent, share) = (0, VIEWERS / SENDERS);
-    while started_at.elapsed() < duration {
-        let first = number * share + sent % (share - BATCH);
-        sender(first..first + BATCH)?;
-        sent += BATCH;
-    }
-    anyhow::Ok(sent)
 }

@@ -166,13 +166,23 @@ pub(crate) fn playmark_synced(programs: &Programs, home: &Path) -> Result<Design
 pub(crate) fn playmark_with_peers(programs: &Programs, home: &Path) -> Result<Design> {
     let home = create_dir(home, "playmarks")?;
     let certificates = home.join("certs");
-    certify(programs, &certificates, &["ca", "--cluster", "rivals"])?;
+    let certify = |args: &[&str]| {
+        let output = Command::new(&programs.playmark)
+            .arg("certs")
+            .args(args)
+            .arg("--out")
+            .arg(&certificates)
+            .output()?;
+        ensure!(output.status.success(), "playmark certs: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(())
+    };
+    certify(&["ca", "--cluster", "rivals"])?;
     let first = format!("127.0.0.1:{}", free_port()?);
     let certificate = |file: String| certificates.join(file).display().to_string();
     let mut frontends = Vec::new();
     for number in 1..=3 {
         let (name, ca) = (format!("node-{number}"), certificates.display().to_string());
-        certify(programs, &certificates, &["node", "--ca", &ca, "--name", &name, "--region", "eu"])?;
+        certify(&["node", "--ca", &ca, "--name", &name, "--region", "eu"])?;
         let listen = if number == 1 { first.clone() } else { format!("127.0.0.1:{}", free_port()?) };
         let (ca, secret) = (certificate("ca.crt".into()), certificate("cluster.secret".into()));
         let (own, key) = (certificate(format!("{name}.crt")), certificate(format!("{name}.key")));
@@ -208,11 +218,4 @@ pub(crate) fn start(start: Start, programs: &Programs, home: &Path, number: usiz
         crate::player::wait_until_ready(&frontend.address)?;
     }
     Ok(design)
-}
-
-fn certify(programs: &Programs, certificates: &Path, args: &[&str]) -> Result<()> {
-    let output =
-        Command::new(&programs.playmark).arg("certs").args(args).arg("--out").arg(&certificates).output()?;
-    ensure!(output.status.success(), "playmark certs: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(())
 }

@@ -89,12 +89,11 @@ struct Viewer {
 impl Viewer {
     fn open_all(design: &Design, first: usize) -> Result<Vec<Self>> {
         let address = &design.frontends[0].address;
-        let mut viewers = Vec::new();
-        for number in 0..VIEWERS {
+        let viewer = |number| {
             let player = Player::open(address, first + number)?;
-            viewers.push(Self { player, frontend: 0, acknowledged_ms: 0, acknowledged: Vec::new() });
-        }
-        Ok(viewers)
+            Ok(Self { player, frontend: 0, acknowledged_ms: 0, acknowledged: Vec::new() })
+        };
+        (0..VIEWERS).map(viewer).collect()
     }
 
     /// Sends heartbeats until `is_done`. After a failure, sends the next one to the next server.
@@ -170,11 +169,12 @@ fn freeze_store(design: &mut Design) -> Result<Frozen> {
     let in_time =
         |viewer: &Viewer| viewer.acknowledged.iter().filter(|&&time| from <= time && time < until).count();
     let acknowledged: usize = viewers.iter().map(in_time).sum();
+    let behind_ms = |(time, resume_position): (_, Option<u64>)| {
+        viewers[0].player.played_ms(time).saturating_sub(resume_position.unwrap_or(0))
+    };
     Ok(Frozen {
         acknowledged_percent: (acknowledged * 100 / due).min(100),
-        resumes_behind_ms: result.map(|(time, resume_position): (_, Option<u64>)| {
-            viewers[0].player.played_ms(time).saturating_sub(resume_position.unwrap_or(0))
-        }),
+        resumes_behind_ms: result.map(behind_ms),
         lost_ms: lost_after_recovery(&viewers, &frontends)?,
     })
 }

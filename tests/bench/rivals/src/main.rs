@@ -97,10 +97,17 @@ fn compare(flags: &Flags) -> Result<()> {
     let programs = Programs { own: std::env::current_exe()?, playmark: flags.playmark.clone() };
     let pace = if flags.quick { Pace::QUICK } else { Pace::FULL };
     let home = tempfile::tempdir()?;
+    let start = |starts: &[Start], name: &str| {
+        let home = servers::create_dir(home.path(), name)?;
+        (0..)
+            .zip(starts)
+            .map(|(number, start)| designs::start(*start, &programs, &home, number))
+            .collect::<Result<Vec<_>>>()
+    };
 
     let chosen = if flags.heartbeats { &DESIGNS[..QUICK_DESIGNS] } else { &DESIGNS };
     eprintln!("starting {} designs in {} …", chosen.len(), home.path().display());
-    let designs = start_designs(&programs, &home, chosen, "rates")?;
+    let designs = start(chosen, "rates")?;
     let rates = rates::measure(&designs, pace)?;
     let names: Vec<_> = designs.iter().map(|design| (design.name, design.durability)).collect();
     if flags.heartbeats {
@@ -112,14 +119,12 @@ fn compare(flags: &Flags) -> Result<()> {
 
     eprintln!("measuring the replication lag …");
     let mut lags = Vec::new();
-    for design in
-        start_designs(&programs, &home, &[designs::playmark_with_peers, designs::reconcile], "lags")?
-    {
+    for design in start(&[designs::playmark_with_peers, designs::reconcile], "lags")? {
         lags.push((design.name, lags::measure(&design, pace.lag_samples)?));
     }
 
     eprintln!("injecting failures into {} designs in parallel …", FAILING.len());
-    let failing = start_designs(&programs, &home, &FAILING, "failures")?;
+    let failing = start(&FAILING, "failures")?;
     let outcomes = inject_failures(failing)?;
 
     let figures = Figures { designs: names, rates, batches, lags, outcomes };
@@ -142,12 +147,4 @@ fn inject_failures(designs: Vec<Design>) -> Result<Vec<(&'static str, failures::
             .map(|handle| outcome(handle.join().expect("it fails, if so, with an error")))
             .collect()
     })
-}
-
-fn start_designs(programs: &Programs, home: &TempDir, starts: &[Start], name: &str) -> Result<Vec<Design>> {
-    let home = servers::create_dir(home.path(), name)?;
-    (0..)
-        .zip(starts)
-        .map(|(number, start)| designs::start(*start, &programs, &home, number))
-        .collect::<Result<Vec<_>>>()
 }

@@ -67,10 +67,8 @@ struct Players {
 impl Players {
     fn connect(design: &Design) -> Result<Self> {
         let address = &design.frontends[0].address;
-        let mut players = Vec::new();
-        for number in 0..PLAYERS {
-            players.push((Player::open(address, number)?, connect(address, TIMEOUT)?));
-        }
+        let player = |number| Ok((Player::open(address, number)?, connect(address, TIMEOUT)?));
+        let players = (0..PLAYERS).map(player).collect::<Result<_>>()?;
         // Playmark syncs deliberate actions. The other designs ignore the event.
         let event = if design.durability == Durability::PowerCut { "seeked" } else { "playing" };
         Ok(Self { players, event })
