@@ -3,7 +3,7 @@
 //! An emulated processor counts the same on a busy machine as on an idle one. Callgrind collects
 //! instructions only inside one function, which calls the code to measure. It counts calls
 //! everywhere, so a second run counts allocations, with counters that each entry of the function
-//! resets.
+//! resets and each exit writes.
 
 use std::{fs, process::Command};
 
@@ -22,7 +22,7 @@ const ALLOCATION_FUNCTIONS: [&str; 5] = ["malloc", "calloc", "realloc", "posix_m
 pub(crate) struct Cost {
     /// Mean of all rounds that count.
     pub(crate) instructions: u64,
-    /// Allocations of the last round.
+    /// Median of these rounds, because a few of them also do background work.
     pub(crate) allocations: u64,
 }
 
@@ -59,8 +59,15 @@ fn while_callgrind_collects(work: &mut dyn FnMut()) {
 /// Runs this program with these arguments, and measures it.
 pub(crate) fn measure(args: &[&str]) -> anyhow::Result<Cost> {
     let inside = run(args, &["--collect-atstart=no", "--toggle-collect=*while_callgrind_collects*"])?;
-    let last = run(args, &["--zero-before=*while_callgrind_collects*"])?;
-    Ok(Cost { instructions: instructions(&inside)? / ROUNDS, allocations: allocations(&last)? })
+    let rounds = run(
+        args,
+        &[
+            "--zero-before=*while_callgrind_collects*",
+            "--dump-after=*while_callgrind_collects*",
+            "--combine-dumps=yes",
+        ],
+    )?;
+    Ok(Cost { instructions: instructions(&inside)? / ROUNDS, allocations: median_allocations(&rounds)? })
 }
 
 /// Callgrind's output for a run with these options (manual, "Callgrind Format Specification").
@@ -82,6 +89,17 @@ fn run(args: &[&str], options: &[&str]) -> anyhow::Result<String> {
 fn instructions(profile: &str) -> anyhow::Result<u64> {
     let total = profile.lines().find_map(|line| line.strip_prefix("totals: ")?.trim().parse().ok());
     total.filter(|&total| total > 0).context("callgrind has counted nothing")
+}
+
+fn median_allocations(profile: &str) -> anyhow::Result<u64> {
+    let mut counts = Vec::new();
+    for part in profile.split("\npart: ") {
+        if part.contains("Trigger: --dump-after") {
+            counts.push(allocations(part)?);
+        }
+    }
+    counts.sort_unstable();
+    counts.get(counts.len() / 2).copied().context("callgrind has written no round")
 }
 
 /// Number of calls to functions that allocate.
