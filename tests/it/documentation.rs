@@ -105,7 +105,6 @@ async fn commands_work_as_pasted() {
 #[tokio::test]
 async fn operators_can_create_check_back_up_and_restore_a_cluster() {
     let home = TempDir::new().expect("a directory can be made");
-    let path = |name: &str| home.path().join(name).display().to_string();
     let blocks = blocks(OPERATING);
     let init = blocks.iter().position(|block| block.commands.starts_with("playmark init"));
     let init = init.expect("a block initialises the cluster");
@@ -128,8 +127,8 @@ async fn operators_can_create_check_back_up_and_restore_a_cluster() {
         ("10.1.0.1:7080", us.address.to_string()),
         ("10.2.0.1:7080", ap.address.to_string()),
         // The shell completes the name, which contains the time of the backup.
-        ("/backups/eu-1-1795623248758", path("backups/eu-1-*")),
-        ("/var/lib/playmark/playmark-data", path("restored")),
+        ("/backups/eu-1-1795623248758", home.path().join("backups/eu-1-*").display().to_string()),
+        ("/var/lib/playmark/playmark-data", home.path().join("restored").display().to_string()),
     ];
     paste(home.path(), OPERATING, &blocks[init + 1..], &replacements).await;
     assert!(home.path().join("restored/store").exists(), "the page restores a backup");

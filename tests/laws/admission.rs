@@ -184,12 +184,13 @@ fn heartbeat_without_a_time_has_that_of_its_arrival_above_what_is_stored() {
     // A token without a time gives the session, and what its player has seen.
     let claims = Claims { anchor: NOW.plus_ms(2_000), ..claims() };
     let heartbeat = Heartbeat { elapsed_ms: None, ..heartbeat("") };
-    let accept_at =
-        |now| accept(&heartbeat, Sender::Signed(&claims), &TitleState::default(), now, &Policy::default());
-    assert_eq!(accept_at(NOW.plus_ms(5)).expect("accepted").stamp.time, NOW.plus_ms(2_000));
     let end = claims.authorised_until();
-    assert!(accept_at(end).is_ok());
-    assert_eq!(accept_at(end.plus_ms(1)), Err(RejectReason::Expired));
+    let [early, last, late] = [NOW.plus_ms(5), end, end.plus_ms(1)].map(|now| {
+        accept(&heartbeat, Sender::Signed(&claims), &TitleState::default(), now, &Policy::default())
+    });
+    assert_eq!(early.expect("accepted").stamp.time, NOW.plus_ms(2_000));
+    assert!(last.is_ok());
+    assert_eq!(late, Err(RejectReason::Expired));
 }
 
 #[test]

@@ -121,9 +121,9 @@ fn only_the_greatest_write_of_each_slot_is_made() {
         Ok::<_, ()>(WriteResult::Stored)
     });
     assert_eq!(made, [1, 3, 4].map(|index| writes[index].clone()));
-    let superseded = |by: usize| WriteResult::Superseded { by: writes[by].stamp };
+    let [by_4, by_1] = [4, 1].map(|by| WriteResult::Superseded { by: writes[by].stamp });
     let stored = WriteResult::Stored;
-    let expected = vec![stored, stored, stored, stored, stored, superseded(4), superseded(1)];
+    let expected = vec![stored, stored, stored, stored, stored, by_4, by_1];
     assert_eq!(results, Ok(expected));
 }
 

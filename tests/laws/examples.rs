@@ -8,7 +8,6 @@ use playmark_core::{
 };
 
 use crate::{
-    nodes::Node,
     players::{Cluster, Player, Report, scenario_time, seconds},
     scenarios::{Scenario, check},
 };
@@ -29,8 +28,11 @@ fn answer(point: &ResumePoint) -> Answer {
 
 /// Checks the answer after the reports of an example, in any order.
 fn example(expected: Answer, reports: impl Fn(&Cluster) -> Vec<Report>) {
-    let scenario = |cluster: &Cluster| Scenario { before: Vec::new(), reports: reports(cluster) };
-    check(scenario, |_| {}, |point| assert_eq!(answer(point), expected, "{point:?}"));
+    check(
+        |cluster| Scenario { before: Vec::new(), reports: reports(cluster) },
+        |_| {},
+        |point| assert_eq!(answer(point), expected, "{point:?}"),
+    );
 }
 
 /// A title that is resumed at this position, in seconds.
@@ -81,11 +83,10 @@ fn late_and_repeated_reports_change_nothing() {
     // The last beacon of a page overtakes an earlier request.
     example(resumes(501), |cluster| {
         let page = tv(cluster);
-        let report = |seq, position_s, event: &str| {
-            let members = format!(r#""event":"{event}""#);
-            page.report_with_seq(seq, seconds(500), seconds(position_s), &members)
-        };
-        vec![report(51, 501, "paused"), report(50, 500, "playing")]
+        vec![
+            page.report_with_seq(51, seconds(500), seconds(501), r#""event":"paused""#),
+            page.report_with_seq(50, seconds(500), seconds(500), r#""event":"playing""#),
+        ]
     });
 }
 
@@ -142,9 +143,8 @@ fn later_session(cluster: &Cluster, reports: impl Fn(&Player) -> Vec<Report>) ->
 
 #[test]
 fn start_of_a_title_replaces_no_position_that_counts() {
-    let at_start = |event: &'static str| move |player: &Player| vec![player.at(0, event)];
     for event in ["playing", "failed", "stopped", "seeked"] {
-        example(resumes(3_180), |cluster| later_session(cluster, at_start(event)));
+        example(resumes(3_180), |cluster| later_session(cluster, |again| vec![again.at(0, event)]));
     }
     // Players report a few positions before they resume.
     example(resumes(3_182), |cluster| {
@@ -154,7 +154,7 @@ fn start_of_a_title_replaces_no_position_that_counts() {
     });
     example(resumes(3_180), |cluster| later_session(cluster, |again| vec![again.plays(40)]));
     example(resumes(95), |cluster| later_session(cluster, |again| vec![again.plays(95)]));
-    example(resumes(0), |cluster| later_session(cluster, at_start("restarted")));
+    example(resumes(0), |cluster| later_session(cluster, |again| vec![again.at(0, "restarted")]));
     example(resumes(0), |cluster| {
         later_session(cluster, |again| vec![again.at(0, "restarted"), again.plays(20)])
     });
@@ -331,8 +331,7 @@ fn queue_that_is_sent_late_keeps_its_tokens() {
 
 #[test]
 fn answers_never_go_back_while_late_reports_arrive() {
-    let at_the_end = |node: &Node| assert_eq!(answer(&node.resume()), resumes(2_400));
-    check(phone_plays_to_the_end, at_the_end, |_| {});
+    check(phone_plays_to_the_end, |node| assert_eq!(answer(&node.resume()), resumes(2_400)), |_| {});
 }
 
 #[test]

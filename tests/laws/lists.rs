@@ -28,17 +28,15 @@ fn series(key: &str) -> Option<Series> {
 #[test]
 fn row_lists_titles_that_are_begun_and_not_completed_or_dismissed() {
     let position = played(1, 100, &at(100_000));
-    let marked = |mark| vec![position.clone(), mark];
-    let watched = |ms, watched| marked(mark(WATCHED, ms, Watched(watched).encode()));
     for (registers, expected) in [
         (vec![position.clone()], RowStatus::Shown),
         (vec![started(1, 100, 60_000)], RowStatus::NotStarted),
-        (marked(ended(1, 100, true, 100_000)), RowStatus::Completed),
-        (marked(dismissed_at(101)), RowStatus::Dismissed),
-        (marked(dismissed_at(99)), RowStatus::Shown),
-        (watched(101, true), RowStatus::Completed),
-        (watched(101, false), RowStatus::Shown),
-        (watched(99, true), RowStatus::Shown),
+        (vec![position.clone(), ended(1, 100, true, 100_000)], RowStatus::Completed),
+        (vec![position.clone(), dismissed_at(101)], RowStatus::Dismissed),
+        (vec![position.clone(), dismissed_at(99)], RowStatus::Shown),
+        (vec![position.clone(), mark(WATCHED, 101, Watched(true).encode())], RowStatus::Completed),
+        (vec![position.clone(), mark(WATCHED, 101, Watched(false).encode())], RowStatus::Shown),
+        (vec![position.clone(), mark(WATCHED, 99, Watched(true).encode())], RowStatus::Shown),
         (vec![played(1, 100, &Sample { row: Some(false), ..at(100_000) })], RowStatus::Hidden),
     ] {
         let status = RowStatus::from_resume_point(&title_state(&registers).resume());
@@ -138,8 +136,9 @@ fn latest_title_represents_its_series_on_all_pages() {
 #[test]
 fn title_keeps_its_series_if_a_later_player_omits_it() {
     for (later, expected) in [(None, "a"), (series("b"), "b")] {
-        let session = |n, series| played(n, u64::from(n), &Sample { series, ..at(100_000) });
-        let point = title_state(&[session(1, series("a")), session(2, later)]).resume();
+        let first = played(1, 1, &Sample { series: series("a"), ..at(100_000) });
+        let second = played(2, 2, &Sample { series: later, ..at(100_000) });
+        let point = title_state(&[first, second]).resume();
         assert_eq!(point.series().map(Series::as_str), Some(expected));
     }
 }

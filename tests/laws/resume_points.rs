@@ -116,8 +116,9 @@ fn latest_session_that_says_so_hides_the_title_or_names_its_series() {
     for (first, second, hidden) in
         [(None, None, false), (Some(false), None, true), (Some(false), Some(true), false)]
     {
-        let session = |n, row| played(n, u64::from(n), &Sample { row, ..at(100_000) });
-        assert_eq!(resume(&[session(1, first), session(2, second)]).hidden, hidden, "{first:?} {second:?}");
+        let earlier = played(1, 1, &Sample { row: first, ..at(100_000) });
+        let later = played(2, 2, &Sample { row: second, ..at(100_000) });
+        assert_eq!(resume(&[earlier, later]).hidden, hidden, "{first:?} {second:?}");
     }
 }
 

@@ -80,14 +80,12 @@ async fn measure(cluster: &LocalCluster, rate: usize) -> Result<String> {
     let sent = usize::try_from(bytes_sent(cluster, &urls[0]).await? - sent)?;
     ensure!(!load.is_finished(), "the load has ended: {:?}", load.await);
     load.abort();
-    let percent =
-        |node: usize| cpu_time_now[node].saturating_sub(cpu_time[node]).as_secs_f64() / elapsed * 100.0;
+    let [own_percent, peer_percent] =
+        [0, 1].map(|node| cpu_time_now[node].saturating_sub(cpu_time[node]).as_secs_f64() / elapsed * 100.0);
     let heartbeats = as_f64(rate) * elapsed + as_f64(lags[0].len());
     let [acknowledged, itself, peer] = lags.map(format_quantiles);
     Ok(format!(
-        "| {rate} | {acknowledged} | {peer} | {itself} | {:.0} % | {:.0} % | {:.0} |",
-        percent(0),
-        percent(1),
+        "| {rate} | {acknowledged} | {peer} | {itself} | {own_percent:.0} % | {peer_percent:.0} % | {:.0} |",
         as_f64(sent) / heartbeats
     ))
 }

@@ -195,20 +195,29 @@ const CHECKSUM_INPUT_BYTES_MAX: usize =
 ///
 /// Reads at most [`VALUE_BYTES_MAX`] bytes of the value. `has_valid_checksum` rejects longer ones.
 fn compute_checksum(key: &Key, stamp: &Stamp, value: &[u8]) -> u64 {
-    let (mut bytes, mut len) = ([0; CHECKSUM_INPUT_BYTES_MAX], 0);
-    let mut add = |part: &[u8]| {
-        bytes[len..len + part.len()].copy_from_slice(part);
-        len += part.len();
-    };
+    let mut input = ChecksumInput { bytes: [0; CHECKSUM_INPUT_BYTES_MAX], len: 0 };
     for text in [key.title.profile.as_str(), key.title.content.as_str()] {
-        add(&(text.len() as u64).to_be_bytes());
-        add(text.as_bytes());
+        input.add(&(text.len() as u64).to_be_bytes());
+        input.add(text.as_bytes());
     }
-    add(&[key.slot.kind]);
-    add(&key.slot.id);
-    add(&stamp.time.as_ms().to_be_bytes());
-    add(&stamp.counter.to_be_bytes());
-    add(&stamp.writer);
-    add(&value[..value.len().min(VALUE_BYTES_MAX)]);
-    xxh3_64(&bytes[..len])
+    input.add(&[key.slot.kind]);
+    input.add(&key.slot.id);
+    input.add(&stamp.time.as_ms().to_be_bytes());
+    input.add(&stamp.counter.to_be_bytes());
+    input.add(&stamp.writer);
+    input.add(&value[..value.len().min(VALUE_BYTES_MAX)]);
+    xxh3_64(&input.bytes[..input.len])
+}
+
+/// A buffer on the stack, so that a checksum allocates nothing.
+struct ChecksumInput {
+    bytes: [u8; CHECKSUM_INPUT_BYTES_MAX],
+    len: usize,
+}
+
+impl ChecksumInput {
+    fn add(&mut self, part: &[u8]) {
+        self.bytes[self.len..self.len + part.len()].copy_from_slice(part);
+        self.len += part.len();
+    }
 }

@@ -29,9 +29,9 @@ pub(crate) fn replace_table(page: &str, costs: &[Cost]) -> anyhow::Result<String
 pub(crate) fn recorded(page: &str, name: &str) -> anyhow::Result<Cost> {
     let row = page.lines().find_map(|line| line.strip_prefix(&format!("| `{name}` |")));
     let row = row.with_context(|| format!("the page has no row for {name}; --write makes one"))?;
-    let number = |index| row.split('|').nth(index).and_then(|cell| cell.trim().parse().ok());
-    let (instructions, allocations) = number(1).zip(number(2)).context("a row has two numbers")?;
-    Ok(Cost { instructions, allocations })
+    let cells: Vec<&str> = row.split('|').map(str::trim).collect();
+    let [_, instructions, allocations, ..] = cells[..] else { anyhow::bail!("a row has two numbers") };
+    Ok(Cost { instructions: instructions.parse()?, allocations: allocations.parse()? })
 }
 
 /// Comparison of a path with its recorded cost.

@@ -11,11 +11,9 @@ const FRAMES_MAX: usize = 256;
 pub(crate) fn check(input: &[u8]) {
     let Some((&first, bytes)) = input.split_first() else { return };
     let is_hello = first & 1 == 0;
-    let start =
-        || if is_hello { FrameDecoder::uncompressed(HELLO_BYTES_MAX) } else { FrameDecoder::compressed() };
     let limit = if is_hello { HELLO_BYTES_MAX } else { FRAME_BYTES_MAX };
-    let whole = decode(start(), bytes, bytes.len().max(1));
-    let pieces = decode(start(), bytes, usize::from(first / 2) + 1);
+    let whole = decode(is_hello, bytes, bytes.len().max(1));
+    let pieces = decode(is_hello, bytes, usize::from(first / 2) + 1);
     let Ok(frames) = whole else { return };
     assert!(frames.iter().all(|frame| frame.len() <= limit), "a frame exceeds the limit");
     assert_eq!(pieces.expect("it was valid as a whole"), frames);
@@ -26,7 +24,9 @@ pub(crate) fn check(input: &[u8]) {
     }
 }
 
-fn decode(mut decoder: FrameDecoder, bytes: &[u8], size: usize) -> Result<Vec<Bytes>, ProtocolViolation> {
+fn decode(is_hello: bool, bytes: &[u8], size: usize) -> Result<Vec<Bytes>, ProtocolViolation> {
+    let mut decoder =
+        if is_hello { FrameDecoder::uncompressed(HELLO_BYTES_MAX) } else { FrameDecoder::compressed() };
     let mut frames = Vec::new();
     for piece in bytes.chunks(size) {
         decoder.handle_input(Bytes::copy_from_slice(piece));

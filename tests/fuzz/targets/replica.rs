@@ -116,11 +116,11 @@ impl Victim {
         self.write();
         self.run_turn();
         let mut titles = Vec::new();
-        let visit = &mut |title| {
+        let visited = self.replica.store().visit_titles(0..playmark_core::crdt::SHARDS, None, &mut |title| {
             titles.push(title);
             std::ops::ControlFlow::Continue(())
-        };
-        self.replica.store().visit_titles(0..playmark_core::crdt::SHARDS, None, visit).expect(IN_MEMORY);
+        });
+        visited.expect(IN_MEMORY);
         for title in titles {
             check_title(&title.title, title.registers.into());
         }

@@ -367,11 +367,14 @@ async fn sync_needs_the_scope_of_each_part() {
         (Some(&all), "cursor", &json!(""), 200, ""),
     ] {
         let player = key.map_or_else(|| HttpClient::clone(&node), |key| node.with_bearer(key));
-        let body = |profile: &str| json!({"profile": profile, field: value}).to_string();
-        let response = player.post("/v1/sync", "application/json", body("ada")).await;
+        let response = player
+            .post("/v1/sync", "application/json", json!({"profile": "ada", field: value}).to_string())
+            .await;
         if kind.is_empty() {
             assert_eq!(response.status(), StatusCode::OK, "{field}");
-            let response = player.post("/v1/sync", "application/json", body("eve")).await;
+            let response = player
+                .post("/v1/sync", "application/json", json!({"profile": "eve", field: value}).to_string())
+                .await;
             expect_problem(response, 403, "forbidden", field).await;
         } else {
             expect_problem(response, status, kind, field).await;

@@ -114,8 +114,11 @@ async fn marks_made_together_keep_the_order_of_the_request() {
         })
         .collect();
     let tokens = sync(&node, json!({ "sessions": sessions })).await;
-    let command = |number: usize| json!({"token": tokens["sessions"][number]["token"], "seq": 1, "elapsed_ms": 0, "watched": true});
-    sync(&node, json!({"commands": (0..12).map(command).collect::<Vec<_>>()})).await;
+    let mut commands = Vec::new();
+    for session in tokens["sessions"].as_array().expect("a list") {
+        commands.push(json!({"token": session["token"], "seq": 1, "elapsed_ms": 0, "watched": true}));
+    }
+    sync(&node, json!({ "commands": commands })).await;
     assert_eq!(node.history_titles().await, episodes.into_iter().rev().collect::<Vec<_>>());
 }
 

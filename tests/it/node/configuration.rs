@@ -122,18 +122,17 @@ async fn check_distinguishes_valid_and_invalid_files() {
 #[tokio::test]
 async fn check_reads_all_files_that_the_configuration_names() {
     let home = TempDir::new().expect("a directory can be made");
-    let path = |name: &str| home.path().join(name);
-    let certs = path("certs");
+    let certs = home.path().join("certs");
     let region = "eu".parse().expect("a region");
     let long_ago = Clock::wall().minus_ms(days_ms(800));
     let now = Clock::wall();
     make_ca("demo", &certs, now).expect("an authority");
-    make_ca("demo", &path("other"), now).expect("another authority");
+    make_ca("demo", &home.path().join("other"), now).expect("another authority");
     make_node(&certs, "eu-1", &region, &certs, now).expect("a certificate");
-    make_node(&certs, "eu-1", &region, &path("old"), long_ago).expect("an expired certificate");
-    fs::write(path("empty.crt"), "").expect("a file can be written");
+    make_node(&certs, "eu-1", &region, &home.path().join("old"), long_ago).expect("an expired certificate");
+    fs::write(home.path().join("empty.crt"), "").expect("a file can be written");
     fs::write(
-        path("locked.key"),
+        home.path().join("locked.key"),
         "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAA==\n-----END ENCRYPTED PRIVATE KEY-----\n",
     )
     .expect("a file can be written");
@@ -154,7 +153,7 @@ async fn check_reads_all_files_that_the_configuration_names() {
              [replication]\nlisten = \"127.0.0.1:0\"\nca = \"{ca}\"\ncertificate = \"{certificate}\"\nkey = \"{key}\"\n\
              [tokens]\nsecret_file = \"certs/cluster.secret\"\n"
         );
-        fs::write(path("playmark.toml"), text).expect("a file can be written");
+        fs::write(home.path().join("playmark.toml"), text).expect("a file can be written");
         let result = playmark_in(home.path(), ["check", "--config", "playmark.toml"]).await;
         let Some(error) = error else {
             result.expect_success();

@@ -154,18 +154,17 @@ async fn start_haproxy(home: &Path, nodes: &[&Member]) -> (Child, HttpClient) {
 
 /// Replaces the secrets of session tokens, and waits until all nodes have reloaded them.
 async fn write_secrets(authority: &Authority, secrets: &[&str]) {
-    let count_reloads = |region: &str| {
-        let log = fs::read_to_string(authority.home_dir(region).join("log"));
-        log.expect("each node has a log").matches("file reloaded").count()
-    };
-    let regions = ["eu", "us", "ap"];
-    let before = regions.map(count_reloads);
+    let before = ["eu", "us", "ap"].map(|region| (region, count_reloads(authority, region)));
     fs::write(authority.certs_dir().join("cluster.secret"), secrets.join("\n"))
         .expect("a file can be written");
-    wait_until(async || {
-        regions.into_iter().zip(before).all(|(region, before)| count_reloads(region) > before)
-    })
-    .await;
+    for (region, reloads) in before {
+        wait_until(async || count_reloads(authority, region) > reloads).await;
+    }
+}
+
+fn count_reloads(authority: &Authority, region: &str) -> usize {
+    let log = fs::read_to_string(authority.home_dir(region).join("log"));
+    log.expect("each node has a log").matches("file reloaded").count()
 }
 
 #[tokio::test]

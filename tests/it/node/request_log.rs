@@ -83,24 +83,23 @@ async fn slow_requests_are_logged_without_ids_of_profiles() {
 #[tokio::test]
 async fn support_bundle_has_no_secret() {
     let home = TempDir::new().expect("a directory can be made");
-    let path = |name: &str| home.path().join(name).display().to_string();
     let key = playmark(["keys", "new", "--name", "operator", "--scope", "admin"]).await;
     let output = key.expect_success();
     let (key, entry) = output.split_once('\n').expect("the key is on the first line");
     let secret = "00112233445566778899aabbccddeeff";
-    fs::write(path("key"), key).expect("it is ours");
-    fs::write(path("keys.toml"), entry).expect("it is ours");
-    fs::write(path("jwt.secret"), secret).expect("it is ours");
-    fs::write(path("cluster.secret"), secret.repeat(2)).expect("it is ours");
+    fs::write(path(&home, "key"), key).expect("it is ours");
+    fs::write(path(&home, "keys.toml"), entry).expect("it is ours");
+    fs::write(path(&home, "jwt.secret"), secret).expect("it is ours");
+    fs::write(path(&home, "cluster.secret"), secret.repeat(2)).expect("it is ours");
     let configuration = format!(
         "auth.keys_file = \"{}\"\nauth.jwt_secret_file = \"{}\"\ntokens.secret_file = \"{}\"\n\
          # Formerly https://login.example.net/keys?key=8d1f\n",
-        path("keys.toml"),
-        path("jwt.secret"),
-        path("cluster.secret")
+        path(&home, "keys.toml"),
+        path(&home, "jwt.secret"),
+        path(&home, "cluster.secret")
     );
     let node = ServeCommand::with_config(home.path(), &configuration).start().await;
-    let (config, key_file) = (path("playmark.toml"), path("key"));
+    let (config, key_file) = (path(&home, "playmark.toml"), path(&home, "key"));
     let args = ["support-bundle", "--config", &config, "--key-file", &key_file];
     let bundle = node.run_command(&args).await.expect_success();
     for expected in ["\"readiness\": \"caught-up\"", "playmark_build_info{", "jwt_secret_file", "MemTotal"] {
@@ -116,4 +115,8 @@ async fn get_with_id(node: &HttpClient, id: &str) {
     let path = "/v1/profiles/ada/history";
     let response = node.get_with_header(path, "X-Request-Id", id).await;
     assert_eq!(response.headers()["x-request-id"], id);
+}
+
+fn path(home: &TempDir, name: &str) -> String {
+    home.path().join(name).display().to_string()
 }

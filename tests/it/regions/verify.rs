@@ -70,12 +70,12 @@ async fn verify_compares_large_shards_in_pages() {
 #[tokio::test]
 async fn verify_names_a_setting_that_differs() {
     let homes = [(); 3].map(|()| TempDir::new().expect("a directory can be made"));
-    let secret = |number: usize| homes[number].path().join("data/cluster.secret");
+    let secret = homes[0].path().join("data/cluster.secret");
     let first = Node::start_in(homes[0].path()).await;
     let second = Node::start_in(homes[1].path()).await;
     let output = verify(&[&first, &second]).await.expect_failure(1);
     assert!(output.contains("tokens.secret_file differs between node and node"), "{output}");
-    let third = ServeCommand::new(homes[2].path()).with_flag("--tokens-secret-file", secret(0));
+    let third = ServeCommand::new(homes[2].path()).with_flag("--tokens-secret-file", secret);
     let third = third.with_flag("--playback-completed-percent", "90").start().await;
     let output = verify(&[&first, &third]).await.expect_failure(1);
     assert!(output.contains("playback.completed_percent differs"), "{output}");

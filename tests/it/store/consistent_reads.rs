@@ -56,12 +56,13 @@ fn commit_round(store: &mut CachedStore<RocksStore>, round: u64) {
     let mut batch = Batch::default();
     for slot in 0..SLOTS {
         let key = key(0, slot);
-        let version = |round: u64| Timestamp::from_u64(round * u64::from(SLOTS) + u64::from(slot));
-        let register = register(&key, version(round), round.to_be_bytes().into());
+        let version = Timestamp::from_u64(round * u64::from(SLOTS) + u64::from(slot));
+        let replaced = Timestamp::from_u64(version.as_u64() - u64::from(SLOTS));
+        let register = register(&key, version, round.to_be_bytes().into());
         let origin = register.dot.origin;
-        batch.changes.push((Dot { origin, version: version(round - 1) }, None));
-        batch.changes.push((Dot { origin, version: version(round) }, Some(key.clone())));
-        batch.vector.advance(origin, version(round));
+        batch.changes.push((Dot { origin, version: replaced }, None));
+        batch.changes.push((Dot { origin, version }, Some(key.clone())));
+        batch.vector.advance(origin, version);
         batch.registers.insert(key, Some(register));
     }
     store.commit(&batch, CommitMode::Buffered).expect("the device is sound");

@@ -180,11 +180,10 @@ fn is_title_chunk(message: Message) -> bool {
 
 fn all_titles(net: &Net, index: usize) -> Vec<TitleRegisters> {
     let mut titles = Vec::new();
-    let mut visit = |title| {
+    let visited = net.replicas[index].store().visit_titles(0..SHARDS, None, &mut |title| {
         titles.push(title);
         ControlFlow::Continue(())
-    };
-    let visited = net.replicas[index].store().visit_titles(0..SHARDS, None, &mut visit);
+    });
     visited.expect("memory can be read");
     titles
 }

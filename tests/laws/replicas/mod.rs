@@ -305,14 +305,20 @@ fn remove_all_but_three(
     horizon: WallTime,
 ) -> Vec<Slot> {
     let tombstone = registers.iter().find(|(slot, _)| *slot == TOMBSTONE).map(|(_, stamp)| *stamp);
-    let is_removed = |(slot, stamp): (Slot, Stamp)| {
+    let (mut live, mut removed) = (Vec::new(), Vec::new());
+    for &(slot, stamp) in registers {
         let is_deleted = Some(stamp) <= profile_tombstone || slot != TOMBSTONE && Some(stamp) <= tombstone;
-        is_deleted || stamp.time < horizon
-    };
-    let mut by_stamp = registers.to_vec();
-    by_stamp.sort_by_key(|&(slot, stamp)| std::cmp::Reverse((!is_removed((slot, stamp)), stamp, slot)));
-    let kept = by_stamp.iter().take_while(|&&register| !is_removed(register)).take(3).count();
-    by_stamp.into_iter().skip(kept).map(|(slot, _)| slot).collect()
+        if is_deleted || stamp.time < horizon {
+            removed.push(slot);
+        } else {
+            live.push((stamp, slot));
+        }
+    }
+    live.sort_unstable();
+    for &(_, slot) in live.iter().rev().skip(3) {
+        removed.push(slot);
+    }
+    removed
 }
 
 fn title() -> TitleId {

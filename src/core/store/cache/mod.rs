@@ -262,11 +262,11 @@ mod tests {
             assert_eq!(seconds(&owner.inner().title(&key.title).expect(IN_MEMORY)), [2], "it has moved");
         }));
         let mut visited = Vec::new();
-        let mut visit = |title: TitleRegisters| {
+        let result = reader.visit_titles(0..SHARDS, None, &mut |title| {
             visited.extend(seconds(&title.registers));
             ControlFlow::Continue(())
-        };
-        reader.visit_titles(0..SHARDS, None, &mut visit).expect(IN_MEMORY);
+        });
+        result.expect(IN_MEMORY);
         assert_eq!(visited, [2]);
     }
 

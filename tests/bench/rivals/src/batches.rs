@@ -46,11 +46,10 @@ type Sender<'a> = Box<dyn FnMut(Range<u64>) -> Result<()> + Send + 'a>;
 pub(crate) fn measure(playmark: &Design, home: &Path, pace: Pace) -> Result<Vec<(&'static str, Vec<f64>)>> {
     let redis = Server::redis(home, "everysec")?;
     let rocksdb = rocksdb::DB::open_default(home.join("rocksdb"))?;
-    let target = |name, sender| Target { name, sender, per_second: Vec::new() };
     let mut targets = [
-        target("Playmark, NDJSON over HTTP", Box::new(|| to_playmark(&playmark.frontends[0].address))),
-        target("Redis, append-only file, pipelined", Box::new(|| to_redis(&redis.address))),
-        target("RocksDB, blind puts in this process", Box::new(|| Ok(to_rocksdb(&rocksdb)))),
+        Target::new("Playmark, NDJSON over HTTP", Box::new(|| to_playmark(&playmark.frontends[0].address))),
+        Target::new("Redis, append-only file, pipelined", Box::new(|| to_redis(&redis.address))),
+        Target::new("RocksDB, blind puts in this process", Box::new(|| Ok(to_rocksdb(&rocksdb)))),
     ];
     for turn in 1..=pace.rounds {
         eprintln!("measuring batches with {} stores: round {turn} of {}", targets.len(), pace.rounds);
@@ -62,32 +61,42 @@ pub(crate) fn measure(playmark: &Design, home: &Path, pace: Pace) -> Result<Vec<
     Ok(targets.into_iter().map(|target| (target.name, target.per_second)).collect())
 }
 
-impl Target<'_> {
+impl<'a> Target<'a> {
+    fn new(name: &'static str, sender: Box<dyn Fn() -> Result<Sender<'a>> + 'a>) -> Self {
+        Self { name, sender, per_second: Vec::new() }
+    }
+
     fn round(&self, duration: Duration) -> Result<f64> {
-        let senders = (0..SENDERS).map(|_| (self.sender)()).collect::<Result<Vec<_>>>()?;
+        let mut senders = Vec::new();
+        for number in 0..SENDERS {
+            senders.push((number, (self.sender)()?));
+        }
         let started_at = Instant::now();
-        let send = |number: u64, mut sender: Sender| {
-            let (mut sent, share) = (0, VIEWERS / SENDERS);
-            while started_at.elapsed() < duration {
-                let first = number * share + sent % (share - BATCH);
-                sender(first..first + BATCH)?;
-                sent += BATCH;
+        let sent = thread::scope(|scope| {
+            let mut threads = Vec::new();
+            for (number, sender) in senders {
+                threads.push(scope.spawn(move || send_until(started_at + duration, number, sender)));
+            }
+            let mut sent = 0;
+            for thread in threads {
+                sent += thread.join().expect("it fails, if so, with an error")?;
             }
             anyhow::Ok(sent)
-        };
-        let sent = thread::scope(|scope| {
-            let sending: Vec<_> = (0..)
-                .zip(senders)
-                .map(|(number, sender)| scope.spawn(move || send(number, sender)))
-                .collect();
-            sending
-                .into_iter()
-                .map(|handle| handle.join().expect("it fails, if so, with an error"))
-                .sum::<Result<u64>>()
         });
         #[expect(clippy::cast_precision_loss, reason = "a rate for people")]
         Ok(sent? as f64 / started_at.elapsed().as_secs_f64())
     }
+}
+
+/// Sends batches for one sender's share of the viewers. Returns the number of heartbeats.
+fn send_until(deadline: Instant, number: u64, mut sender: Sender) -> Result<u64> {
+    let (mut sent, share) = (0, VIEWERS / SENDERS);
+    while Instant::now() < deadline {
+        let first = number * share + sent % (share - BATCH);
+        sender(first..first + BATCH)?;
+        sent += BATCH;
+    }
+    Ok(sent)
 }
 
 /// The position of all viewers. It increases with each request.

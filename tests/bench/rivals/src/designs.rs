@@ -165,27 +165,16 @@ pub(crate) fn playmark_synced(programs: &Programs, home: &Path) -> Result<Design
 /// Three nodes of a region. Players use the first one.
 pub(crate) fn playmark_with_peers(programs: &Programs, home: &Path) -> Result<Design> {
     let home = create_dir(home, "playmarks")?;
-    let certificates = home.join("certs");
-    let certify = |args: &[&str]| {
-        let output = Command::new(&programs.playmark)
-            .arg("certs")
-            .args(args)
-            .arg("--out")
-            .arg(&certificates)
-            .output()?;
-        ensure!(output.status.success(), "playmark certs: {}", String::from_utf8_lossy(&output.stderr));
-        Ok(())
-    };
-    certify(&["ca", "--cluster", "rivals"])?;
+    let certs = home.join("certs").display().to_string();
+    certify(programs, &["ca", "--cluster", "rivals", "--out", &certs])?;
+    let (ca, secret) = (format!("{certs}/ca.crt"), format!("{certs}/cluster.secret"));
     let first = format!("127.0.0.1:{}", free_port()?);
-    let certificate = |file: String| certificates.join(file).display().to_string();
     let mut frontends = Vec::new();
     for number in 1..=3 {
-        let (name, ca) = (format!("node-{number}"), certificates.display().to_string());
-        certify(&["node", "--ca", &ca, "--name", &name, "--region", "eu"])?;
+        let name = format!("node-{number}");
+        certify(programs, &["node", "--ca", &certs, "--name", &name, "--region", "eu", "--out", &certs])?;
         let listen = if number == 1 { first.clone() } else { format!("127.0.0.1:{}", free_port()?) };
-        let (ca, secret) = (certificate("ca.crt".into()), certificate("cluster.secret".into()));
-        let (own, key) = (certificate(format!("{name}.crt")), certificate(format!("{name}.key")));
+        let (own, key) = (format!("{certs}/{name}.crt"), format!("{certs}/{name}.key"));
         let mut args =
             vec!["--name", &name, "--region", "eu", "--cluster", "rivals", "--replication-listen", &listen];
         args.extend(["--replication-join", &first, "--replication-ca", &ca, "--tokens-secret-file", &secret]);
@@ -199,6 +188,13 @@ pub(crate) fn playmark_with_peers(programs: &Programs, home: &Path) -> Result<De
         frontends,
         stores: Vec::new(),
     })
+}
+
+/// Runs `playmark certs`.
+fn certify(programs: &Programs, args: &[&str]) -> Result<()> {
+    let output = Command::new(&programs.playmark).arg("certs").args(args).output()?;
+    ensure!(output.status.success(), "playmark certs: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
 }
 
 fn node(programs: &Programs, home: &Path, args: &[&str]) -> Result<Server> {

@@ -89,11 +89,12 @@ struct Viewer {
 impl Viewer {
     fn open_all(design: &Design, first: usize) -> Result<Vec<Self>> {
         let address = &design.frontends[0].address;
-        let viewer = |number| {
-            let player = Player::open(address, first + number)?;
-            Ok(Self { player, frontend: 0, acknowledged_ms: 0, acknowledged: Vec::new() })
-        };
-        (0..VIEWERS).map(viewer).collect()
+        let mut viewers = Vec::new();
+        for number in first..first + VIEWERS {
+            let player = Player::open(address, number)?;
+            viewers.push(Self { player, frontend: 0, acknowledged_ms: 0, acknowledged: Vec::new() });
+        }
+        Ok(viewers)
     }
 
     /// Sends heartbeats until `is_done`. After a failure, sends the next one to the next server.
@@ -166,15 +167,14 @@ fn freeze_store(design: &mut Design) -> Result<Frozen> {
         (from, until, result)
     });
     let due = VIEWERS * usize::try_from((until - from).as_millis() / HEARTBEAT_INTERVAL.as_millis())?;
-    let in_time =
-        |viewer: &Viewer| viewer.acknowledged.iter().filter(|&&time| from <= time && time < until).count();
-    let acknowledged: usize = viewers.iter().map(in_time).sum();
-    let behind_ms = |(time, resume_position): (_, Option<u64>)| {
-        viewers[0].player.played_ms(time).saturating_sub(resume_position.unwrap_or(0))
-    };
+    let mut acknowledged = 0;
+    for viewer in &viewers {
+        acknowledged += viewer.acknowledged.iter().filter(|&&time| from <= time && time < until).count();
+    }
     Ok(Frozen {
         acknowledged_percent: (acknowledged * 100 / due).min(100),
-        resumes_behind_ms: result.map(behind_ms),
+        resumes_behind_ms: result
+            .map(|(time, position)| viewers[0].player.played_ms(time).saturating_sub(position.unwrap_or(0))),
         lost_ms: lost_after_recovery(&viewers, &frontends)?,
     })
 }

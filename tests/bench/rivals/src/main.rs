@@ -24,7 +24,11 @@ mod process;
 mod rates;
 mod servers;
 
-use std::{path::PathBuf, thread};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    thread,
+};
 
 use anyhow::{Context, Result};
 use clap::Parser;
@@ -97,17 +101,10 @@ fn compare(flags: &Flags) -> Result<()> {
     let programs = Programs { own: std::env::current_exe()?, playmark: flags.playmark.clone() };
     let pace = if flags.quick { Pace::QUICK } else { Pace::FULL };
     let home = tempfile::tempdir()?;
-    let start = |starts: &[Start], name: &str| {
-        let home = servers::create_dir(home.path(), name)?;
-        (0..)
-            .zip(starts)
-            .map(|(number, start)| designs::start(*start, &programs, &home, number))
-            .collect::<Result<Vec<_>>>()
-    };
 
     let chosen = if flags.heartbeats { &DESIGNS[..QUICK_DESIGNS] } else { &DESIGNS };
     eprintln!("starting {} designs in {} …", chosen.len(), home.path().display());
-    let designs = start(chosen, "rates")?;
+    let designs = start_all(chosen, &programs, &home.path().join("rates"))?;
     let rates = rates::measure(&designs, pace)?;
     let names: Vec<_> = designs.iter().map(|design| (design.name, design.durability)).collect();
     if flags.heartbeats {
@@ -119,12 +116,14 @@ fn compare(flags: &Flags) -> Result<()> {
 
     eprintln!("measuring the replication lag …");
     let mut lags = Vec::new();
-    for design in start(&[designs::playmark_with_peers, designs::reconcile], "lags")? {
+    for design in
+        start_all(&[designs::playmark_with_peers, designs::reconcile], &programs, &home.path().join("lags"))?
+    {
         lags.push((design.name, lags::measure(&design, pace.lag_samples)?));
     }
 
     eprintln!("injecting failures into {} designs in parallel …", FAILING.len());
-    let failing = start(&FAILING, "failures")?;
+    let failing = start_all(&FAILING, &programs, &home.path().join("failures"))?;
     let outcomes = inject_failures(failing)?;
 
     let figures = Figures { designs: names, rates, batches, lags, outcomes };
@@ -135,16 +134,27 @@ fn compare(flags: &Flags) -> Result<()> {
     Ok(())
 }
 
+/// Starts designs in a new directory.
+fn start_all(starts: &[Start], programs: &Programs, home: &Path) -> Result<Vec<Design>> {
+    fs::create_dir(home).with_context(|| home.display().to_string())?;
+    let mut designs = Vec::new();
+    for (number, start) in starts.iter().enumerate() {
+        designs.push(designs::start(*start, programs, home, number)?);
+    }
+    Ok(designs)
+}
+
 /// Tests all designs in parallel. They are mostly idle, and do not affect each other.
 fn inject_failures(designs: Vec<Design>) -> Result<Vec<(&'static str, failures::Outcome)>> {
     thread::scope(|scope| {
-        let handles =
-            designs.into_iter().map(|design| scope.spawn(|| (design.name, failures::inject_all(design))));
-        let handles: Vec<_> = handles.collect();
-        let outcome = |(name, outcome): (_, Result<_>)| Ok((name, outcome.context(name)?));
-        handles
-            .into_iter()
-            .map(|handle| outcome(handle.join().expect("it fails, if so, with an error")))
-            .collect()
+        let mut threads = Vec::new();
+        for design in designs {
+            threads.push((design.name, scope.spawn(|| failures::inject_all(design))));
+        }
+        let mut outcomes = Vec::new();
+        for (name, thread) in threads {
+            outcomes.push((name, thread.join().expect("it fails, if so, with an error").context(name)?));
+        }
+        Ok(outcomes)
     })
 }

@@ -132,10 +132,12 @@ pub(crate) fn singles(designs: &[(&str, Durability)], rates: &[Rate]) -> String 
 /// Playmark's own result with the same durability: with two peers, or synced.
 fn playmark<'a>(designs: &[(&str, Durability)], rates: &'a [Rate], durability: Durability) -> &'a Rate {
     let is_synced = durability == Durability::PowerCut;
-    let playmark = |(name, durability): &(&str, Durability)| {
-        name.starts_with("Playmark") && (*durability == Durability::PowerCut) == is_synced
-    };
-    &rates[designs.iter().position(playmark).expect("Playmark is among them")]
+    for (index, (name, durability)) in designs.iter().enumerate() {
+        if name.starts_with("Playmark") && (*durability == Durability::PowerCut) == is_synced {
+            return &rates[index];
+        }
+    }
+    unreachable!("Playmark is among them")
 }
 
 fn median(figures: &[f64]) -> f64 {

@@ -114,12 +114,17 @@ fn forward_lines(from: impl Read + Send + 'static, sender: mpsc::SyncSender<Stri
 /// All processes of the machine and their parents (proc(5), `/proc/pid/stat`).
 fn parents() -> Vec<(u32, u32)> {
     let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
-    let parent = |entry: fs::DirEntry| {
-        let pid = entry.file_name().to_str()?.parse().ok()?;
-        let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
-        // The name before it is in parentheses, and may contain some.
-        let parent = stat.rsplit_once(") ")?.1.split(' ').nth(1)?.parse().ok()?;
-        Some((pid, parent))
-    };
-    entries.flatten().filter_map(parent).collect()
+    let mut parents = Vec::new();
+    for entry in entries.flatten() {
+        parents.extend(read_parent(&entry));
+    }
+    parents
+}
+
+fn read_parent(entry: &fs::DirEntry) -> Option<(u32, u32)> {
+    let pid = entry.file_name().to_str()?.parse().ok()?;
+    let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
+    // The name before it is in parentheses, and may contain some.
+    let parent = stat.rsplit_once(") ")?.1.split(' ').nth(1)?.parse().ok()?;
+    Some((pid, parent))
 }

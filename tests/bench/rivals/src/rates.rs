@@ -67,8 +67,10 @@ struct Players {
 impl Players {
     fn connect(design: &Design) -> Result<Self> {
         let address = &design.frontends[0].address;
-        let player = |number| Ok((Player::open(address, number)?, connect(address, TIMEOUT)?));
-        let players = (0..PLAYERS).map(player).collect::<Result<_>>()?;
+        let mut players = Vec::new();
+        for number in 0..PLAYERS {
+            players.push((Player::open(address, number)?, connect(address, TIMEOUT)?));
+        }
         // Playmark syncs deliberate actions. The other designs ignore the event.
         let event = if design.durability == Durability::PowerCut { "seeked" } else { "playing" };
         Ok(Self { players, event })
@@ -78,19 +80,21 @@ impl Players {
     fn send_heartbeats(&mut self, deadline: Instant) -> Vec<Duration> {
         let event = self.event;
         thread::scope(|scope| {
-            let play = |(player, connection): &'_ mut (Player, Connection)| {
-                let mut times = Vec::new();
-                while Instant::now() < deadline {
-                    times.push(connection.expect_no_content(&player.next_heartbeat(event)));
-                }
-                times
-            };
-            let playing: Vec<_> =
-                self.players.iter_mut().map(|player| scope.spawn(move || play(player))).collect();
-            playing
-                .into_iter()
-                .flat_map(|handle| handle.join().expect("every heartbeat is acknowledged"))
-                .collect()
+            let mut threads = Vec::new();
+            for (player, connection) in &mut self.players {
+                threads.push(scope.spawn(move || {
+                    let mut times = Vec::new();
+                    while Instant::now() < deadline {
+                        times.push(connection.expect_no_content(&player.next_heartbeat(event)));
+                    }
+                    times
+                }));
+            }
+            let mut times = Vec::new();
+            for thread in threads {
+                times.extend(thread.join().expect("every heartbeat is acknowledged"));
+            }
+            times
         })
     }
 
