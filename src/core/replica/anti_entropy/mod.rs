@@ -156,11 +156,19 @@ impl AntiEntropy {
 
     /// When the next scrub, comparison or timeout is due.
     pub(super) fn next_timeout(&self) -> Monotonic {
-        let starts = self.schedules.iter().filter(|(peer, _)| !self.rounds.contains_key(peer));
-        let has_received = self.rounds.values().any(|round| round.received.is_some());
-        let now = (has_received || !self.pending_repairs.is_empty()).then(Monotonic::default);
-        let timeouts = self.rounds.values().map(|round| round.last_progress.plus(ROUND_TIMEOUT));
-        starts.map(|(_, due)| due.at).chain(timeouts).chain(now).fold(self.next_scrub, Monotonic::min)
+        if !self.pending_repairs.is_empty() || self.rounds.values().any(|round| round.received.is_some()) {
+            return Monotonic::default();
+        }
+        let mut earliest = self.next_scrub;
+        for (peer, due) in &self.schedules {
+            if !self.rounds.contains_key(peer) {
+                earliest = earliest.min(due.at);
+            }
+        }
+        for round in self.rounds.values() {
+            earliest = earliest.min(round.last_progress.plus(ROUND_TIMEOUT));
+        }
+        earliest
     }
 
     /// Ends a comparison and schedules the next one.

@@ -173,7 +173,7 @@ impl Gc {
 
 /// The least of `limit` and the system times of this node and its peers.
 fn least_clock(peers: &Peers, now: Now, limit: WallTime) -> WallTime {
-    peers.values().filter_map(|peer| peer.wall).chain([now.wall]).fold(limit, WallTime::min)
+    peers.values().filter_map(|peer| peer.wall).fold(limit.min(now.wall), WallTime::min)
 }
 
 fn whole_ms(duration: Duration) -> u64 {
