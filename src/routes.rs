@@ -141,8 +141,8 @@ mod tests {
     #[test]
     fn all_references_resolve() {
         let document = json();
-        let references = openapi_json().split("\"$ref\": \"#").skip(1);
-        let references: BTreeSet<_> = references.filter_map(|rest| rest.split('"').next()).collect();
+        let pieces = openapi_json().split("\"$ref\": \"#").skip(1);
+        let references: BTreeSet<_> = pieces.filter_map(|rest| rest.split('"').next()).collect();
         assert!(references.len() > 50, "{references:?}");
         for reference in references {
             assert!(document.pointer(reference).is_some(), "{reference}");
@@ -164,8 +164,8 @@ mod tests {
     #[test]
     fn every_operation_has_a_unique_id_and_a_summary() {
         let document = json();
-        let tags = document["tags"].as_array().expect("there are tags").iter();
-        let tags: BTreeSet<_> = tags.filter_map(|tag| tag["name"].as_str()).collect();
+        let declared = document["tags"].as_array().expect("there are tags").iter();
+        let tags: BTreeSet<_> = declared.filter_map(|tag| tag["name"].as_str()).collect();
         let mut names = BTreeSet::new();
         let paths = document["paths"].as_object().expect("there are paths");
         for (path, item) in paths {
@@ -211,8 +211,8 @@ mod tests {
         let document = json();
         for (name, schema) in document["components"]["schemas"].as_object().expect("there are some") {
             assert!(schema["description"].is_string(), "{name}");
-            let parts = ["allOf", "oneOf", "anyOf"].map(|keyword| schema[keyword].as_array());
-            let parts = parts.into_iter().flatten().flatten().chain([schema]);
+            let lists = ["allOf", "oneOf", "anyOf"].map(|keyword| schema[keyword].as_array());
+            let parts = lists.into_iter().flatten().flatten().chain([schema]);
             for (member, value) in parts.filter_map(|part| part["properties"].as_object()).flatten() {
                 assert!(has_description(value), "{name}.{member}");
             }

@@ -441,8 +441,8 @@ fn module_of(layer: &str) -> &str {
 
 /// The module of a file in `src`, such as `api::sync`.
 fn module_path(file: &Path) -> String {
-    let path = show(file).replace('/', "::");
-    let path = path.trim_start_matches("src::").trim_end_matches(".rs");
+    let joined = show(file).replace('/', "::");
+    let path = joined.trim_start_matches("src::").trim_end_matches(".rs");
     path.trim_end_matches("::mod").to_owned()
 }
 

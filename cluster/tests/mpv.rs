@@ -159,8 +159,8 @@ impl Mpv {
     }
 
     async fn position(&self) -> Result<u64> {
-        let seconds = self.send_command(&json!(["get_property", "time-pos"])).await?;
-        let seconds = seconds.as_f64().context("time-pos is no number")?;
+        let reply = self.send_command(&json!(["get_property", "time-pos"])).await?;
+        let seconds = reply.as_f64().context("time-pos is no number")?;
         Ok(u64::try_from(Duration::from_secs_f64(seconds.max(0.0)).as_millis())?)
     }
 

@@ -53,8 +53,8 @@ impl Ledger {
     pub(crate) fn find(&self, dot: Dot) -> impl Iterator<Item = &WriteRecord> {
         let records = self.records_of(dot.origin);
         let position = records.binary_search_by_key(&dot.version, |record| record.version).ok();
-        let discarded = self.fork_of(dot.origin).map_or(&[][..], |fork| &fork.discarded);
-        let discarded = discarded.iter().filter(move |record| record.version == dot.version);
+        let of_fork = self.fork_of(dot.origin).map_or(&[][..], |fork| &fork.discarded);
+        let discarded = of_fork.iter().filter(move |record| record.version == dot.version);
         position.map(|index| &records[index]).into_iter().chain(discarded)
     }
 

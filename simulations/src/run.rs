@@ -91,8 +91,8 @@ pub fn run(scenario: Scenario) -> RunReport {
             RunReport { result, stats, digest, lines: trace.into_lines() }
         }
         Err(panic) => {
-            let text = panic.downcast_ref::<String>().cloned();
-            let text = text.or_else(|| panic.downcast_ref::<&str>().map(|&text| text.into()));
+            let formatted = panic.downcast_ref::<String>().cloned();
+            let text = formatted.or_else(|| panic.downcast_ref::<&str>().map(|&text| text.into()));
             let violation = Violation::new("no_panic", text.unwrap_or_else(|| "unknown panic".into()));
             RunReport { result: Err(violation), stats: Stats::default(), digest: 0, lines: Vec::new() }
         }

@@ -121,8 +121,8 @@ impl RunningIncarnation {
         }
         let (commands, inbox) = mpsc::channel(INBOX_COMMANDS_MAX);
         let chunk_server = ChunkServer::start(reader.clone()).map_err(StartError::Thread)?;
-        let driver = NodeDriver::new(Arc::clone(context), replica, inbox, vector, chunk_server);
-        let driver = Arc::new(SharedDriver::new(driver));
+        let node_driver = NodeDriver::new(Arc::clone(context), replica, inbox, vector, chunk_server);
+        let driver = Arc::new(SharedDriver::new(node_driver));
         let inbox = Arc::new(Inbox::new(commands, Arc::clone(&driver)));
         let exit_reason = spawn_driver(driver, events, log)?;
 

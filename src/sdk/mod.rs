@@ -136,9 +136,10 @@ mod tests {
         let body = heads.iter().find_map(|head| text.split(head.as_str()).nth(1)).expect("it is there");
         let lines = body.lines().take_while(|line| !line.starts_with('}'));
         let members = lines.filter_map(|line| {
-            let line = line.strip_prefix("  ")?;
-            let line =
-                ["readonly ", "get ", "async "].iter().fold(line, |line, item| line.trim_start_matches(item));
+            let indented = line.strip_prefix("  ")?;
+            let line = ["readonly ", "get ", "async "]
+                .iter()
+                .fold(indented, |rest, item| rest.trim_start_matches(item));
             let name = line.split(['(', ':']).next()?;
             let is_own = !name.is_empty() && name != "addEventListener";
             (is_own && name.chars().all(char::is_alphanumeric)).then_some(name)

@@ -272,8 +272,8 @@ mod tests {
     #[tokio::test]
     async fn long_bodies_are_sent_in_pieces() {
         let sent: Vec<_> = (0..=3 * PIECE_BYTES).map(|index| index.to_le_bytes()[0]).collect();
-        let pieces = unfold((Body::from(sent.clone()), Bytes::new()), next_piece);
-        let pieces: Vec<_> = pieces.map(|piece| piece.expect("it is in memory")).collect().await;
+        let stream = unfold((Body::from(sent.clone()), Bytes::new()), next_piece);
+        let pieces: Vec<_> = stream.map(|piece| piece.expect("it is in memory")).collect().await;
         assert_eq!(
             pieces.iter().map(Bytes::len).collect::<Vec<_>>(),
             [PIECE_BYTES, PIECE_BYTES, PIECE_BYTES, 1]

@@ -41,11 +41,10 @@ fn main() {
     println!("|---|---|---|---|");
     for total in totals {
         let mut equal_pair = Pair::new(total, None);
-        let at_rest = equal_pair.run_until(None, |pair| pair.equal_costs().len() > 2);
-        let at_rest = at_rest.equal_costs();
-        let under_load =
-            equal_pair.run_until(Some(total), |pair| pair.equal_costs().len() > at_rest.len() + 2);
-        let under_load = under_load.equal_costs();
+        let resting = equal_pair.run_until(None, |pair| pair.equal_costs().len() > 2);
+        let at_rest = resting.equal_costs();
+        let loaded = equal_pair.run_until(Some(total), |pair| pair.equal_costs().len() > at_rest.len() + 2);
+        let under_load = loaded.equal_costs();
         let lost = Pair::new(total, Some(total / 2));
         let key = key(total / 2);
         let repaired = lost.run_until_repaired(&key);

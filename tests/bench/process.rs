@@ -51,8 +51,8 @@ impl Node {
 
     fn spawn(mut command: Command, home: Option<tempfile::TempDir>) -> Self {
         let mut process = command.stdout(Stdio::piped()).spawn().expect("it can be started");
-        let lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();
-        let mut lines = lines.map_while(Result::ok);
+        let output = BufReader::new(process.stdout.take().expect("it is piped")).lines();
+        let mut lines = output.map_while(Result::ok);
         let address = lines.find_map(|line| line.strip_prefix("http listens on ")?.parse().ok());
         Self { process, address: address.expect("it says where it listens"), home }
     }

@@ -106,8 +106,8 @@ async fn commands_work_as_pasted() {
 async fn operators_can_create_check_back_up_and_restore_a_cluster() {
     let home = TempDir::new().expect("a directory can be made");
     let blocks = blocks(OPERATING);
-    let init = blocks.iter().position(|block| block.commands.starts_with("playmark init"));
-    let init = init.expect("a block initialises the cluster");
+    let found = blocks.iter().position(|block| block.commands.starts_with("playmark init"));
+    let init = found.expect("a block initialises the cluster");
     paste(home.path(), OPERATING, &blocks[..init], &[]).await;
 
     let idle_socket = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");

@@ -103,8 +103,9 @@ fn end_is_near_the_end_of_the_title() {
     ] {
         let members = format!(r#""position_ms":{position_ms},{members}"#);
         let accepted = accept_signed(&members, &claims(), &TitleState::default(), NOW).expect("accepted");
-        let end = accepted.writes.iter().find(|write| write.key.slot.kind == SlotKind::Completed.number());
-        let end = end.map(|write| Completion::decode(&write.value).expect("we wrote it"));
+        let end_write =
+            accepted.writes.iter().find(|write| write.key.slot.kind == SlotKind::Completed.number());
+        let end = end_write.map(|write| Completion::decode(&write.value).expect("we wrote it"));
         assert_eq!(end, expected, "{members}");
     }
     // The viewer's own threshold.

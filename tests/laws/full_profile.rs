@@ -107,9 +107,9 @@ proptest! {
         nodes.heal();
         nodes.run_until_converged(&|_| {});
 
-        let expected: BTreeMap<_, _> = views.iter().map(|view| (view.film, view.stamp())).collect();
+        let by_film: BTreeMap<_, _> = views.iter().map(|view| (view.film, view.stamp())).collect();
         let mut expected: Vec<_> =
-            expected.into_iter().map(|(number, stamp)| (stamp, film(number).content)).collect();
+            by_film.into_iter().map(|(number, stamp)| (stamp, film(number).content)).collect();
         expected.sort_unstable_by_key(|(stamp, _)| Reverse(*stamp));
         expected.truncate(quota);
         for node in &nodes.all {

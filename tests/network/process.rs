@@ -43,8 +43,8 @@ impl Process {
         release: Release,
         network: &Arc<Network>,
     ) -> Self {
-        let runtime = Builder::new_current_thread().enable_all().start_paused(true).build();
-        let runtime = runtime.expect("the system has enough files for a runtime");
+        let built = Builder::new_current_thread().enable_all().start_paused(true).build();
+        let runtime = built.expect("the system has enough files for a runtime");
         let socket = Arc::new(Socket::bind(options.listen, network));
         let (sender, events) = mpsc::channel(EVENTS_MAX);
         let (started, transport) = runtime.block_on(async {

@@ -115,8 +115,8 @@ impl ConsoleTest {
 
     /// Accessibility violations that are serious or critical.
     pub(crate) async fn accessibility_violations(&self) -> Value {
-        let axe = std::env::var("AXE_JS").expect("AXE_JS names axe.min.js; tests/run fetches it");
-        let axe = fs::read_to_string(&axe).unwrap_or_else(|error| panic!("{axe}: {error}"));
+        let path = std::env::var("AXE_JS").expect("AXE_JS names axe.min.js; tests/run fetches it");
+        let axe = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
         let script = format!(
             "{axe}; const done = arguments[arguments.length - 1]; \
              axe.run(document).then(({{ violations }}) => done(violations \

@@ -80,8 +80,8 @@ pub(crate) async fn resume_position_after(
     let deadline = Instant::now() + TIMEOUT;
     loop {
         // The node holds the request for up to 2 s.
-        let point = cluster.api().resume_point(&url, &title.profile, &title.content, Some(dot)).await;
-        let point = point.expect("the node runs");
+        let response = cluster.api().resume_point(&url, &title.profile, &title.content, Some(dot)).await;
+        let point = response.expect("the node runs");
         if !point.stale {
             return point.position_ms.expect("the title was played");
         }

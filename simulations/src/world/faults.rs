@@ -74,8 +74,8 @@ impl World {
             return;
         }
         let index = self.random.faults.random_range(0..self.nodes.len());
-        let by = pick(&mut self.random.faults, self.profile.clock_jumps_ms);
-        let by = if chance(&mut self.random.faults, 50) { by } else { -by };
+        let size = pick(&mut self.random.faults, self.profile.clock_jumps_ms);
+        let by = if chance(&mut self.random.faults, 50) { size } else { -size };
         self.nodes[index].clock.offset_ms += by;
         self.trace_event(&[10, index as u64], || format!("the clock of n{index} jumps by {by} ms"));
         self.schedule_random(self.profile.clock_jump_interval_ms, WorldEvent::JumpClock);

@@ -196,8 +196,8 @@ mod tests {
 
     #[test]
     fn unit_in_a_name_precedes_that_of_the_file() {
-        let members = json!({"position_s": 61, "duration_ms": 90_000, "length": 3});
-        let members = members.as_object().expect("an object");
+        let row = json!({"position_s": 61, "duration_ms": 90_000, "length": 3});
+        let members = row.as_object().expect("an object");
         for (name, expected) in
             [("position", Some(61_000)), ("duration", Some(90_000)), ("length", Some(3_000)), ("other", None)]
         {

@@ -179,8 +179,8 @@ fn titles() -> Vec<TitleId> {
     let longest_content = "💜".repeat(CONTENT_BYTES_MAX / 4);
     let profiles = ["a", "ab", "a ", "a/b", "ä", "\u{10ffff}", &longest_profile[1..], &longest_profile];
     let contents = ["b", "bb", "c", "bc", "b/c", "日本", "\u{10ffff}\u{10ffff}", &longest_content];
-    let titles = profiles.iter().flat_map(|profile| contents.map(|content| TitleId::parse(profile, content)));
-    let mut titles: Vec<_> = titles.map(|title| title.expect("all of them are ids")).collect();
+    let parsed = profiles.iter().flat_map(|profile| contents.map(|content| TitleId::parse(profile, content)));
+    let mut titles: Vec<_> = parsed.map(|title| title.expect("all of them are ids")).collect();
     let entries: Vec<_> = titles.iter().step_by(8).map(|title| title.profile.profile_entry()).collect();
     titles.extend(entries);
     titles

@@ -313,8 +313,8 @@ mod tests {
         let torn = fs::read_to_string(&file).expect("it is there") + "{\"profile\":\"ada\",\"time";
         fs::write(&file, &torn).expect("the file can be written");
         assert_eq!(read(&file).expect("it is there"), tombstones, "an incomplete line is ignored");
-        let duplicate = LogRecord::new(&tombstones[0].key, &register(&tombstones[0], Dot::default()));
-        let duplicate = serde_json::to_string(&duplicate).expect("it can be encoded as JSON");
+        let record = LogRecord::new(&tombstones[0].key, &register(&tombstones[0], Dot::default()));
+        let duplicate = serde_json::to_string(&record).expect("it can be encoded as JSON");
         let log = open_log(&file).and_then(|mut log| log.write_all((duplicate + "\n").as_bytes()));
         log.expect("the file can be written");
         assert_eq!(read(&file).expect("it is there").len(), 4, "it does not affect later lines");

@@ -27,8 +27,8 @@ const RECORDED_ON: &str = "x86_64";
 const RUN_PATH: &str = "--walk";
 
 fn main() -> anyhow::Result<ExitCode> {
-    let args: Vec<String> = std::env::args().skip(1).collect();
-    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    let owned: Vec<String> = std::env::args().skip(1).collect();
+    let args: Vec<&str> = owned.iter().map(String::as_str).collect();
     match args[..] {
         [RUN_PATH, name] => {
             let path = PATHS.iter().find(|path| path.name == name).context("no such path")?;
@@ -48,8 +48,8 @@ fn page() -> PathBuf {
 fn write() -> anyhow::Result<ExitCode> {
     let costs: Vec<Cost> =
         PATHS.iter().map(|path| meter::measure(&[RUN_PATH, path.name])).collect::<Result<_, _>>()?;
-    let text = fs::read_to_string(page())?;
-    let text = page::replace_table(&text, &costs)?;
+    let old = fs::read_to_string(page())?;
+    let text = page::replace_table(&old, &costs)?;
     fs::write(page(), text)?;
     Ok(ExitCode::SUCCESS)
 }

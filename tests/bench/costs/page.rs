@@ -27,8 +27,8 @@ pub(crate) fn replace_table(page: &str, costs: &[Cost]) -> anyhow::Result<String
 
 /// Cost of a path according to the page.
 pub(crate) fn recorded(page: &str, name: &str) -> anyhow::Result<Cost> {
-    let row = page.lines().find_map(|line| line.strip_prefix(&format!("| `{name}` |")));
-    let row = row.with_context(|| format!("the page has no row for {name}; --write makes one"))?;
+    let found = page.lines().find_map(|line| line.strip_prefix(&format!("| `{name}` |")));
+    let row = found.with_context(|| format!("the page has no row for {name}; --write makes one"))?;
     let cells: Vec<&str> = row.split('|').map(str::trim).collect();
     let [_, instructions, allocations, ..] = cells[..] else { anyhow::bail!("a row has two numbers") };
     Ok(Cost { instructions: instructions.parse()?, allocations: allocations.parse()? })

@@ -203,9 +203,9 @@ const DISK_TURN: u32 = 512;
 type DiskStore = CachedStore<RocksStore>;
 
 fn disk_replica(number: u8, directory: &std::path::Path) -> Replica<DiskStore> {
-    let store = RocksStore::open(&directory.join(number.to_string()), RocksOptions::default());
-    let store = CachedStore::new(store.expect("the disk is sound"), TITLE_CACHE_BYTES);
-    let store = store.expect("the disk is sound");
+    let rocks = RocksStore::open(&directory.join(number.to_string()), RocksOptions::default());
+    let cached = CachedStore::new(rocks.expect("the disk is sound"), TITLE_CACHE_BYTES);
+    let store = cached.expect("the disk is sound");
     crate::fixtures::replica_on(number, store)
 }
 

@@ -103,15 +103,15 @@ impl Server {
     /// Reads the response to its end.
     fn send(&self, router: &mut Router, request: Request<Body>) -> StatusCode {
         self.runtime.block_on(async {
-            let response = timeout(RESPONSE_TIMEOUT, router.call(request)).await;
-            let response: Response<Body> = response.expect("a response in time").expect("it cannot fail");
+            let called = timeout(RESPONSE_TIMEOUT, router.call(request)).await;
+            let response: Response<Body> = called.expect("a response in time").expect("it cannot fail");
             let (status, headers) = (response.status(), response.headers().clone());
             if has_type(&headers, "text/event-stream") {
                 return status;
             }
-            let body =
+            let collected =
                 timeout(RESPONSE_TIMEOUT, response.into_body().collect()).await.expect("an end in time");
-            let body = body.expect("the body is complete").to_bytes();
+            let body = collected.expect("the body is complete").to_bytes();
             let is_error = status.is_client_error() || status.is_server_error();
             assert!(
                 !is_error || body.is_empty() || has_type(&headers, "application/problem+json"),

@@ -59,8 +59,8 @@ async fn page_respects_retry_after_and_loses_no_heartbeats() {
     let rejected = site.requests(HEARTBEATS).pop().expect("there is one");
     browser.pause().await;
     let paused = player.wait_for_event("paused").await;
-    let later: Vec<_> = ["/v1/sync", HEARTBEATS].into_iter().flat_map(|path| site.requests(path)).collect();
-    let later: Vec<_> = later.into_iter().filter(|item| item.at > rejected.at).collect();
+    let all: Vec<_> = ["/v1/sync", HEARTBEATS].into_iter().flat_map(|path| site.requests(path)).collect();
+    let later: Vec<_> = all.into_iter().filter(|item| item.at > rejected.at).collect();
     let waited = later.iter().map(|item| item.at - rejected.at).min().expect("there are some");
     assert!(waited >= Duration::from_secs(3), "{waited:?}");
     let sent_seqs: Vec<_> =

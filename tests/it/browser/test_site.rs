@@ -176,8 +176,8 @@ impl TestSite {
 
     /// URL of a page that uses these servers, by default this site.
     pub(super) fn page(&self, device: &str, attach: Option<&str>, servers: &[SocketAddr]) -> String {
-        let servers = if servers.is_empty() { &[self.address] } else { servers };
-        let servers: Vec<_> = servers.iter().map(|server| format!("&server=http://{server}")).collect();
+        let addresses = if servers.is_empty() { &[self.address] } else { servers };
+        let servers: Vec<_> = addresses.iter().map(|server| format!("&server=http://{server}")).collect();
         let attach = attach.map(|content| format!("&attach={content}")).unwrap_or_default();
         format!("http://{}/?device={device}{attach}{}", self.address, servers.concat())
     }
@@ -222,8 +222,8 @@ impl TestSite {
 
 /// The example page in the documentation, with the node's address replaced.
 fn example(node: &str) -> String {
-    let page = include_str!("../../../docs/SDK.md").split("```html").nth(1).expect("it shows a page");
-    let page = page.split("```").next().expect("splitting gives at least one piece");
+    let rest = include_str!("../../../docs/SDK.md").split("```html").nth(1).expect("it shows a page");
+    let page = rest.split("```").next().expect("splitting gives at least one piece");
     assert!(page.contains("127.0.0.1:7080"), "the page uses the default address");
     page.replace("127.0.0.1:7080", node)
 }

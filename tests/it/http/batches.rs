@@ -86,8 +86,8 @@ async fn invalid_json_line_does_not_affect_other_lines() {
         let mut body = format!("{good}\n{{\"profile\":\n7\n").into_bytes();
         body.extend(b"\"\xff\"\n");
         body.extend(last.to_string().bytes());
-        let response = node.post("/v1/heartbeats", kind, body).await;
-        let response: Value = response.json().await.expect("it is JSON");
+        let sent = node.post("/v1/heartbeats", kind, body).await;
+        let response: Value = sent.json().await.expect("it is JSON");
         let actual: Vec<_> =
             response["results"].as_array().expect("a list").iter().map(|item| &item["result"]).collect();
         assert_eq!(actual, ["stored", "refused", "refused", "refused", "stored"], "{kind}");

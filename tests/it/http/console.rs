@@ -53,9 +53,9 @@ async fn overview_shows_the_node_and_its_stream_adds_rates() {
     let mut overviews = Vec::new();
     node.store_position("metropolis", 61_000).await;
     while overviews.len() < 2 {
-        let chunk =
+        let bytes =
             crate::wait::with_timeout(stream.chunk()).await.expect("it goes on").expect("it does not end");
-        let chunk = String::from_utf8(chunk.into()).expect("it is text");
+        let chunk = String::from_utf8(bytes.into()).expect("it is text");
         let data = chunk.strip_prefix("event: overview\ndata: ").expect("one event per chunk");
         overviews.push(serde_json::from_str::<Value>(data.trim_end()).expect("it is JSON"));
     }

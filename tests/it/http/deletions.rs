@@ -23,8 +23,8 @@ async fn import(node: &HttpClient, rows: &[(&str, u64)]) -> Value {
 
 async fn expect_erasure(node: &HttpClient, response: Response) {
     assert_eq!(response.status(), 202);
-    let erasure: Value = response.json().await.expect("it is JSON");
-    let erasure = erasure["erasure"].as_str().expect("a dot").to_owned();
+    let deleted: Value = response.json().await.expect("it is JSON");
+    let erasure = deleted["erasure"].as_str().expect("a dot").to_owned();
     assert_eq!(node.get(&format!("/v1/erasures/{erasure}")).await.status(), 200);
 }
 

@@ -15,8 +15,8 @@ async fn erase(node: &Node) -> String {
     assert_eq!(response.headers()["playmark-durability"], "synced");
     let (dot, location) =
         (response.headers()["playmark-dot"].clone(), response.headers()[header::LOCATION].clone());
-    let erasure = response.json::<Value>().await.expect("it is JSON")["erasure"].as_str().map(str::to_owned);
-    let erasure = erasure.expect("a text");
+    let text = response.json::<Value>().await.expect("it is JSON")["erasure"].as_str().map(str::to_owned);
+    let erasure = text.expect("a text");
     assert_eq!((dot.to_str().ok(), location.to_str().ok()), (Some(&*erasure), Some(&*path_of(&erasure))));
     erasure
 }

@@ -52,8 +52,8 @@ async fn incognito_session_starts_at_the_resume_point_without_moving_it() {
 #[tokio::test]
 async fn renewed_token_stays_incognito() {
     let (home, node) = Node::start_in_temp_dir().await;
-    let old_claims = claims("metropolis", Clock::wall().minus_ms(RENEW_BEHIND_MS + 60_000));
-    let old_claims = Claims { incognito: true, ..old_claims };
+    let public = claims("metropolis", Clock::wall().minus_ms(RENEW_BEHIND_MS + 60_000));
+    let old_claims = Claims { incognito: true, ..public };
     let token = json!({ "token": TokenSigner::from_home(home.path()).sign(&old_claims) });
     let reply: Value = node
         .post_heartbeat(&session_heartbeat(&token, 1, 1_000, "playing"))

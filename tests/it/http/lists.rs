@@ -73,8 +73,8 @@ async fn continue_watching_groups_a_series_by_its_latest_title() {
     play(&node, "dark/1", Some("dark"), 500_000).await;
     play(&node, "film", None, 500_000).await;
     let body = json!({"profile": "ada", "content": "dark/2", "series": "dark"});
-    let opened = node.post_json("/v1/sessions", &body).await;
-    let opened: Value = opened.json().await.expect("it is JSON");
+    let reply = node.post_json("/v1/sessions", &body).await;
+    let opened: Value = reply.json().await.expect("it is JSON");
     node.store_heartbeat(&session_heartbeat(&opened, 1, 95_000, "playing")).await;
     assert_eq!(contents(&node.get_profile_path("continue-watching").await), ["dark/2", "film", "dark/1"]);
     let grouped = node.get_profile_path("continue-watching?group=series").await;

@@ -110,8 +110,8 @@ fn invalid_values(
     let mut invalid_values = Vec::new();
     for (field, property) in schema["properties"].as_object().into_iter().flatten() {
         let mut one_of = property["oneOf"].as_array().into_iter().flatten();
-        let target = one_of.find(|candidate| candidate["type"] != "null").unwrap_or(property);
-        let target = resolve(document, target);
+        let not_null = one_of.find(|candidate| candidate["type"] != "null").unwrap_or(property);
+        let target = resolve(document, not_null);
         let is_text = target["type"] == "string" || target["type"][0] == "string";
         invalid_values.push((field.clone(), Some(if is_text { json!([7]) } else { json!("text") })));
         if target["enum"].is_array() {

@@ -114,9 +114,9 @@ async fn erased_profile_keeps_only_its_settings() {
     // A position one hour ahead of the node's clock, above the profile's tombstone.
     let hour_ms = 3_600_000;
     let base = claims("the golem", Clock::wall());
-    let ahead =
+    let claims_ahead =
         Claims { anchor: base.anchor.plus_ms(hour_ms), expires: base.expires.plus_ms(hour_ms), ..base };
-    let ahead = json!({ "token": TokenSigner::from_home(home.path()).sign(&ahead) });
+    let ahead = json!({ "token": TokenSigner::from_home(home.path()).sign(&claims_ahead) });
     node.store_heartbeat(&session_heartbeat(&ahead, 1, 61_000, "playing")).await;
     let mut eves_heartbeat = anonymous_heartbeat("metropolis", 77_000, "playing");
     eves_heartbeat["profile"] = json!("eve");

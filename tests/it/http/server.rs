@@ -114,7 +114,7 @@ async fn health_checks_succeed_at_the_connection_limit() {
         drop(clients);
     }
     let metrics = fixture.client().get_text("/metrics").await;
-    let closed = "playmark_connections_closed_total{reason=\"server-limit\"} ";
-    let closed = metrics.lines().find_map(|line| line.strip_prefix(closed)).expect("a metric");
+    let prefix = "playmark_connections_closed_total{reason=\"server-limit\"} ";
+    let closed = metrics.lines().find_map(|line| line.strip_prefix(prefix)).expect("a metric");
     assert_ne!(closed, "0", "the limit was never reached");
 }

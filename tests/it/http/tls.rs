@@ -147,8 +147,8 @@ async fn node_serves_others_while_a_client_cancels_requests_without_end() {
     const END_OF_REQUEST: u8 = 5;
     let home = TempDir::new().expect("a directory can be made");
     let (certificate, node) = start(home.path()).await;
-    let healthy = connect(node.address, &certificate.chain).await;
-    let mut healthy = healthy.expect("it is believed");
+    let connected = connect(node.address, &certificate.chain).await;
+    let mut healthy = connected.expect("it is believed");
     let before = node.peak_memory_kb();
     let flood = connect_with_protocol("h2", node.address, &certificate.chain).await;
     let (mut responses, mut flood) = tokio::io::split(flood.expect("it is believed"));
@@ -197,7 +197,7 @@ async fn send(
     body: String,
 ) -> hyper::Response<Incoming> {
     let uri = format!("https://localhost{path}");
-    let request = Request::builder().method(method).uri(uri).header("content-type", "application/json");
-    let request = request.body(Full::<Bytes>::from(body)).expect("it is one");
+    let builder = Request::builder().method(method).uri(uri).header("content-type", "application/json");
+    let request = builder.body(Full::<Bytes>::from(body)).expect("it is one");
     with_timeout(page.clone().send_request(request)).await.expect("it answers")
 }

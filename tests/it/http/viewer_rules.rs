@@ -54,8 +54,8 @@ async fn recording_that_grows_is_not_completed() {
 #[tokio::test]
 async fn live_stream_never_ends() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    let opened = json!({"profile": "ada", "content": "metropolis", "live": true});
-    let opened: Value = node.post_json("/v1/sessions", &opened).await.json().await.expect("it is JSON");
+    let request = json!({"profile": "ada", "content": "metropolis", "live": true});
+    let opened: Value = node.post_json("/v1/sessions", &request).await.json().await.expect("it is JSON");
     let ended = json!({"token": opened["token"], "position_ms": 3_600_000, "duration_ms": 3_600_000, "event": "ended"});
     node.post_heartbeat(&ended).await;
     let point = node.resume_point("metropolis").await;

@@ -19,16 +19,16 @@ const BALLAST_BYTES: usize = 160 * 1_024 * 1_024;
 async fn node_with_a_full_disk_still_reads_and_erases_and_recovers_later() {
     let home = TempDir::new().expect("a directory can be made");
     let data = home.path().join("data");
-    let mount = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c", MOUNT_256_MB];
-    let mount = [&mount[..], &[data.to_str().expect("temporary directories have plain names")]].concat();
+    let script = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c", MOUNT_256_MB];
+    let mount = [&script[..], &[data.to_str().expect("temporary directories have plain names")]].concat();
     let node = ServeCommand::with_config(home.path(), "disk_reserve_mb = 64").run_under(&mount).start().await;
     node.store_position("metropolis", 61_000).await;
     let before = node.status().await;
 
     // The file system as the process sees it.
-    let ballast = PathBuf::from(format!("/proc/{}/root", node.pid()))
+    let mounted = PathBuf::from(format!("/proc/{}/root", node.pid()))
         .join(data.strip_prefix("/").expect("it is absolute"));
-    let ballast = ballast.join("ballast");
+    let ballast = mounted.join("ballast");
     fs::write(&ballast, vec![0; BALLAST_BYTES]).expect("there is room for it");
     wait_until(async || node.status().await["disk_full"] == true).await;
     let rejected = node.post_heartbeat(&anonymous_heartbeat("metropolis", 99_000, "playing")).await;

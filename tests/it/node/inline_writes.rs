@@ -32,8 +32,8 @@ async fn write(node: Handle, writer: u8) {
         let value = number.to_be_bytes().as_slice().into();
         let is_synced = (number + u64::from(writer)).is_multiple_of(SYNCED_ONE_IN);
         let durability = if is_synced { DurabilityLevel::Synced } else { DurabilityLevel::Process };
-        let written = node.write(vec![Write { key: key.clone(), stamp, value }], durability).await;
-        let written = written.expect("it is answered in its time");
+        let result = node.write(vec![Write { key: key.clone(), stamp, value }], durability).await;
+        let written = result.expect("it is answered in its time");
         let stored = node.register(&key).expect("it can be read").expect("it was stored");
         assert_eq!((stored.stamp, Some(stored.dot)), (stamp, written.outcomes[0].current));
     }

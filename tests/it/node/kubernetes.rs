@@ -72,9 +72,9 @@ async fn first_pod_of_the_manifest_waits_for_playmark_init() {
     let mut env_args = vec!["env".to_owned()];
     env_args.extend(variables.iter().map(|(name, value)| format!("{name}={value}")));
     let env_args: Vec<_> = env_args.iter().map(String::as_str).collect();
-    let node =
+    let serve =
         ServeCommand::with_config_file(home.path(), &file).with_flag("--data-dir", home.path().join("data"));
-    let node = node.run_under(&env_args).start().await;
+    let node = serve.run_under(&env_args).start().await;
 
     let probes = MANIFEST.split("httpGet: { path: ").skip(1).filter_map(|rest| rest.split_once(','));
     let (ready, alive) = probes.map(|(path, _)| path).partition::<Vec<_>, _>(|path| path.contains("ready"));

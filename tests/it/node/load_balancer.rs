@@ -170,8 +170,8 @@ fn count_reloads(authority: &Authority, region: &str) -> usize {
 #[tokio::test]
 async fn operations_cost_no_request_and_no_position() {
     let authority = Authority::create().await;
-    let small_disk = authority.home_dir("us").join("data/store");
-    let small_disk = small_disk.to_str().expect("temporary directories have plain names");
+    let us_store = authority.home_dir("us").join("data/store");
+    let small_disk = us_store.to_str().expect("temporary directories have plain names");
     let mount = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c", MOUNT_256_MB, small_disk];
     let wrong_clock = authority.certs_dir().join("clock.toml");
     fs::write(&wrong_clock, "").expect("a file can be written");

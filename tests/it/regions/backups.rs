@@ -110,8 +110,8 @@ async fn restored_node_serves_only_after_it_has_caught_up_with_its_peers() {
     let backup = create_backup(&eu).await;
     eu.store_position("film", 75_000).await;
 
-    let serve_us = authority.prepare_node("us", &[("eu", serve_eu.replication_address())]).await;
-    let serve_us = serve_us.with_flag("--backup-dir", backups.path());
+    let prepared = authority.prepare_node("us", &[("eu", serve_eu.replication_address())]).await;
+    let serve_us = prepared.with_flag("--backup-dir", backups.path());
     let output = restore(&backup, &serve_us.store().with_file_name(""), &[]).await.expect_success();
     assert!(output.contains("once it has caught up"), "{output}");
     eu.signal("STOP").await;
@@ -148,9 +148,9 @@ async fn restore_rejects_corrupt_backups_and_existing_data() {
     assert!(output.contains("manifest.json"), "{output}");
 
     let store = backup.join("store");
-    let largest = fs::read_dir(&store).expect("it is there").map(|entry| entry.expect("it is there").path());
-    let largest = largest.max_by_key(|path| fs::metadata(path).expect("it is there").len());
-    let largest = largest.expect("a store has files");
+    let files = fs::read_dir(&store).expect("it is there").map(|entry| entry.expect("it is there").path());
+    let found = files.max_by_key(|path| fs::metadata(path).expect("it is there").len());
+    let largest = found.expect("a store has files");
     let mut bytes = fs::read(&largest).expect("it can be read");
     bytes[7] ^= 1;
     // Backup files are hard links to the node's own. Replace the file, to damage only the backup.

@@ -99,8 +99,8 @@ async fn all_queries_of_the_dashboard_and_the_alerts_return_data() {
         None
     })
     .await;
-    let rules = prometheus.get("/rules").await.expect("it answers");
-    let rules = rules["data"]["groups"][0]["rules"].as_array().expect("it has rules").clone();
+    let response = prometheus.get("/rules").await.expect("it answers");
+    let rules = response["data"]["groups"][0]["rules"].as_array().expect("it has rules").clone();
     assert!(rules.len() > 10 && rules.iter().all(|rule| rule["health"] != "err"), "{rules:?}");
 }
 

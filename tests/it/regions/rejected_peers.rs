@@ -34,8 +34,8 @@ impl ThreeRegions {
 async fn node_with_a_certificate_of_another_ca_is_rejected() {
     let cluster = ThreeRegions::start().await;
     let other_authority = Authority::create().await;
-    let foreign_node = other_authority.prepare_node("sa", &[("eu", cluster.eu_address)]).await;
-    let foreign_node = foreign_node.with_switch("--init-cluster").start().await;
+    let serve = other_authority.prepare_node("sa", &[("eu", cluster.eu_address)]).await;
+    let foreign_node = serve.with_switch("--init-cluster").start().await;
     foreign_node.store_position("foreign", 61_000).await;
     let error = wait_for(async || {
         let status = foreign_node.status_view().await;

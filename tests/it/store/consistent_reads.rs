@@ -23,8 +23,8 @@ fn titles_and_spans_are_read_from_a_consistent_snapshot() {
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
         let done = &done;
-        let readers = [reader(&store), reader(&store)];
-        let readers = readers.map(|reader| scope.spawn(move || read_rounds(&reader, done)));
+        let both = [reader(&store), reader(&store)];
+        let readers = both.map(|reader| scope.spawn(move || read_rounds(&reader, done)));
         for round in 2..=ROUNDS {
             commit_round(&mut store, round);
         }

@@ -51,8 +51,8 @@ fn values_of_an_unknown_format_are_reported_as_corrupt() {
     assert_corrupt(&RocksStore::open(directory.path(), RocksOptions::default()));
     restore_format(directory.path(), "vector");
     let store = open(directory.path());
-    let key = batch.registers.iter().find_map(|(key, register)| register.as_ref().map(|_| key));
-    let key = key.expect("the batch puts a register");
+    let found = batch.registers.iter().find_map(|(key, register)| register.as_ref().map(|_| key));
+    let key = found.expect("the batch puts a register");
     assert_corrupt(&store.register(&key));
     assert_corrupt(&store.title(&key.title));
     let spans = store.vector().expect("its format is known").missing_in(&VersionVector::default());
@@ -108,8 +108,8 @@ fn store_with_a_torn_list_of_files_is_repaired_without_a_loss() {
     }
     drop(store);
     let manifests = fs::read_dir(directory.path()).expect("the store is there").flatten();
-    let manifest = manifests.map(|file| file.path()).find(|path| path.to_string_lossy().contains("MANIFEST"));
-    let manifest = manifest.expect("there is one");
+    let found = manifests.map(|file| file.path()).find(|path| path.to_string_lossy().contains("MANIFEST"));
+    let manifest = found.expect("there is one");
     let bytes = fs::metadata(&manifest).expect("it is there").len();
     flip_bit(&manifest, usize::try_from(bytes).expect("it is small") - 2);
     let opened = RocksStore::open(directory.path(), workload::small_buffers());

@@ -31,8 +31,8 @@ impl Disk {
 
     /// Runs a test as a child, until it ends or the power fails. Returns the last acknowledged batch.
     pub(super) fn run(&self, test: &str, faults: &[String]) -> Option<u64> {
-        let wrapper = self.wrapper(faults);
-        let wrapper: Vec<_> = wrapper.iter().map(String::as_str).collect();
+        let owned = self.wrapper(faults);
+        let wrapper: Vec<_> = owned.iter().map(String::as_str).collect();
         let mut child = RunningChild::start_under(&wrapper, test, &self.store());
         let acknowledged = child.read_until(|_| false);
         assert!(child.wait().success(), "the child failed under {faults:?}");

@@ -58,8 +58,8 @@ fn replica_on_a_salvaged_store_recovers_and_loses_no_other_write() {
 
     let mut salvaged = Batch::default();
     let mut vector = VersionVector::default();
-    let memory = net.replicas[0].store().snapshot();
-    let memory = memory.memory();
+    let snapshot = net.replicas[0].store().snapshot();
+    let memory = snapshot.memory();
     let readable = memory.registers().filter(|(key, _)| **key != film(7) && **key != film(8));
     for (key, register) in readable {
         vector.advance(register.dot.origin, register.dot.version);

@@ -200,8 +200,8 @@ impl AntiEntropy {
         to: ReplicaId,
         start: impl FnOnce(&Self) -> LeafReader,
     ) -> Poll<Result<Vec<Leaf>, StoreError>> {
-        let reader = self.rounds.get_mut(&to).and_then(|round| round.leaf_reader.take());
-        let mut reader = reader.unwrap_or_else(|| start(self));
+        let paused = self.rounds.get_mut(&to).and_then(|round| round.leaf_reader.take());
+        let mut reader = paused.unwrap_or_else(|| start(self));
         while reader.budget > 0
             && let Some(mut leaf) = reader.remaining.pop()
         {

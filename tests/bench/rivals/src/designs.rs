@@ -139,9 +139,9 @@ pub(crate) fn queue(programs: &Programs, home: &Path) -> Result<Design> {
 pub(crate) fn reconcile(programs: &Programs, _: &Path) -> Result<Design> {
     // All use the same port, at different addresses.
     let port = free_port()?;
-    let frontends = ["127.0.0.1,127.0.0.2", "127.0.0.2,127.0.0.1"].into_iter();
-    let frontends = frontends.map(|addresses| programs.frontend("reconcile", &format!("{port},{addresses}")));
-    let frontends = frontends.collect::<Result<_>>()?;
+    let pairs = ["127.0.0.1,127.0.0.2", "127.0.0.2,127.0.0.1"].into_iter();
+    let started = pairs.map(|addresses| programs.frontend("reconcile", &format!("{port},{addresses}")));
+    let frontends = started.collect::<Result<_>>()?;
     Ok(Design {
         name: "`reconcile`, two replicas",
         durability: Durability::Volatile,

@@ -156,10 +156,10 @@ fn freeze_store(design: &mut Design) -> Result<Frozen> {
         store.freeze();
         let from = Instant::now();
         thread::sleep(FREEZE_DURATION / 2);
-        let result = frontends
+        let answer = frontends
             .iter()
             .find_map(|frontend| resume_position(&mut connect(frontend, TIMEOUT).ok()?, &profile).ok());
-        let result = result.map(|resume_position| (Instant::now(), resume_position));
+        let result = answer.map(|resume_position| (Instant::now(), resume_position));
         thread::sleep((from + FREEZE_DURATION).saturating_duration_since(Instant::now()));
         store.thaw();
         let until = Instant::now();

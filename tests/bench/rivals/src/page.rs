@@ -58,8 +58,8 @@ impl Figures {
             "512 heartbeats per request:\n\n| | heartbeats/s | Playmark relative to it |\n|---|---|---|\n"
                 .to_owned();
         for (index, (name, rates)) in self.batches.iter().enumerate() {
-            let ratio = playmark.iter().zip(rates).map(|(playmark, other)| playmark / other).collect();
-            let ratio = if index == 0 { "–".to_owned() } else { median_and_range(ratio) + " ×" };
+            let ratios = playmark.iter().zip(rates).map(|(playmark, other)| playmark / other).collect();
+            let ratio = if index == 0 { "–".to_owned() } else { median_and_range(ratios) + " ×" };
             text += &format!("| {name} | {:.0} | {ratio} |\n", median(rates));
         }
         text

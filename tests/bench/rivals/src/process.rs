@@ -34,8 +34,8 @@ impl Process {
         let name = command.get_program().to_string_lossy().into_owned();
         let mut wrapper = Command::new("setpriv");
         wrapper.args(["--pdeathsig", "KILL", "--"]).arg(command.get_program()).args(command.get_args());
-        let child = wrapper.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-        let mut child = child.with_context(|| format!("{name} cannot be started"))?;
+        let spawned = wrapper.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        let mut child = spawned.with_context(|| format!("{name} cannot be started"))?;
         let (sender, lines) = mpsc::sync_channel(LINES_SHOWN_MAX);
         forward_lines(child.stdout.take().context("it is piped")?, sender.clone());
         forward_lines(child.stderr.take().context("it is piped")?, sender);

@@ -16,9 +16,8 @@ impl Reconciled {
         let (port, addresses) = addresses.split_once(',').context("a port and addresses")?;
         let addresses: Vec<IpAddr> = addresses.split(',').map(str::parse).collect::<Result<_, _>>()?;
         let (listen, peers) = addresses.split_first().context("an address of its own")?;
-        let config = Config::new(port.parse()?).with_listen_addr(*listen).with_insecure_no_key();
-        let config =
-            addresses.iter().try_fold(config, |config, address| config.with_net((*address).into()))?;
+        let base = Config::new(port.parse()?).with_listen_addr(*listen).with_insecure_no_key();
+        let config = addresses.iter().try_fold(base, |config, address| config.with_net((*address).into()))?;
         let map = ReplicatedMap::new(config).await?;
         for peer in peers {
             map.seed_peer(*peer);
