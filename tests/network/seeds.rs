@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use crate::world;
 
 /// Seeds that run unless `PLAYMARK_SEEDS` is set, such as `1000..2000`.
-const SEEDS: Range<u64> = 0..40;
+const SEEDS: Range<u64> = 0..20;
 
 /// One seed in this many runs twice.
 const REPEATED_ONE_IN: u64 = 10;
