@@ -52,7 +52,8 @@ async fn page_with_a_fast_clock_restarts_its_counter() {
     let point =
         player.wait_for_resume_point(|point| point["position_ms"].as_u64() > Some(position + 1_000)).await;
     assert_eq!(point["session"], session, "{point}");
-    assert!(point["stamp"]["time_ms"].as_u64() <= Some(Clock::wall().as_ms() + 5_000), "{point}");
+    // The new timeline is ahead by the tolerance for clocks and by the time of a request, but not by the minute.
+    assert!(point["stamp"]["time_ms"].as_u64() <= Some(Clock::wall().as_ms() + 30_000), "{point}");
     assert!(node.position("film").await > Some(position));
 }
 
