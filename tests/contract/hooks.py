@@ -29,7 +29,7 @@ def before_load_schema(context, raw_schema):
     raw_schema["paths"]["/v1/heartbeats"]["post"]["responses"]["204"] = {"description": "A single heartbeat."}
     for operations in raw_schema["paths"].values():
         for operation in operations.values():
-            if os.environ.get("PLAYMARK_KEY") and operation["operationId"] != "sendHeartbeats":
+            if operation["operationId"] != "sendHeartbeats":
                 operation["security"] = [scheme for scheme in operation.get("security", []) if scheme]
             for part in [operation.get("requestBody", {}), *operation["responses"].values()]:
                 for content in part.get("content", {}).values():
@@ -72,9 +72,7 @@ def token(kwargs, known={}):
     """Returns the token of a session, which is opened on the first call."""
     if not known:
         address = os.environ["PLAYMARK_HTTP"]
-        headers = {"Content-Type": "application/json"}
-        if os.environ.get("PLAYMARK_KEY"):
-            headers["Authorization"] = "Bearer " + os.environ["PLAYMARK_KEY"]
+        headers = {"Content-Type": "application/json", "Authorization": "Bearer " + os.environ["PLAYMARK_KEY"]}
         request = urllib.request.Request(f"http://{address}/v1/sessions", json.dumps(TITLE).encode(), headers)
         with urllib.request.urlopen(request, timeout=10) as response:
             known.update(json.load(response))
