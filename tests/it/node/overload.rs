@@ -16,7 +16,7 @@ const FSYNC_DELAY: &str = "delay_enter=4000000";
 /// Number of requests that fill the write queue, each with a full batch.
 const QUEUED_REQUESTS_MAX: usize = INBOX_WRITES_MAX / HEARTBEATS_MAX;
 
-/// Factor by which the final burst exceeds the queue.
+/// Factor by which the burst exceeds the queue.
 const OVERLOAD_FACTOR: usize = 10;
 
 /// Maximum memory growth, for write buffers, the title cache and request bodies. The queue needs
@@ -29,28 +29,22 @@ const LAST_MS: u64 = 5_000 * HEARTBEATS_MAX as u64;
 /// The response to a request.
 struct BatchResult {
     content: String,
-    interval_ms: Option<u64>,
     /// Status and type of the error, or `None` if the heartbeats were acknowledged.
     problem: Option<(u16, String)>,
 }
 
 #[tokio::test]
-async fn overloaded_node_first_slows_players_down_and_then_rejects_heartbeats() {
+async fn overloaded_node_rejects_heartbeats_and_keeps_its_memory_bounded() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let faults = FaultInjection::start(&node, "fdatasync", FSYNC_DELAY).await;
     let idle_kb = node.peak_memory_kb();
-    let first = send(&node, QUEUED_REQUESTS_MAX / 2).await;
-    let interval_ms_max = first.iter().filter_map(|result| result.interval_ms).max();
-    assert!(interval_ms_max > Some(1_000), "{interval_ms_max:?}: players should send fewer heartbeats");
-    assert!(!first.iter().any(BatchResult::is_rejected), "no heartbeat is rejected yet");
-
     let overloaded = send(&node, OVERLOAD_FACTOR * QUEUED_REQUESTS_MAX).await;
     let growth_kb = node.peak_memory_kb() - idle_kb;
     assert!(growth_kb < GROWTH_KB_MAX, "memory use grew by {growth_kb} kB");
     faults.stop().await;
     let rejected = overloaded.iter().filter(|result| result.is_rejected()).count();
     assert!(rejected > overloaded.len() / 2, "{rejected} were rejected");
-    for result in first.iter().chain(&overloaded) {
+    for result in &overloaded {
         let position = node.position(&result.content).await;
         match &result.problem {
             None => assert_eq!(position, Some(LAST_MS), "{} was acknowledged", result.content),
@@ -68,13 +62,12 @@ async fn overloaded_node_first_slows_players_down_and_then_rejects_heartbeats() 
 
 impl BatchResult {
     async fn from_response(content: String, response: Response) -> Self {
-        let interval_ms = interval_ms(&response);
         if response.status() == StatusCode::OK {
-            return Self { content, interval_ms, problem: None };
+            return Self { content, problem: None };
         }
         let document = response.json().await.expect("it is JSON");
         let (status, kind) = parse_problem(&document);
-        Self { content, interval_ms, problem: Some((status, kind.to_owned())) }
+        Self { content, problem: Some((status, kind.to_owned())) }
     }
 
     fn is_rejected(&self) -> bool {

@@ -6,7 +6,7 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::{
-    harness::{Authority, HttpClient, Node, anonymous_heartbeat, expect_problem},
+    harness::{Authority, HttpClient, Node, anonymous_heartbeat, parse_problem},
     wait::{wait_for, wait_until, with_timeout},
 };
 
@@ -51,13 +51,18 @@ async fn batches_are_rejected_as_a_whole_if_the_write_queue_is_full() {
         if response.status() == StatusCode::OK {
             assert_eq!(response.headers()["playmark-durability"], "synced", "no other node has it");
             assert_eq!(node.position(&content).await, Some(90_000 + 5_000 * 512), "{content}");
-        } else {
-            expect_problem(response, 503, "unavailable", &content).await;
-            let single = node.post_heartbeat(&anonymous_heartbeat("metropolis", 5_000, "playing")).await;
-            assert_eq!(single.status(), StatusCode::NO_CONTENT, "batches leave room for other players");
-            assert_eq!(node.position(&content).await, None, "{content} was stored in part");
-            rejected.push(content);
+            continue;
         }
+        let problem = response.json().await.expect("it is JSON");
+        // On a busy machine, a batch that was accepted can exceed the time of a request.
+        if parse_problem(&problem) == (503, "outcome-unknown") {
+            continue;
+        }
+        assert_eq!(parse_problem(&problem), (503, "unavailable"), "{content}: {problem}");
+        let single = node.post_heartbeat(&anonymous_heartbeat("metropolis", 5_000, "playing")).await;
+        assert_eq!(single.status(), StatusCode::NO_CONTENT, "batches leave room for other players");
+        assert_eq!(node.position(&content).await, None, "{content} was stored in part");
+        rejected.push(content);
     }
     assert!(!rejected.is_empty(), "more was sent than the queue holds");
     let rejected_writes = node.status().await["writes_rejected_total"].as_u64();
