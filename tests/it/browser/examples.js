@@ -15,6 +15,17 @@ playmark.addEventListener("sent", ({ detail }) => {
   for (const { content, position_ms } of detail.samples) (reported[content] ??= []).push(position_ms / 1_000);
 });
 
+// Films wait for their sessions. If no node answers in time, a film that already plays is not moved.
+const sessions = new Map(); // the latest one of each player
+const opened = new Set();
+const attach = playmark.attach.bind(playmark);
+playmark.attach = (player, ...args) => {
+  const session = attach(player, ...args);
+  if (sessions.get(player) !== session) session.addEventListener("opened", () => opened.add(session));
+  sessions.set(player, session);
+  return session;
+};
+
 function addVideo() {
   const video = document.createElement("video");
   video.muted = true;
@@ -30,7 +41,7 @@ playWithVideoJs(playmark, addVideo(), "/media/film/master.m3u8", "video.js");
 // Renders again and again, and plays another title after the first.
 function Film() {
   const [count, setCount] = useState(0);
-  const content = count < 20 ? "react" : "react-next";
+  const content = reported.react?.length > 3 ? "react-next" : "react";
   const ref = usePlaymark(playmark, content, { series: "silent films" });
   useEffect(() => {
     const timer = setTimeout(() => setCount(count + 1), 500);
@@ -69,6 +80,7 @@ const { play: playWithAvplay } = await import("../../../docs/examples/web/avplay
 playWithAvplay(playmark, "/media/film.mp4", "avplay");
 
 setInterval(() => {
+  if (![...sessions.values()].every((session) => opened.has(session))) return;
   for (const video of document.querySelectorAll("video")) {
     if (video.readyState > 1 && video.paused && !video.ended) video.play().catch(() => {});
   }
