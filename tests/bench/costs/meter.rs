@@ -59,11 +59,12 @@ fn while_callgrind_collects(work: &mut dyn FnMut()) {
 /// Runs this program with these arguments, and measures it.
 pub(crate) fn measure(args: &[&str]) -> anyhow::Result<Cost> {
     let inside = run(args, &["--collect-atstart=no", "--toggle-collect=*while_callgrind_collects*"])?;
+    // The whole name, because callgrind ignores a second option with the same wildcards.
     let rounds = run(
         args,
         &[
-            "--zero-before=*while_callgrind_collects*",
-            "--dump-after=*while_callgrind_collects*",
+            "--zero-before=costs::meter::while_callgrind_collects",
+            "--dump-after=costs::meter::while_callgrind_collects",
             "--combine-dumps=yes",
         ],
     )?;
