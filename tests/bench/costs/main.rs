@@ -1,6 +1,6 @@
 //! Compares instructions and allocations of key code paths with docs/PERFORMANCE.md.
 //!
-//! `cargo costs` fails if a path takes more allocations than the page says, or more instructions
+//! `cargo costs` fails if a path takes more allocations or instructions than the page says,
 //! beyond a tolerance. `cargo costs PATH…` checks these paths. `cargo costs --write` updates the
 //! page.
 //!

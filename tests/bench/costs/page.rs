@@ -11,8 +11,11 @@ const TABLE_START: &str = "<!-- cargo costs --write begins -->\n";
 const TABLE_END: &str = "<!-- cargo costs --write ends -->\n";
 
 /// Tolerance for instructions. Hash tables have a new seed in each run, and a new compiler patch
-/// changes a few. Allocations have no tolerance.
+/// changes a few.
 const TOLERANCE_PER_MILLE: u64 = 30;
+
+/// Tolerance for allocations. Paths with RocksDB differ by one in a thousand between runs.
+const ALLOCATIONS_TOLERANCE_PER_MILLE: u64 = 5;
 
 /// Returns the page with a new table.
 pub(crate) fn replace_table(page: &str, costs: &[Cost]) -> anyhow::Result<String> {
@@ -43,7 +46,8 @@ pub(crate) struct Comparison {
 
 pub(crate) fn compare(recorded: Cost, measured: Cost) -> Comparison {
     let bound = recorded.instructions * (1_000 + TOLERANCE_PER_MILLE) / 1_000;
-    let is_regression = measured.instructions > bound || measured.allocations > recorded.allocations;
+    let allocations_max = recorded.allocations * (1_000 + ALLOCATIONS_TOLERANCE_PER_MILLE) / 1_000;
+    let is_regression = measured.instructions > bound || measured.allocations > allocations_max;
     Comparison { recorded, measured, is_regression }
 }
 
