@@ -20,7 +20,15 @@ const INITIAL_CAPACITY: usize = 192;
 /// # Panics
 /// Never for the types of this crate: their map keys can be encoded, and a vector takes all bytes.
 pub fn encode<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
-    let mut bytes = new_buffer(version);
+    encode_with_capacity(version, value, INITIAL_CAPACITY)
+}
+
+/// The same for a large value, of about `capacity` bytes.
+///
+/// # Panics
+/// Never, as for [`encode`].
+pub fn encode_with_capacity<T: Serialize>(version: u8, value: &T, capacity: usize) -> Vec<u8> {
+    let mut bytes = new_buffer(version, capacity);
     rmp_serde::encode::write(&mut bytes, value).expect("a vector takes every byte it is given");
     bytes
 }
@@ -32,13 +40,13 @@ pub fn encode<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
 /// # Panics
 /// Never, as for [`encode`].
 pub fn encode_named<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
-    let mut bytes = new_buffer(version);
+    let mut bytes = new_buffer(version, INITIAL_CAPACITY);
     rmp_serde::encode::write_named(&mut bytes, value).expect("a vector takes every byte it is given");
     bytes
 }
 
-fn new_buffer(version: u8) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
+fn new_buffer(version: u8, capacity: usize) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(capacity);
     bytes.push(version);
     bytes
 }

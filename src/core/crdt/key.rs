@@ -1,12 +1,12 @@
 //! Keys of registers: profile, content and slot.
 
-use std::{fmt, sync::Arc};
+use std::fmt;
 
 use icu_normalizer::ComposingNormalizerBorrowed;
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::crdt::IdError;
+use crate::crdt::{IdError, Text};
 
 /// Number of shards for profiles. Few enough to list, and enough to spread them in small steps.
 pub const SHARDS: u16 = 4_096;
@@ -44,9 +44,8 @@ fn is_profile_id(text: &str, max: usize) -> bool {
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident, $kind:literal, $max:ident, $is_valid:ident) => {
         $(#[$doc])*
-        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-        #[serde(try_from = "String")]
-        pub struct $name(Arc<str>);
+        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+        pub struct $name(Text);
 
         impl $name {
             /// Parses an id.
@@ -79,17 +78,15 @@ macro_rules! id {
             }
         }
 
-        impl TryFrom<String> for $name {
-            type Error = IdError;
-
-            fn try_from(text: String) -> Result<Self, IdError> {
-                Self::parse(&text)
+        impl<'de> Deserialize<'de> for $name {
+            fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+                Self::parse(&Text::deserialize(from)?).map_err(Error::custom)
             }
         }
 
         impl From<$name> for String {
             fn from(id: $name) -> Self {
-                id.0.as_ref().into()
+                id.as_str().into()
             }
         }
 
@@ -139,7 +136,7 @@ impl ProfileId {
         if number <= 1 {
             return Self(self.name().into());
         }
-        Self(format!("{}{GENERATION_SEPARATOR}{number}", self.name()).into())
+        Self(format!("{}{GENERATION_SEPARATOR}{number}", self.name()).as_str().into())
     }
 
     /// The id of the generation that the service can open after it has closed this one.
@@ -188,7 +185,7 @@ pub struct TitleId {
 }
 
 fn deserialize_content<'de, D: Deserializer<'de>>(from: D) -> Result<ContentId, D::Error> {
-    let text = String::deserialize(from)?;
+    let text = Text::deserialize(from)?;
     ContentId::parse_or_empty(&text).map_err(Error::custom)
 }
 

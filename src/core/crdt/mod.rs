@@ -17,16 +17,18 @@ mod codec;
 mod id;
 mod key;
 mod register;
+mod text;
 mod time;
 mod vector;
 
 pub use clock::{DRIFT_BOUND, HybridClock, Version};
-pub use codec::{DecodeError, decode, decode_unversioned, encode, encode_named};
+pub use codec::{DecodeError, decode, decode_unversioned, encode, encode_named, encode_with_capacity};
 pub use id::{IdError, Origin, Region, ReplicaId};
 pub use key::{
     CONTENT_BYTES_MAX, ContentId, Key, PROFILE_BYTES_MAX, ProfileId, SERIES_BYTES_MAX, SHARDS, Series, Slot,
     TitleId,
 };
 pub use register::{Dot, MergeResult, Register, Stamp, VALUE_BYTES_MAX, WriteResult};
+pub(crate) use text::{INLINE_BYTES_MAX, Text};
 pub use time::{Monotonic, Now, WallTime};
 pub use vector::{Span, VersionVector};

@@ -2,7 +2,9 @@
 
 use std::{fmt, sync::Arc};
 
+use arrayvec::ArrayVec;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
+use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::crdt::{
@@ -150,7 +152,7 @@ impl Register {
 impl Serialize for Register {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Self { stamp, dot, value, checksum } = self;
-        let mut bytes = Vec::with_capacity(HEADER_BYTES + value.len());
+        let mut bytes = SmallVec::<[u8; USUAL_BYTES]>::new();
         bytes.extend_from_slice(&stamp.time.as_ms().to_be_bytes());
         bytes.extend_from_slice(&stamp.counter.to_be_bytes());
         bytes.extend_from_slice(&stamp.writer);
@@ -169,8 +171,8 @@ impl<'de> Deserialize<'de> for Register {
     }
 }
 
-/// Number of bytes before the value.
-const HEADER_BYTES: usize = 60;
+/// Size up to which encoding a register allocates nothing: 60 bytes of fields, and a usual value.
+const USUAL_BYTES: usize = 256;
 
 impl Register {
     fn from_bytes(bytes: &[u8]) -> Option<Self> {
@@ -196,7 +198,7 @@ const CHECKSUM_INPUT_BYTES_MAX: usize =
 ///
 /// Reads at most [`VALUE_BYTES_MAX`] bytes of the value. `has_valid_checksum` rejects longer ones.
 fn compute_checksum(key: &Key, stamp: &Stamp, value: &[u8]) -> u64 {
-    let mut input = ChecksumInput { bytes: [0; CHECKSUM_INPUT_BYTES_MAX], len: 0 };
+    let mut input = ChecksumInput::default();
     for text in [key.title.profile.as_str(), key.title.content.as_str()] {
         input.add(&(text.len() as u64).to_be_bytes());
         input.add(text.as_bytes());
@@ -207,18 +209,15 @@ fn compute_checksum(key: &Key, stamp: &Stamp, value: &[u8]) -> u64 {
     input.add(&stamp.counter.to_be_bytes());
     input.add(&stamp.writer);
     input.add(&value[..value.len().min(VALUE_BYTES_MAX)]);
-    xxh3_64(&input.bytes[..input.len])
+    xxh3_64(&input.0)
 }
 
 /// A buffer on the stack, so that a checksum allocates nothing.
-struct ChecksumInput {
-    bytes: [u8; CHECKSUM_INPUT_BYTES_MAX],
-    len: usize,
-}
+#[derive(Default)]
+struct ChecksumInput(ArrayVec<u8, CHECKSUM_INPUT_BYTES_MAX>);
 
 impl ChecksumInput {
     fn add(&mut self, part: &[u8]) {
-        self.bytes[self.len..self.len + part.len()].copy_from_slice(part);
-        self.len += part.len();
+        self.0.try_extend_from_slice(part).expect("ids and values have a maximum length");
     }
 }

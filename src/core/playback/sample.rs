@@ -2,10 +2,10 @@
 
 use std::{fmt, sync::Arc};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de::Error};
 
 use crate::{
-    crdt::{DecodeError, IdError, decode, encode_named},
+    crdt::{DecodeError, IdError, Text, decode, encode_named},
     playback::{Event, Series},
 };
 
@@ -13,9 +13,8 @@ use crate::{
 const FORMAT: u8 = 1;
 
 /// A device's name: 1 to 64 characters without control characters.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(try_from = "String")]
-pub struct Device(Arc<str>);
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+pub struct Device(Text);
 
 /// Maximum length of a device's name in characters, of up to four bytes each.
 pub const DEVICE_CHARS_MAX: usize = 64;
@@ -40,11 +39,9 @@ impl Device {
     }
 }
 
-impl TryFrom<String> for Device {
-    type Error = IdError;
-
-    fn try_from(text: String) -> Result<Self, IdError> {
-        Self::parse(&text)
+impl<'de> Deserialize<'de> for Device {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        Self::parse(&Text::deserialize(from)?).map_err(Error::custom)
     }
 }
 

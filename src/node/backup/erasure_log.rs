@@ -375,9 +375,9 @@ mod tests {
     };
 
     fn tombstone(profile: &str, content: Option<&str>, time: u64) -> Write {
-        let profile: ProfileId = profile.to_owned().try_into().expect("an id");
+        let profile = ProfileId::parse(profile).expect("an id");
         let title = match content {
-            Some(content) => TitleId { profile, content: content.to_owned().try_into().expect("an id") },
+            Some(content) => TitleId { profile, content: ContentId::parse(content).expect("an id") },
             None => profile.profile_entry(),
         };
         let stamp = Stamp { time: WallTime::from_ms(time), counter: 2, writer: [7; 16] };

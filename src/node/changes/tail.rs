@@ -164,7 +164,11 @@ mod tests {
         }
 
         fn subscribe(&self, profile: &str) -> Subscription {
-            Subscribers::subscribe(&self.subscribers, profile.to_owned().try_into().expect("an id"), None)
+            Subscribers::subscribe(
+                &self.subscribers,
+                crate::crdt::ProfileId::parse(profile).expect("an id"),
+                None,
+            )
         }
     }
 

@@ -222,7 +222,7 @@ async fn invalid_item_does_not_affect_other_items() {
     let opened = node.open_session(FILM).await;
     let good = session_heartbeat(&opened, 1, 61_000, "playing");
     let mut others = claims(FILM, Clock::wall());
-    others.title.profile = "eve".to_owned().try_into().expect("an id");
+    others.title.profile = playmark::crdt::ProfileId::parse("eve").expect("an id");
     let others = signer.sign(&others);
     let response = sync(
         &node,
