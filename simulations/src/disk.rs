@@ -13,14 +13,14 @@ use std::{
 
 use playmark_core::{
     crdt::{
-        ContentId, Dot, Key, ProfileId, Register, Slot, Span, Stamp, TitleId, Version, VersionVector,
+        ContentId, Dot, Key, Origin, ProfileId, Register, Slot, Span, Stamp, TitleId, Version, VersionVector,
         WallTime,
     },
     playback::{ProfileState, TitleState, slot::TOMBSTONE},
     replica::GcState,
     store::{
-        Batch, CachedStore, CommitMode, FailedCommit, MemoryStore, Read, Store, StoreError, TitleRegisters,
-        decode_record, recover,
+        Batch, CachedStore, CommitMode, FailedCommit, JournalEdit, MemoryStore, Read, Record, RecordNumber,
+        Store, StoreError, Tables, TitleRegisters, decode_record, recover,
     },
 };
 use xxhash_rust::xxh3::Xxh3;
@@ -28,7 +28,7 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::invariants::{Violation, recovery};
 
 /// Reads a title as the readers of a node do.
-pub(crate) fn read_title_state<S: Read>(store: &S, title: &TitleId) -> TitleState {
+pub(crate) fn read_title_state(store: &dyn Read, title: &TitleId) -> TitleState {
     let entry = store.title(&title.profile.profile_entry()).expect("memory can be read");
     let profile = ProfileState::new(&entry);
     let registers = profile.deletions.apply(store.title(title).expect("memory can be read").into());
@@ -82,8 +82,11 @@ pub(crate) struct Change {
     pub(crate) after: Option<Register>,
 }
 
-/// Size of a node's cache. So small that changes move to the tables all the time.
+/// Size of a node's cache. So small that it flushes all the time.
 const CACHE_BYTES: u64 = 32 * 1024;
+
+/// Memory for the recovery of the journal. So small that it takes several writes.
+const RECOVERY_BYTES: usize = 8 * 1024;
 
 /// The store of a node.
 pub(crate) type NodeStore = CachedStore<Disk>;
@@ -92,7 +95,7 @@ impl Disk {
     /// Opens the disk as a node does when it starts.
     pub(crate) fn open(&self) -> NodeStore {
         let mut disk = self.clone();
-        recover(&mut disk).expect("memory can be read");
+        recover(&mut disk, RECOVERY_BYTES).expect("memory can be read");
         CachedStore::new(disk, CACHE_BYTES).expect("memory can be read")
     }
 
@@ -199,8 +202,8 @@ impl DiskImage {
         ours.eq(other.store.registers().map(|(key, register)| (key, register.checksum)))
     }
 
-    /// Applies a commit of the cache. Its record has what the node changed, and the rest is what moved.
-    fn commit(&mut self, written: &Batch, mode: CommitMode) -> Result<(), StoreError> {
+    /// Applies a commit of the cache. Its record has what the node changed, and the rest is what it flushes.
+    fn commit(&mut self, written: &Batch, journal: &JournalEdit, mode: CommitMode) -> Result<(), StoreError> {
         let failure = self.next_failure.take();
         let sync_fails = std::mem::take(&mut self.next_sync_fails) && mode == CommitMode::Synced;
         for store in [&mut self.store, &mut self.tables] {
@@ -211,9 +214,9 @@ impl DiskImage {
                 store.fail_next_sync();
             }
         }
-        let _ = self.tables.commit(written, mode);
-        let mut batch = match &written.record {
-            Some((_, record)) => decode_record(record)?,
+        let _ = self.tables.commit_with_journal(written, journal, mode);
+        let mut batch = match &journal.append {
+            Some(record) => decode_record(&record.bytes)?,
             None => Batch::default(),
         };
         batch.vector = written.vector.clone();
@@ -253,12 +256,7 @@ impl DiskImage {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl Read for Disk {
-    fn delegate(&self) -> &dyn Read {
-        self
-    }
-
     fn register(&self, key: &Key) -> Result<Option<Register>, StoreError> {
         self.image().tables.register(key)
     }
@@ -305,15 +303,15 @@ impl Read for Disk {
     fn metadata(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
         self.image().tables.metadata(name)
     }
-
-    fn journal(&self, before: u64, limit: usize) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
-        self.image().tables.journal(before, limit)
-    }
 }
 
 impl Store for Disk {
+    fn reader(&self) -> &dyn Read {
+        self
+    }
+
     fn commit(&mut self, batch: &Batch, mode: CommitMode) -> Result<(), StoreError> {
-        self.0.borrow_mut().commit(batch, mode)
+        self.commit_with_journal(batch, &JournalEdit::default(), mode)
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
@@ -326,6 +324,29 @@ impl Store for Disk {
         image.store.sync()?;
         image.synced = image.vector();
         Ok(())
+    }
+}
+
+impl Tables for Disk {
+    fn commit_with_journal(
+        &mut self,
+        batch: &Batch,
+        journal: &JournalEdit,
+        mode: CommitMode,
+    ) -> Result<(), StoreError> {
+        self.0.borrow_mut().commit(batch, journal, mode)
+    }
+
+    fn records(&self, from: RecordNumber, limit: usize) -> Result<Vec<Record>, StoreError> {
+        self.image().tables.records(from, limit)
+    }
+
+    fn last_record(&self) -> Result<Option<RecordNumber>, StoreError> {
+        self.image().tables.last_record()
+    }
+
+    fn last_entry(&self, origin: Origin) -> Result<Option<Version>, StoreError> {
+        self.image().tables.last_entry(origin)
     }
 }
 

@@ -50,6 +50,7 @@ impl MemoryLimit {
         RocksOptions {
             block_cache_bytes: self.fraction(12).min(largest.block_cache_bytes),
             write_buffer_bytes: self.fraction(16).min(largest.write_buffer_bytes),
+            recovery_bytes: self.fraction(8),
             ..largest
         }
     }

@@ -185,12 +185,12 @@ impl Handle {
 
     /// Number of times that this incarnation has read a corrupt register.
     pub fn corrupt_registers(&self) -> u64 {
-        self.read(|store| Ok(store.inner().corrupt_registers())).unwrap_or_default()
+        self.read(|store| Ok(store.tables().corrupt_registers())).unwrap_or_default()
     }
 
     /// Size of the store in bytes, including memtables; `None` if it is unknown.
     pub fn storage_bytes(&self) -> Option<u64> {
-        self.read(|store| Ok(store.inner().size_bytes())).ok()?
+        self.read(|store| Ok(store.tables().size_bytes())).ok()?
     }
 
     /// Whether the store was restored from a backup, and has not caught up with a peer since.

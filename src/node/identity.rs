@@ -19,7 +19,7 @@ const REPLICA_ID_KEY: &str = "replica-id";
 /// # Errors
 /// An invalid ID is an error. It is not replaced, because the owner of the data is then unknown.
 pub fn load_replica_id(store: &mut impl Store) -> Result<ReplicaId, StoreError> {
-    if let Some(value) = store.metadata(REPLICA_ID_KEY)? {
+    if let Some(value) = store.reader().metadata(REPLICA_ID_KEY)? {
         if let Ok(text) = String::from_utf8(value)
             && let Ok(id) = text.parse()
         {
@@ -77,7 +77,7 @@ pub fn random() -> u128 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::{MemoryStore, Read};
+    use crate::store::MemoryStore;
 
     fn metadata(value: &[u8]) -> BTreeMap<String, Vec<u8>> {
         [("replica-id".to_owned(), value.to_vec())].into()
@@ -98,7 +98,7 @@ mod tests {
         let batch = Batch { metadata: metadata(b"eu-1"), ..Batch::default() };
         store.commit(&batch, CommitMode::Synced).expect("memory can be written");
         assert!(load_replica_id(&mut store).is_err());
-        let stored = store.metadata(REPLICA_ID_KEY).expect("memory can be read");
+        let stored = store.reader().metadata(REPLICA_ID_KEY).expect("memory can be read");
         assert_eq!(stored.as_deref(), Some(&b"eu-1"[..]));
     }
 }

@@ -23,7 +23,7 @@ use crate::{
     },
     replica::{Readiness, Replica, StartMode, forget_origin, is_restored},
     rocks::{RocksReader, RocksStore},
-    store::{Batch, CachedReader, CachedStore, CommitMode, Read, Store, StoreError},
+    store::{Batch, CachedReader, CachedStore, CommitMode, Store, StoreError},
     transport::{LinkEvent, Transport, TransportError},
 };
 
@@ -106,13 +106,13 @@ impl RunningIncarnation {
         }
         let id = identity::load_replica_id(&mut store)?;
         context.purges.load(&mut store, context.clock.now())?;
-        let reader = store.with_reader(store.inner().reader());
-        let log = store.inner().reader();
-        let (vector, published) = watch::channel(store.vector()?);
-        context.subscribers.start_incarnation(&store.vector()?);
+        let reader = store.with_reader(store.tables().share_reader());
+        let log = store.tables().share_reader();
+        let (vector, published) = watch::channel(store.reader().vector()?);
+        context.subscribers.start_incarnation(&store.reader().vector()?);
         let now = context.clock.now();
         let mut replica_options = options.replica_options(id, &members);
-        if replica_options.start_mode == StartMode::Standalone && is_restored(&store)? {
+        if replica_options.start_mode == StartMode::Standalone && is_restored(store.reader())? {
             // Alone, it would serve the backup with all that was erased since. A backup has no list of members.
             if options.replication.is_none() {
                 return Err(StoreError::CannotOpen(RESTORED_WITHOUT_PEERS.into()).into());
@@ -194,7 +194,7 @@ impl RunningIncarnation {
             members = links.members().borrow().clone();
             links.close(reason).await;
         }
-        let last = open.reader.inner().clone();
+        let last = open.reader.tables().clone();
         drop((open, self.incarnation));
         while !last.is_last() {
             last.cancel_rewrite();

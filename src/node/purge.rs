@@ -103,8 +103,8 @@ async fn purge(node: &Handle, began: WallTime) -> Result<()> {
     for span in node.vector().missing_in(&VersionVector::default()) {
         redirect_entries(node, span, &erased).await?;
     }
-    let up_to = run_in_driver(node, |replica| Ok(replica.store().last_record())).await?;
-    while !run_in_driver(node, move |replica| replica.store_mut().trim_journal(up_to)).await? {}
+    let before = run_in_driver(node, |replica| Ok(replica.store().next_record())).await?;
+    while !run_in_driver(node, move |replica| replica.store_mut().trim_journal(before)).await? {}
     rewrite_files(node).await?;
     if let Some(log) = node.shared.context.erasures.clone() {
         run_blocking(node, move |store| Ok(log.compact(store)?)).await.context("erasure log")?;
@@ -119,7 +119,7 @@ async fn scan_profiles(node: &Handle) -> Result<ProfileFilter> {
     let mut erased = ProfileFilter::new();
     let mut after = None;
     loop {
-        let page = run_paced(node, move |store| read_profiles(store.inner(), after.as_ref())).await?;
+        let page = run_paced(node, move |store| read_profiles(store.tables(), after.as_ref())).await?;
         for profile in page.profiles {
             let state = node.profile_state(&profile)?;
             if state.tombstone.is_some() {
@@ -202,7 +202,7 @@ async fn redirect_entries(node: &Handle, mut span: Span, erased: &Arc<ProfileFil
                 let title = &key.title;
                 if !title.is_profile_entry()
                     && erased.may_contain(&title.profile)
-                    && store.inner().title(title)?.is_empty()
+                    && store.tables().title(title)?.is_empty()
                 {
                     dots.push(Dot { origin: span.origin, version: *version });
                 }
@@ -220,7 +220,7 @@ async fn redirect_entries(node: &Handle, mut span: Span, erased: &Arc<ProfileFil
 }
 
 async fn rewrite_files(node: &Handle) -> Result<()> {
-    let mut rewrite = run_blocking(node, |store| Rewrite::start(store.inner())).await?;
+    let mut rewrite = run_blocking(node, |store| Rewrite::start(store.tables())).await?;
     let mut compacted_at = Instant::now();
     loop {
         let health = node.health();
@@ -230,7 +230,7 @@ async fn rewrite_files(node: &Handle) -> Result<()> {
             has_space,
             "the disk is too full: a purge needs {needed} free bytes, and more beside backups"
         );
-        let step = move |store: &CachedReader<RocksReader>| Ok((rewrite.step(store.inner())?, rewrite));
+        let step = move |store: &CachedReader<RocksReader>| Ok((rewrite.step(store.tables())?, rewrite));
         let (progress, rest) = run_blocking(node, step).await?;
         rewrite = rest;
         match progress {

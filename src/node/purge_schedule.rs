@@ -52,7 +52,7 @@ struct ScheduleState {
 impl PurgeSchedule {
     /// Continues the schedule of a store, so that restarts do not postpone a purge. A new store starts one.
     pub(super) fn load(&self, store: &mut impl Store, now: Now) -> Result<(), StoreError> {
-        let purged_up_to = match store.metadata(PURGED_KEY)? {
+        let purged_up_to = match store.reader().metadata(PURGED_KEY)? {
             // If it is invalid, a purge is due.
             Some(value) => WallTime::from_ms(value.try_into().map_or(0, u64::from_be_bytes)),
             None => save_purge_time(store, now.wall).map(|()| now.wall)?,

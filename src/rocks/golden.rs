@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use super::{RocksOptions, RocksStore, family::Family};
 use crate::{
     crdt::{Dot, Key, Origin, Register, Slot, Span, Stamp, TitleId, Version, WallTime},
-    store::{Batch, CommitMode, Read, Store, encode_record},
+    store::{Batch, CommitMode, JournalEdit, Read, Record, RecordNumber, Tables, encode_record},
 };
 
 const FORMAT: &str = "playmark store 2\n";
@@ -31,22 +31,22 @@ fn batch() -> Batch {
     let stamp =
         Stamp { time: WallTime::from_ms(1_700_000_000_000), counter: 2, writer: *b"0123456789abcdef" };
     let register = Register::new(&key, stamp, Dot { origin: ORIGIN, version }, b"42 s".as_slice().into());
-    let mut batch = Batch {
+    Batch {
         registers: [(key.clone(), Some(register))].into(),
         changes: vec![(Dot { origin: ORIGIN, version }, Some(key))],
         vector: [(ORIGIN, version)].into_iter().collect(),
         metadata: [("name".to_owned(), b"value".to_vec())].into(),
         ..Batch::default()
-    };
-    batch.record = Some((1, encode_record(&batch)));
-    batch
+    }
 }
 
 #[test]
 fn store_writes_the_recorded_bytes() {
     let directory = TempDir::new().expect("a directory can be made");
     let mut store = RocksStore::open(directory.path(), RocksOptions::default()).expect("a new one");
-    store.commit(&batch(), CommitMode::Buffered).expect("the disk can be written");
+    let record = Record { number: RecordNumber::FIRST, bytes: encode_record(&batch()) };
+    let journal = JournalEdit { append: Some(record), ..JournalEdit::default() };
+    store.commit_with_journal(&batch(), &journal, CommitMode::Buffered).expect("the disk can be written");
     let mut lines = String::new();
     for family in Family::ALL {
         for entry in store.reader.db().iterator_cf(store.reader.family(family), IteratorMode::Start) {

@@ -24,7 +24,7 @@ use std::ops::Range;
 
 use crate::{
     crdt::{ContentId, Key, Origin, ProfileId, Slot, TitleId, Version},
-    store::StoreError,
+    store::{RecordNumber, StoreError},
 };
 
 const SHARD_BYTES: usize = 2;
@@ -117,10 +117,15 @@ pub(super) fn decode_origin(bytes: &[u8]) -> Result<Origin, StoreError> {
     Ok(Origin::from_bytes(origin))
 }
 
+/// The key of a record of the journal.
+pub(super) fn encode_record_number(number: RecordNumber) -> [u8; 8] {
+    number.0.to_be_bytes()
+}
+
 /// Decodes a key of `journal`.
-pub(super) fn decode_record_number(bytes: &[u8]) -> Result<u64, StoreError> {
+pub(super) fn decode_record_number(bytes: &[u8]) -> Result<RecordNumber, StoreError> {
     let number = bytes.try_into().map_err(|_| cannot_decode("a journal key", bytes))?;
-    Ok(u64::from_be_bytes(number))
+    Ok(RecordNumber(u64::from_be_bytes(number)))
 }
 
 fn title_prefix_len(bytes: &[u8]) -> Option<usize> {

@@ -23,6 +23,7 @@ mod family;
 #[cfg(test)]
 mod golden;
 mod keys;
+mod load;
 mod options;
 mod reader;
 mod rewrite;
@@ -34,13 +35,19 @@ pub use options::RocksOptions;
 pub use reader::RocksReader;
 pub use rewrite::{Rewrite, RewriteProgress};
 
-use std::path::Path;
+use std::{
+    ops::{ControlFlow, Range},
+    path::Path,
+};
 
 use rocksdb::{WriteBatch, WriteOptions};
 
 use crate::{
-    crdt::VersionVector,
-    store::{Batch, CommitMode, Read, Store, StoreError, recover},
+    crdt::{ContentId, Key, Origin, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector},
+    store::{
+        Batch, CommitMode, JournalEdit, Read, Record, RecordNumber, Store, StoreError, Tables,
+        TitleRegisters, recover,
+    },
 };
 use family::Family;
 
@@ -88,7 +95,7 @@ impl RocksStore {
         let vector = reader.vector()?;
         let wal_damage = directory::find_wal_damage(directory);
         let mut store = Self { reader, vector, failed: None, wal_damage };
-        recover(&mut store)?;
+        recover(&mut store, options.recovery_bytes)?;
         Ok(store)
     }
 
@@ -98,14 +105,16 @@ impl RocksStore {
     }
 
     /// Creates a reader that sees each commit as soon as it returns.
-    pub fn reader(&self) -> RocksReader {
+    pub fn share_reader(&self) -> RocksReader {
         self.reader.clone()
     }
 
-    fn encode(&self, batch: &Batch) -> WriteBatch {
+    fn encode(&self, batch: &Batch, edit: &JournalEdit) -> WriteBatch {
         let [registers, changes, vector, metadata_family, journal] =
             Family::ALL.map(|family| self.reader.family(family));
-        let capacity = (batch.registers.len() + batch.changes.len()) * ENTRY_BYTES_ESTIMATE;
+        let entries = batch.registers.len() + batch.changes.len() + batch.vector.len();
+        let record_bytes = edit.append.as_ref().map_or(0, |record| record.bytes.len());
+        let capacity = entries * ENTRY_BYTES_ESTIMATE + record_bytes;
         let mut written = WriteBatch::with_capacity_bytes(capacity);
         for (key, register) in batch.registers.iter() {
             let encoded_key = keys::encode_register_key(&key);
@@ -129,11 +138,11 @@ impl RocksStore {
         for (name, metadata) in &batch.metadata {
             written.put_cf(metadata_family, name, values::encode_metadata(metadata));
         }
-        if batch.first_record > 0 {
-            written.delete_range_cf(journal, 0_u64.to_be_bytes(), batch.first_record.to_be_bytes());
+        if let Some(before) = edit.remove_before {
+            written.delete_range_cf(journal, [0; 8], keys::encode_record_number(before));
         }
-        if let Some((number, record)) = &batch.record {
-            written.put_cf(journal, number.to_be_bytes(), record);
+        if let Some(Record { number, bytes }) = &edit.append {
+            written.put_cf(journal, keys::encode_record_number(*number), bytes);
         }
         written
     }
@@ -164,29 +173,110 @@ impl RocksStore {
 }
 
 impl Read for RocksStore {
-    fn delegate(&self) -> &dyn Read {
-        &self.reader
+    fn register(&self, key: &Key) -> Result<Option<Register>, StoreError> {
+        self.reader.register(key)
+    }
+
+    fn title(&self, title: &TitleId) -> Result<Vec<(Slot, Register)>, StoreError> {
+        self.reader.title(title)
+    }
+
+    fn titles(
+        &self,
+        profile: &ProfileId,
+        after: Option<&ContentId>,
+        limit: usize,
+    ) -> Result<Vec<TitleId>, StoreError> {
+        self.reader.titles(profile, after, limit)
+    }
+
+    fn titles_with_registers(
+        &self,
+        profile: &ProfileId,
+        after: Option<&ContentId>,
+        limit: usize,
+    ) -> Result<Vec<TitleRegisters>, StoreError> {
+        self.reader.titles_with_registers(profile, after, limit)
+    }
+
+    fn visit_titles(
+        &self,
+        shards: Range<u16>,
+        after: Option<&TitleId>,
+        visit: &mut dyn FnMut(TitleRegisters) -> ControlFlow<()>,
+    ) -> Result<(), StoreError> {
+        self.reader.visit_titles(shards, after, visit)
+    }
+
+    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, Key)>, StoreError> {
+        self.reader.changes(span, limit)
     }
 
     fn vector(&self) -> Result<VersionVector, StoreError> {
         Ok(self.vector.clone())
     }
+
+    fn metadata(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
+        self.reader.metadata(name)
+    }
 }
 
 impl Store for RocksStore {
+    fn reader(&self) -> &dyn Read {
+        self
+    }
+
     fn commit(&mut self, batch: &Batch, mode: CommitMode) -> Result<(), StoreError> {
-        self.check_not_failed()?;
-        if batch.is_empty() {
-            return if mode == CommitMode::Synced { self.sync() } else { Ok(()) };
-        }
-        self.write(self.encode(batch), mode)?;
-        self.vector.merge(&batch.vector);
-        Ok(())
+        self.commit_with_journal(batch, &JournalEdit::default(), mode)
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
         self.check_not_failed()?;
         let synced = self.reader.db().flush_wal(true);
         self.record_failure(synced)
+    }
+}
+
+impl Tables for RocksStore {
+    fn commit_with_journal(
+        &mut self,
+        batch: &Batch,
+        journal: &JournalEdit,
+        mode: CommitMode,
+    ) -> Result<(), StoreError> {
+        self.check_not_failed()?;
+        if batch.is_empty() && journal.is_empty() {
+            return if mode == CommitMode::Synced { self.sync() } else { Ok(()) };
+        }
+        self.write(self.encode(batch, journal), mode)?;
+        self.vector.merge(&batch.vector);
+        Ok(())
+    }
+
+    fn load(&mut self, batch: &Batch) -> Result<(), StoreError> {
+        // The new tables survive a power cut at once. So the records that they were made from must, too.
+        self.sync()?;
+        load::load(&self.reader, batch)
+    }
+
+    fn records(&self, from: RecordNumber, limit: usize) -> Result<Vec<Record>, StoreError> {
+        let mut records = Vec::new();
+        self.reader.scan(Family::Journal, keys::encode_record_number(from).., limit, |key, bytes| {
+            records.push(Record { number: keys::decode_record_number(key)?, bytes: bytes.to_vec() });
+            Ok(())
+        })?;
+        Ok(records)
+    }
+
+    fn last_record(&self) -> Result<Option<RecordNumber>, StoreError> {
+        let key = self.reader.last_key(Family::Journal, ..)?;
+        key.as_deref().map(keys::decode_record_number).transpose()
+    }
+
+    fn last_entry(&self, origin: Origin) -> Result<Option<Version>, StoreError> {
+        let first = keys::encode_change_key(origin, Version::ZERO).to_vec();
+        let end = keys::after_change(origin, Version::from_u64(u64::MAX));
+        let key = self.reader.last_key(Family::Changes, first..end)?;
+        key.as_deref().map(keys::decode_change_version).transpose()
     }
 }

@@ -26,6 +26,12 @@ pub struct RocksOptions {
     /// It limits the time to open the store, and flushes families that rarely fill a buffer. Rule
     /// of thumb: the size of the write buffers or a little more.
     pub wal_bytes: u64,
+    /// Size of the changes that a start after a crash collects from the journal before it writes them. Writing
+    /// takes as much again.
+    ///
+    /// With less, it writes more of those that later ones replace. Rule of thumb: half of the title cache, which is
+    /// still empty then.
+    pub recovery_bytes: usize,
 }
 
 impl Default for RocksOptions {
@@ -35,6 +41,7 @@ impl Default for RocksOptions {
             block_cache_bytes: 64 * 1024 * 1024,
             write_buffer_bytes: 48 * 1024 * 1024,
             wal_bytes: 64 * 1024 * 1024,
+            recovery_bytes: 64 * 1024 * 1024,
         }
     }
 }
@@ -129,6 +136,11 @@ pub(super) fn family_descriptors(options: RocksOptions) -> Vec<ColumnFamilyDescr
     // RocksDB requires this family. It stays empty.
     families.push(ColumnFamilyDescriptor::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME, Options::default()));
     families
+}
+
+/// Options for a table file of a family that is written outside of the database.
+pub(super) fn file_options(family: Family) -> Options {
+    family_options(family, RocksOptions::default(), &Cache::new_lru_cache(0))
 }
 
 fn family_options(family: Family, options: RocksOptions, cache: &Cache) -> Options {

@@ -126,7 +126,7 @@ impl RocksReader {
     }
 
     /// Visits up to `limit` entries within `bounds`, from one committed state.
-    fn scan(
+    pub(super) fn scan(
         &self,
         family: Family,
         bounds: impl IterateBounds,
@@ -143,6 +143,20 @@ impl RocksReader {
             iterator.next();
         }
         iterator.status().map_err(store_error)
+    }
+
+    /// The greatest key within `bounds`.
+    pub(super) fn last_key(
+        &self,
+        family: Family,
+        bounds: impl IterateBounds,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        let mut options = ReadOptions::default();
+        options.set_iterate_range(bounds);
+        let mut iterator = self.db().raw_iterator_cf_opt(self.family(family), options);
+        iterator.seek_to_last();
+        iterator.status().map_err(store_error)?;
+        Ok(iterator.key().map(<[u8]>::to_vec))
     }
 
     /// Iterates over the registers of a profile's contents after `after`, from the first one.
@@ -213,12 +227,7 @@ impl RocksReader {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl Read for RocksReader {
-    fn delegate(&self) -> &dyn Read {
-        self
-    }
-
     fn register(&self, key: &Key) -> Result<Option<Register>, StoreError> {
         let register =
             self.get(Family::Registers, keys::encode_register_key(key), values::decode_register)?;
@@ -314,22 +323,6 @@ impl Read for RocksReader {
 
     fn metadata(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
         self.get(Family::Metadata, name, values::decode_metadata)
-    }
-
-    fn journal(&self, before: u64, limit: usize) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
-        let mut options = ReadOptions::default();
-        options.set_iterate_upper_bound(before.to_be_bytes());
-        let mut iterator = self.db().raw_iterator_cf_opt(self.family(Family::Journal), options);
-        iterator.seek_to_last();
-        let mut records = Vec::new();
-        while records.len() < limit
-            && let Some((key, record)) = iterator.item()
-        {
-            records.push((keys::decode_record_number(key)?, record.to_vec()));
-            iterator.prev();
-        }
-        iterator.status().map_err(store_error)?;
-        Ok(records)
     }
 }
 

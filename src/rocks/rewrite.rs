@@ -198,7 +198,8 @@ mod tests {
     #[test]
     fn all_old_files_are_replaced_and_one_that_a_reader_holds_is_awaited() {
         let directory = tempfile::TempDir::new().expect("a directory can be made");
-        let store = RocksStore::open(directory.path(), RocksOptions::default()).expect("it is new").reader();
+        let store =
+            RocksStore::open(directory.path(), RocksOptions::default()).expect("it is new").share_reader();
         let family = store.family(Family::Changes);
         // One table in the last level for each key: several steps.
         for key in 0..3 * TABLES_PER_STEP {

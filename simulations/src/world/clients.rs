@@ -13,7 +13,7 @@ use playmark_core::{
     driver::{DurabilityLevel, WriteResponse},
     playback::{Event, Sample, SessionId, SlotKind, TitleState, slot::TOMBSTONE},
     replica::StartMode,
-    store::Read,
+    store::Store,
 };
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
@@ -242,7 +242,7 @@ impl World {
 
     /// The position of a title at a node: in the list of its profile, and alone.
     fn read(&self, index: usize, title: &TitleId) -> [Option<u64>; 2] {
-        let store = self.nodes[index].incarnation.as_ref().expect("it serves").replica().store();
+        let store = self.nodes[index].incarnation.as_ref().expect("it serves").replica().store().reader();
         let titles = store.titles(&title.profile, None, usize::MAX).expect("memory can be read");
         let before = titles.iter().rfind(|other| other.content < title.content);
         let page = store.titles_with_registers(&title.profile, before.map(|other| &other.content), 1);

@@ -60,10 +60,10 @@ pub(super) struct Committed {
 impl<S: Store> Core<S> {
     pub(super) fn open(mut options: ReplicaOptions, mut store: S, now: Now) -> Result<Self, StoreError> {
         options.origin = select_origin(&options, &mut store)?;
-        let vector = store.vector()?;
+        let vector = store.reader().vector()?;
         let mut clock = HybridClock::with_floor(vector.get(options.origin));
         vector.iter().for_each(|(_, &version)| observe(&mut clock, version, now.wall));
-        let uncovered = store.metadata(UNCOVERED_ORIGINS_KEY)?;
+        let uncovered = store.reader().metadata(UNCOVERED_ORIGINS_KEY)?;
         let are_origins_saved = uncovered.is_some();
         let (uncovered, _) = uncovered.as_deref().unwrap_or_default().as_chunks::<16>();
         Ok(Self {
@@ -105,14 +105,14 @@ impl<S: Store + ?Sized> Core<S> {
         other.iter().all(|(&origin, &version)| version <= self.version(origin))
     }
 
-    pub(super) fn merger(&mut self) -> Merger<'_, S> {
-        Merger { stage: &mut self.stage, retain: self.retain, store: &self.store }
+    pub(super) fn merger(&mut self) -> Merger<'_> {
+        Merger { stage: &mut self.stage, retain: self.retain, store: self.store.reader(), vacant: None }
     }
 
     /// The first index entries of an origin after a dot, including those above the vector.
     pub(super) fn entries_after(&self, dot: Dot, limit: usize) -> Result<Vec<(Version, Key)>, StoreError> {
         let Dot { origin, version: after } = dot;
-        self.store.changes(Span { origin, after, up_to: Version::from_u64(u64::MAX) }, limit)
+        self.store.reader().changes(Span { origin, after, up_to: Version::from_u64(u64::MAX) }, limit)
     }
 
     /// Spends reads of this turn. Returns `false` if there are not enough left.
@@ -228,7 +228,7 @@ impl<S: Store + ?Sized> Core<S> {
             if is_tracked(title) {
                 for (slot, _) in changes {
                     let key = title.key(*slot);
-                    let register = self.store.register(&key)?;
+                    let register = self.store.reader().register(&key)?;
                     replaced.push((key, register));
                 }
             }

@@ -27,7 +27,7 @@ const ORIGIN_KEY: &str = "origin";
 ///
 /// It is the saved one, or else the new one from `options`.
 pub(super) fn select_origin(options: &ReplicaOptions, store: &mut impl Store) -> Result<Origin, StoreError> {
-    let saved = store.metadata(ORIGIN_KEY)?.unwrap_or_default();
+    let saved = store.reader().metadata(ORIGIN_KEY)?.unwrap_or_default();
     let origin = continued_origin(&saved, options.boot_id).unwrap_or(options.origin);
     let (key, value) = running_origin(&ReplicaOptions { origin, ..options.clone() });
     // Synced, because a power cut must not bring back the record of a clean shutdown.

@@ -61,9 +61,9 @@ impl<S: Store> Replica<S> {
     pub fn open(options: ReplicaOptions, store: S, now: Now) -> Result<Self, StoreError> {
         let new_origin = options.origin;
         let mut core = Core::open(options, store, now)?;
-        core.stage.unpruned = UnprunedProfiles::read(&core.store)?;
+        core.stage.unpruned = UnprunedProfiles::read(core.store.reader())?;
         let catch_up =
-            CatchUp::open(core.options.start_mode, core.options.solo_timeout, &core.store, now.mono)?;
+            CatchUp::open(core.options.start_mode, core.options.solo_timeout, core.store.reader(), now.mono)?;
         Ok(Self {
             peers: Peers::new(),
             feeds: Feeds::new(now.wall),
@@ -176,7 +176,7 @@ impl<S: Store> Replica<S> {
     /// # Errors
     /// The store cannot be read.
     pub fn current_dot(&self, key: &Key) -> Result<Option<Dot>, StoreError> {
-        Ok(self.core.store.register(key)?.map(|register| register.dot))
+        Ok(self.core.store.reader().register(key)?.map(|register| register.dot))
     }
 
     /// Whether at least one peer has synced a write.

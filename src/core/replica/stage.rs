@@ -159,27 +159,44 @@ impl Stage {
 }
 
 /// Merges registers into the staged changes.
-pub(super) struct Merger<'a, R: ?Sized> {
+pub(super) struct Merger<'a> {
     pub(super) stage: &'a mut Stage,
     pub(super) retain: RetainContext,
     /// Reads the committed state.
-    pub(super) store: &'a R,
+    pub(super) store: &'a dyn Read,
+    /// Set if the caller knows that the store has nothing of the titles that it merges. That saves their lookups.
+    pub(super) vacant: Option<VacantRange<'a>>,
 }
 
-impl<R: Read + ?Sized> Merger<'_, R> {
+/// A range of keys without stored titles.
+#[derive(Clone, Copy)]
+pub(super) struct VacantRange<'a> {
+    /// A profile that begins before the range, so that its own registers may be stored.
+    pub(super) partial_profile: Option<&'a ProfileId>,
+}
+
+impl Merger<'_> {
     /// The register under `key` after the commit.
     pub(super) fn register(&self, key: &Key) -> Result<Option<Register>, StoreError> {
         match self.stage.batch.registers.get(key) {
             Some(staged) => Ok(staged.clone()),
+            None if self.is_vacant(&key.title) => Ok(None),
             None => self.store.register(key),
         }
+    }
+
+    fn is_vacant(&self, title: &TitleId) -> bool {
+        self.vacant
+            .is_some_and(|range| !(title.is_profile_entry() && Some(&title.profile) == range.partial_profile))
     }
 
     /// The slots and stamps of a title after the commit.
     fn title(&self, title: &TitleId) -> Result<BTreeMap<Slot, Stamp>, StoreError> {
         let mut stamps = BTreeMap::new();
-        for (slot, committed) in self.store.title(title)? {
-            stamps.insert(slot, committed.stamp);
+        if !self.is_vacant(title) {
+            for (slot, committed) in self.store.title(title)? {
+                stamps.insert(slot, committed.stamp);
+            }
         }
         for (slot, staged) in self.stage.batch.registers.title(title) {
             match staged {

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use indexmap::IndexMap;
 use quick_cache::DefaultHashBuilder;
+use smallvec::SmallVec;
 
-use crate::crdt::{Dot, Key, Monotonic, Register, Slot, TitleId, VersionVector};
+use crate::crdt::{Dot, INLINE_BYTES_MAX, Key, Monotonic, Register, Slot, TitleId, VersionVector};
 
 /// All changes of one turn. A later change replaces an earlier one of the same key.
 #[derive(Clone, Default, Debug, PartialEq, Eq)]
@@ -18,10 +19,6 @@ pub struct Batch {
     pub vector: VersionVector,
     /// Metadata to store.
     pub metadata: BTreeMap<String, Vec<u8>>,
-    /// A record to add to the journal, under a number greater than all others.
-    pub record: Option<(u64, Vec<u8>)>,
-    /// Removes the records of the journal before this number.
-    pub first_record: u64,
     /// Time of the commit. A cache needs it to tell which changes are old. It is not stored.
     pub time: Monotonic,
 }
@@ -33,17 +30,18 @@ impl Batch {
             && self.changes.is_empty()
             && self.vector.is_empty()
             && self.metadata.is_empty()
-            && self.record.is_none()
-            && self.first_record == 0
     }
 }
+
+/// A register to store in a slot, or its deletion (`None`).
+pub type SlotChange = (Slot, Option<Register>);
 
 /// Changes of registers, by title.
 ///
 /// Titles keep the order in which they were added, so that a simulation does the same in each run.
 #[derive(Clone, Default, Debug)]
 pub struct RegisterChanges {
-    titles: IndexMap<TitleId, Vec<(Slot, Option<Register>)>, DefaultHashBuilder>,
+    titles: IndexMap<TitleId, SmallVec<[SlotChange; 1]>, DefaultHashBuilder>,
     len: usize,
 }
 
@@ -55,7 +53,7 @@ impl RegisterChanges {
 
     /// Stores a register, or deletes it (`None`).
     pub fn insert(&mut self, key: Key, register: Option<Register>) {
-        let slots = self.titles.entry(key.title).or_insert_with(|| Vec::with_capacity(1));
+        let slots = self.titles.entry(key.title).or_default();
         match find_slot(slots, key.slot) {
             Ok(index) => slots[index].1 = register,
             Err(index) => {
@@ -72,12 +70,12 @@ impl RegisterChanges {
     }
 
     /// The changes of a title, ordered by slot.
-    pub fn title(&self, title: &TitleId) -> &[(Slot, Option<Register>)] {
-        self.titles.get(title).map_or(&[], Vec::as_slice)
+    pub fn title(&self, title: &TitleId) -> &[SlotChange] {
+        self.titles.get(title).map_or(&[], SmallVec::as_slice)
     }
 
     /// The titles with their changes, ordered by slot.
-    pub fn titles(&self) -> impl Iterator<Item = (&TitleId, &[(Slot, Option<Register>)])> {
+    pub fn titles(&self) -> impl Iterator<Item = (&TitleId, &[SlotChange])> {
         self.titles.iter().map(|(title, slots)| (title, slots.as_slice()))
     }
 
@@ -125,12 +123,14 @@ pub fn register_bytes(register: &Register) -> usize {
 
 /// Memory of a key of this title, with its ids.
 pub fn key_bytes(title: &TitleId) -> usize {
-    size_of::<Key>() + id_bytes(title)
+    size_of::<Slot>().next_multiple_of(align_of::<Key>()) + title_id_bytes(title)
 }
 
-/// Memory of the two ids that a title points to.
-pub(super) fn id_bytes(title: &TitleId) -> usize {
-    2 * ALLOCATION_BYTES + title.profile.as_str().len() + title.content.as_str().len()
+/// Memory of a title's id. Only long ids have an allocation of their own.
+pub(super) fn title_id_bytes(title: &TitleId) -> usize {
+    let lengths = [title.profile.as_str().len(), title.content.as_str().len()];
+    let long = lengths.into_iter().filter(|&length| length > INLINE_BYTES_MAX);
+    size_of::<TitleId>() + long.map(|length| ALLOCATION_BYTES + length).sum::<usize>()
 }
 
 /// The index of a slot, or the index at which it belongs.

@@ -61,13 +61,14 @@ pub fn check<S: Store>(mut store: S, seed: u64, mut reopen: impl FnMut(S, &mut M
             expect_ok(store.sync());
             expect_ok(model.sync());
         }
-        let stores = Stores { store: &store, model: &model, context: format!("seed {seed}, step {step}") };
+        let stores =
+            Stores { store: store.reader(), model: &model, context: format!("seed {seed}, step {step}") };
         stores.compare(&mut rng, &titles);
     }
 }
 
 fn batch(rng: &mut SmallRng, titles: &[TitleId]) -> Batch {
-    // Any time, so that a cache moves changes to its tables at any moment.
+    // Any time, so that a cache flushes at any moment.
     let mut batch = Batch { time: Now::at_ms(rng.random_range(0..60_000)).mono, ..Batch::default() };
     if rng.random_ratio(1, 16) {
         return batch;

@@ -13,7 +13,9 @@ use std::{
 
 use crate::{
     crdt::{ContentId, Dot, Key, Origin, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector},
-    store::{Batch, CommitMode, Read, Store, StoreError, TitleRegisters},
+    store::{
+        Batch, CommitMode, JournalEdit, Read, Record, RecordNumber, Store, StoreError, Tables, TitleRegisters,
+    },
 };
 
 /// Maximum number of unsynced batches. Beyond it, the oldest counts as synced.
@@ -31,7 +33,7 @@ pub struct MemoryStore {
     changes: BTreeMap<(Origin, Version), Key>,
     vector: VersionVector,
     metadata: BTreeMap<String, Vec<u8>>,
-    journal: BTreeMap<u64, Vec<u8>>,
+    journal: BTreeMap<RecordNumber, Vec<u8>>,
     // Oldest first. Invariant: undoing them from last to first restores the synced state.
     unsynced: VecDeque<Undo>,
     next_commit: Option<FailedCommit>,
@@ -55,7 +57,7 @@ struct Undo {
     // `None` if the batch did not change it.
     vector: Option<VersionVector>,
     metadata: Vec<(String, Option<Vec<u8>>)>,
-    journal: Vec<(u64, Option<Vec<u8>>)>,
+    journal: Vec<(RecordNumber, Option<Vec<u8>>)>,
 }
 
 impl MemoryStore {
@@ -96,7 +98,7 @@ impl MemoryStore {
         self.next_sync_fails = true;
     }
 
-    fn apply(&mut self, batch: &Batch) {
+    fn apply(&mut self, batch: &Batch, edit: &JournalEdit) {
         let mut metadata = Vec::new();
         for (name, value) in &batch.metadata {
             metadata.push((name.clone(), self.metadata.insert(name.clone(), value.clone())));
@@ -111,15 +113,14 @@ impl MemoryStore {
             changes.push((entry, replace(&mut self.changes, entry, key.clone())));
         }
         let mut journal = Vec::new();
-        while let Some((number, record)) = self.journal.pop_first() {
-            if number >= batch.first_record {
-                self.journal.insert(number, record);
-                break;
-            }
-            journal.push((number, Some(record)));
+        while let Some(first) = self.journal.first_entry()
+            && Some(*first.key()) < edit.remove_before
+        {
+            let (number, bytes) = first.remove_entry();
+            journal.push((number, Some(bytes)));
         }
-        if let Some((number, record)) = &batch.record {
-            journal.push((*number, self.journal.insert(*number, record.clone())));
+        if let Some(Record { number, bytes }) = &edit.append {
+            journal.push((*number, self.journal.insert(*number, bytes.clone())));
         }
         let vector = if batch.vector.is_empty() { None } else { Some(self.vector.clone()) };
         let undo = Undo { registers, changes, vector, metadata, journal };
@@ -150,12 +151,7 @@ impl MemoryStore {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl Read for MemoryStore {
-    fn delegate(&self) -> &dyn Read {
-        self
-    }
-
     fn register(&self, key: &Key) -> Result<Option<Register>, StoreError> {
         Ok(self.registers.get(key).filter(|register| register.has_valid_checksum(key)).cloned())
     }
@@ -260,18 +256,36 @@ impl Read for MemoryStore {
     fn metadata(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
         Ok(self.metadata.get(name).cloned())
     }
-
-    fn journal(&self, before: u64, limit: usize) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
-        let records = self.journal.range(..before).rev().take(limit);
-        Ok(records.map(|(&number, record)| (number, record.clone())).collect())
-    }
 }
 
 impl Store for MemoryStore {
+    fn reader(&self) -> &dyn Read {
+        self
+    }
+
     fn commit(&mut self, batch: &Batch, mode: CommitMode) -> Result<(), StoreError> {
+        self.commit_with_journal(batch, &JournalEdit::default(), mode)
+    }
+
+    fn sync(&mut self) -> Result<(), StoreError> {
+        if std::mem::take(&mut self.next_sync_fails) {
+            return Err(StoreError::Io("injected sync failure".into()));
+        }
+        self.unsynced.clear();
+        Ok(())
+    }
+}
+
+impl Tables for MemoryStore {
+    fn commit_with_journal(
+        &mut self,
+        batch: &Batch,
+        journal: &JournalEdit,
+        mode: CommitMode,
+    ) -> Result<(), StoreError> {
         let failure = self.next_commit.take();
         if failure != Some(FailedCommit::NotStored) {
-            self.apply(batch);
+            self.apply(batch, journal);
         }
         if let Some(outcome) = failure {
             return Err(StoreError::Io(format!("injected commit failure: {outcome:?}")));
@@ -282,12 +296,18 @@ impl Store for MemoryStore {
         }
     }
 
-    fn sync(&mut self) -> Result<(), StoreError> {
-        if std::mem::take(&mut self.next_sync_fails) {
-            return Err(StoreError::Io("injected sync failure".into()));
-        }
-        self.unsynced.clear();
-        Ok(())
+    fn records(&self, from: RecordNumber, limit: usize) -> Result<Vec<Record>, StoreError> {
+        let records = self.journal.range(from..).take(limit);
+        Ok(records.map(|(&number, bytes)| Record { number, bytes: bytes.clone() }).collect())
+    }
+
+    fn last_record(&self) -> Result<Option<RecordNumber>, StoreError> {
+        Ok(self.journal.last_key_value().map(|(&number, _)| number))
+    }
+
+    fn last_entry(&self, origin: Origin) -> Result<Option<Version>, StoreError> {
+        let mut entries = self.changes.range((origin, Version::ZERO)..=(origin, Version::from_u64(u64::MAX)));
+        Ok(entries.next_back().map(|(&(_, version), _)| version))
     }
 }
 

@@ -4,18 +4,22 @@
 //! each turn commits one [`Batch`] of registers, index entries and vector, and the store applies it
 //! atomically. No write counts as seen before it is durable, and no repair step runs at start.
 //!
-//! The change index maps (origin, version) → key, and feeds read it. It is not a journal: entries
+//! The change index maps (origin, version) → key, and feeds read it. Unlike in a log, entries
 //! have no values, so overwritten writes cost a slow receiver nothing.
+//!
+//! A node writes through the [write-back cache](CachedStore), which needs [`Tables`] with a journal.
 //!
 //! The suite in [`conformance`] checks that every store behaves like [`MemoryStore`].
 
 mod batch;
 pub mod conformance;
 mod memory;
+mod tables;
 mod write_back;
 
-pub use batch::{Batch, RegisterChanges, key_bytes, register_bytes};
+pub use batch::{Batch, RegisterChanges, SlotChange, key_bytes, register_bytes};
 pub use memory::{FailedCommit, MemoryStore, UNSYNCED_BATCHES_MAX};
+pub use tables::{JournalEdit, Record, RecordNumber, Tables};
 pub use write_back::{CachedReader, CachedStore, TITLE_CACHE_BYTES, decode_record, encode_record, recover};
 
 use std::{
@@ -39,21 +43,11 @@ pub struct TitleRegisters {
 /// Corrupt registers count as absent. So they are never merged, served or fed, and a peer's copy
 /// can replace them.
 pub trait Read {
-    /// The wrapped store, which answers all reads that a wrapper does not implement itself.
-    ///
-    /// A store that wraps no other returns itself. It must implement all reads, or they never
-    /// return. The lint `clippy::missing_trait_methods` checks this.
-    fn delegate(&self) -> &dyn Read;
-
     /// The register under `key`.
-    fn register(&self, key: &Key) -> Result<Option<Register>, StoreError> {
-        self.delegate().register(key)
-    }
+    fn register(&self, key: &Key) -> Result<Option<Register>, StoreError>;
 
     /// All registers of a title, ordered by slot, from one committed state.
-    fn title(&self, title: &TitleId) -> Result<Vec<(Slot, Register)>, StoreError> {
-        self.delegate().title(title)
-    }
+    fn title(&self, title: &TitleId) -> Result<Vec<(Slot, Register)>, StoreError>;
 
     /// The first `limit` titles of a profile after `after`, ordered by content.
     ///
@@ -64,9 +58,7 @@ pub trait Read {
         profile: &ProfileId,
         after: Option<&ContentId>,
         limit: usize,
-    ) -> Result<Vec<TitleId>, StoreError> {
-        self.delegate().titles(profile, after, limit)
-    }
+    ) -> Result<Vec<TitleId>, StoreError>;
 
     /// The same titles with their registers, ordered by slot.
     ///
@@ -76,9 +68,7 @@ pub trait Read {
         profile: &ProfileId,
         after: Option<&ContentId>,
         limit: usize,
-    ) -> Result<Vec<TitleRegisters>, StoreError> {
-        self.delegate().titles_with_registers(profile, after, limit)
-    }
+    ) -> Result<Vec<TitleRegisters>, StoreError>;
 
     /// Visits the titles in a range of shards after `after`, until `visit` returns `Break`.
     ///
@@ -89,35 +79,25 @@ pub trait Read {
         shards: Range<u16>,
         after: Option<&TitleId>,
         visit: &mut dyn FnMut(TitleRegisters) -> ControlFlow<()>,
-    ) -> Result<(), StoreError> {
-        self.delegate().visit_titles(shards, after, visit)
-    }
+    ) -> Result<(), StoreError>;
 
     /// The first `limit` entries of the change index in `span`, ordered by version.
     ///
     /// During a commit, those that it removes can already be missing. The ones that it adds follow.
-    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, Key)>, StoreError> {
-        self.delegate().changes(span, limit)
-    }
+    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, Key)>, StoreError>;
 
     /// The version vector. It covers the effect of every commit that earlier reads have seen.
-    fn vector(&self) -> Result<VersionVector, StoreError> {
-        self.delegate().vector()
-    }
+    fn vector(&self) -> Result<VersionVector, StoreError>;
 
     /// A metadata value by name. Only its writer knows the format.
-    fn metadata(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
-        self.delegate().metadata(name)
-    }
-
-    /// The last `limit` records of the journal before a number, the latest first.
-    fn journal(&self, before: u64, limit: usize) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
-        self.delegate().journal(before, limit)
-    }
+    fn metadata(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError>;
 }
 
 /// Write access to a store. A store has one owner.
-pub trait Store: Read + 'static {
+pub trait Store: 'static {
+    /// Reads what is committed.
+    fn reader(&self) -> &dyn Read;
+
     /// Applies a batch atomically.
     ///
     /// # Errors

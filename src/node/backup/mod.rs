@@ -160,7 +160,7 @@ impl Backup {
     ) -> anyhow::Result<()> {
         fs::create_dir_all(partial).map_err(file_error(partial))?;
         let store = partial.join(STORE);
-        reader.inner().checkpoint(&store)?;
+        reader.tables().checkpoint(&store)?;
         if let Some(log) = erasures {
             // A restore requires a log that is at least as new as the backup.
             log.update(&reader, &reader.vector()?, Marking::Always(self.made_at)).context("erasure log")?;

@@ -27,7 +27,7 @@ async fn checkpoint_that_begins_during_a_flush_ends_without_further_writes() {
             let batch = Batch { registers, ..Batch::default() };
             store.commit(&batch, CommitMode::Buffered).expect("the disk is sound");
         }
-        let reader = store.reader();
+        let reader = store.share_reader();
         let copy = home.path().join(round.to_string());
         let checkpoint = thread::spawn(move || reader.checkpoint(&copy));
         wait_until(async || checkpoint.is_finished()).await;

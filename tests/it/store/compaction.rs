@@ -16,6 +16,7 @@ use crate::{
 
 /// The purge fills only a few write buffers, too few to trigger compaction by the number of files.
 const OPTIONS: RocksOptions = RocksOptions {
+    recovery_bytes: 1024 * 1024,
     block_cache_bytes: 1024 * 1024,
     write_buffer_bytes: 3 * 1024 * 1024,
     wal_bytes: 64 * 1024 * 1024,

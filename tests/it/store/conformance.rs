@@ -24,7 +24,7 @@ fn rocks_store_passes_the_conformance_suite() {
 fn log_is_synced_only_on_request() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let mut store = open(directory.path(), RocksOptions::default());
-    let reader = store.reader();
+    let reader = store.share_reader();
     let mut batch = Batch::default();
     batch.metadata.insert("note".into(), vec![1]);
 

@@ -44,12 +44,12 @@ fn reader_sees_all_earlier_commits() {
     for round in 1..100 {
         commit_round(&mut store, round);
         assert_eq!(title(&reader), [round; SLOTS as usize]);
-        assert_eq!(vector(&reader), vector(&store));
+        assert_eq!(vector(&reader), vector(store.reader()));
     }
 }
 
 fn reader(store: &CachedStore<RocksStore>) -> CachedReader<RocksReader> {
-    store.with_reader(store.inner().reader())
+    store.with_reader(store.tables().share_reader())
 }
 
 /// Writes the number of the round to all slots of a title, and to as many index entries.
@@ -98,7 +98,7 @@ fn entries(reader: &CachedReader<RocksReader>) -> Vec<u64> {
     entries.iter().map(|(version, _)| version.as_u64() / u64::from(SLOTS)).collect()
 }
 
-fn vector(store: &impl Read) -> VersionVector {
+fn vector(store: &dyn Read) -> VersionVector {
     store.vector().expect("the device is sound")
 }
 

@@ -30,13 +30,13 @@ fn register_with_an_invalid_checksum_is_counted_and_not_returned() {
     batch.registers.insert(valid.clone(), Some(register(&valid, version, vec![])));
     store.commit(&batch, CommitMode::Buffered).expect("the device is sound");
 
-    let reader = store.reader();
+    let reader = store.share_reader();
     assert_eq!(reader.corrupt_registers(), 0);
     assert_eq!(store.register(&corrupt).expect("rot is no error"), None);
     assert_eq!(reader.corrupt_registers(), 1);
     let title = reader.title(&corrupt.title).expect("rot is no error");
     assert_eq!(title.iter().map(|(slot, _)| *slot).collect::<Vec<_>>(), [valid.slot]);
-    assert_eq!(store.reader().corrupt_registers(), 2, "all readers count together");
+    assert_eq!(store.share_reader().corrupt_registers(), 2, "all readers count together");
 }
 
 #[test]

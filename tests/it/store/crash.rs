@@ -107,7 +107,7 @@ fn failed_log_write_stops_all_writes_and_loses_no_acked_batch() {
 pub(super) fn commit_until_killed(directory: &Path) {
     let mut store =
         workload::open(directory, workload::small_buffers()).expect("a crash leaves a store that opens");
-    for number in workload::last(&store) + 1.. {
+    for number in workload::last(store.reader()) + 1.. {
         commit(&mut store, number).expect("the device is sound");
         acknowledge(number);
         if number % SYNCED_ONE_IN == SYNCED_ONE_IN / 2 {
@@ -134,13 +134,13 @@ fn commit_until_error(directory: &Path) {
         assert!(error.contains("an earlier write failed"), "{error}");
     }
     let mut model = Model::default();
-    model.advance_to(workload::last(&store));
-    model.assert_matches(&store);
+    model.advance_to(workload::last(store.reader()));
+    model.assert_matches(store.reader());
 }
 
 fn commit(store: &mut CachedStore<RocksStore>, number: u64) -> Result<(), StoreError> {
     let mode = if number.is_multiple_of(SYNCED_ONE_IN) { CommitMode::Synced } else { CommitMode::Buffered };
-    let batch = workload::batch(store, number);
+    let batch = workload::batch(store.reader(), number);
     store.commit(&batch, mode)
 }
 
@@ -161,5 +161,5 @@ pub(super) fn compare_after_crash(directory: &Path, model: &mut Model, acknowled
     );
     model.advance_to(last_batch);
     model.assert_matches(&store);
-    assert_eq!(store.reader().corrupt_registers(), 0);
+    assert_eq!(store.share_reader().corrupt_registers(), 0);
 }

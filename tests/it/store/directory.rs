@@ -27,7 +27,7 @@ fn directory_is_created_with_its_parents() {
 fn directory_is_locked_until_store_and_readers_are_dropped() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let store = open(directory.path()).expect("it is new");
-    let reader = store.reader();
+    let reader = store.share_reader();
     for holder in [Box::new(store) as Box<dyn std::fmt::Debug>, Box::new(reader)] {
         let error = expect_locked(directory.path());
         assert!(error.contains(&directory.path().display().to_string()), "{error}");

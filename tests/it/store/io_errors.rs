@@ -111,7 +111,7 @@ fn use_store(directory: &Path) {
     // Hardly a cache, so that reads reach the disk.
     let options = RocksOptions { block_cache_bytes: 16 * 1024, ..workload::small_buffers() };
     let Some(mut store) = none_if_io_error(workload::open(directory, options)) else { return };
-    let Some(first) = none_if_io_error(workload::try_last(&store)) else { return };
+    let Some(first) = none_if_io_error(workload::try_last(store.reader())) else { return };
     let mut model = Model::default();
     model.advance_to(first);
     for number in first + 1..=first + BATCHES {
@@ -122,12 +122,12 @@ fn use_store(directory: &Path) {
         acknowledge(number);
         model.advance_to(number);
         for title in workload::titles().step_by(5) {
-            if let Some(registers) = none_if_io_error(store.title(&title)) {
+            if let Some(registers) = none_if_io_error(store.reader().title(&title)) {
                 assert_eq!(registers, model.title(&title));
             }
         }
         if number == first + BATCHES / 2
-            && none_if_io_error(store.inner().reader().checkpoint(&copy_path(directory))).is_some()
+            && none_if_io_error(store.tables().share_reader().checkpoint(&copy_path(directory))).is_some()
         {
             fs::write(complete_path(directory), number.to_string()).expect("this file cannot fail");
         }

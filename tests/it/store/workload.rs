@@ -23,7 +23,12 @@ const REGISTERS_MAX: u64 = 64;
 
 /// Buffers so small that RocksDB constantly flushes and compacts.
 pub(super) fn small_buffers() -> RocksOptions {
-    RocksOptions { block_cache_bytes: 1024 * 1024, write_buffer_bytes: 192 * 1024, wal_bytes: 256 * 1024 }
+    RocksOptions {
+        block_cache_bytes: 1024 * 1024,
+        write_buffer_bytes: 192 * 1024,
+        wal_bytes: 256 * 1024,
+        recovery_bytes: 256 * 1024,
+    }
 }
 
 /// Size of a cache for fewer titles than there are. So changes move to the tables all the time.
@@ -48,12 +53,12 @@ pub(super) fn files(directory: &Path, extension: &str) -> Vec<(PathBuf, u64)> {
 }
 
 /// The number of the last committed batch, or 0.
-pub(super) fn last(store: &impl Read) -> u64 {
+pub(super) fn last(store: &dyn Read) -> u64 {
     try_last(store).expect("the device is sound")
 }
 
 /// As [`last`], for a device that can fail.
-pub(super) fn try_last(store: &impl Read) -> Result<u64, StoreError> {
+pub(super) fn try_last(store: &dyn Read) -> Result<u64, StoreError> {
     let Some(value) = store.metadata(LAST)? else { return Ok(0) };
     Ok(u64::from_be_bytes(value.try_into().expect("the note is a number")))
 }
@@ -62,7 +67,7 @@ pub(super) fn try_last(store: &impl Read) -> Result<u64, StoreError> {
 ///
 /// It replaces and removes registers and their index entries, and updates the vector and the
 /// metadata. So a partially applied batch is always noticed.
-pub(super) fn batch(store: &impl Read, number: u64) -> Batch {
+pub(super) fn batch(store: &dyn Read, number: u64) -> Batch {
     let mut rng = SmallRng::seed_from_u64(number);
     let mut batch = Batch::default();
     for n in 0..rng.random_range(1..=REGISTERS_MAX) {
@@ -119,13 +124,13 @@ impl Model {
     }
 
     /// Whether registers and index match the model.
-    pub(super) fn matches(&self, store: &impl Read) -> bool {
+    pub(super) fn matches(&self, store: &dyn Read) -> bool {
         titles().all(|title| read(store, &title) == self.title(&title))
             && entries(store) == entries(&self.store)
     }
 
     /// Panics unless registers, index, vector and metadata match the model.
-    pub(super) fn assert_matches(&self, store: &impl Read) {
+    pub(super) fn assert_matches(&self, store: &dyn Read) {
         for title in titles() {
             assert_eq!(read(store, &title), self.title(&title), "{title} after {}", self.last());
         }
@@ -140,7 +145,7 @@ impl Model {
 ///
 /// A disk may keep a later log, but not the end of the one before it. Then batches are missing in the
 /// middle, but none that was synced.
-pub(super) fn assert_has_synced_batches(store: &impl Read, synced: u64, last: u64) {
+pub(super) fn assert_has_synced_batches(store: &dyn Read, synced: u64, last: u64) {
     let mut model = Model::default();
     let mut possible = BTreeMap::<Key, Vec<Option<Register>>>::new();
     for number in synced..=last {
@@ -165,12 +170,12 @@ pub(super) fn titles() -> impl Iterator<Item = TitleId> {
     (0..TITLES).map(|n| key(n, 0).title)
 }
 
-fn entries(store: &impl Read) -> Vec<(Version, Key)> {
+fn entries(store: &dyn Read) -> Vec<(Version, Key)> {
     let span = Span { origin: ORIGIN, after: Version::ZERO, up_to: Version::from_u64(u64::MAX) };
     store.changes(span, usize::MAX).expect("the device is sound")
 }
 
-fn read(store: &impl Read, title: &TitleId) -> Vec<(Slot, Register)> {
+fn read(store: &dyn Read, title: &TitleId) -> Vec<(Slot, Register)> {
     store.title(title).expect("the device is sound")
 }
 

@@ -38,12 +38,7 @@ impl SharedStore {
     }
 }
 
-#[deny(clippy::missing_trait_methods)]
 impl Read for SharedStore {
-    fn delegate(&self) -> &dyn Read {
-        self
-    }
-
     fn register(&self, key: &Key) -> Result<Option<Register>, StoreError> {
         self.memory().register(key)
     }
@@ -93,13 +88,13 @@ impl Read for SharedStore {
     fn metadata(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
         self.memory().metadata(name)
     }
-
-    fn journal(&self, before: u64, limit: usize) -> Result<Vec<(u64, Vec<u8>)>, StoreError> {
-        self.memory().journal(before, limit)
-    }
 }
 
 impl Store for SharedStore {
+    fn reader(&self) -> &dyn Read {
+        self
+    }
+
     fn commit(&mut self, batch: &Batch, mode: CommitMode) -> Result<(), StoreError> {
         self.memory_mut().commit(batch, mode)
     }

@@ -100,7 +100,7 @@ impl LeafReader {
         }
         let ends: Option<Vec<_>> = leaves.values().map(|leaf| leaf.up_to.clone()).collect();
         let end = ends.and_then(|ends| ends.into_iter().max());
-        scan_titles(&core.store, &mut core.read_budget, shard..shard + 1, after, &mut |title| {
+        scan_titles(core.store.reader(), &mut core.read_budget, shard..shard + 1, after, &mut |title| {
             let TitleRegisters { title, registers } = title;
             if end.as_ref().is_some_and(|end| end.title < title) {
                 return ControlFlow::Break(());

@@ -115,7 +115,7 @@ impl AntiEntropy {
         let mut after = self.scrub.after.take();
         let shards = self.scrub.shard..SHARDS;
         let mut all_match = true;
-        let end = scan_titles(&core.store, &mut core.read_budget, shards, &mut after, &mut |title| {
+        let end = scan_titles(core.store.reader(), &mut core.read_budget, shards, &mut after, &mut |title| {
             all_match &= self.verify_shards(title.title.profile.shard());
             for (slot, register) in title.registers {
                 let key = title.title.key(slot);

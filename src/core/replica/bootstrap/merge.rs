@@ -4,9 +4,13 @@ use std::ops::{ControlFlow, Range};
 
 use super::Bootstrap;
 use crate::{
-    crdt::{Dot, Key, MergeResult, ProfileId, Register, Slot, TitleId},
-    replica::{Chunk, ChunkRange, Item, core::Core, stage::Merger},
-    store::{Read, StoreError},
+    crdt::{Dot, MergeResult, ProfileId, TitleId},
+    replica::{
+        Chunk, ChunkRange, Item,
+        core::Core,
+        stage::{Merger, VacantRange},
+    },
+    store::StoreError,
 };
 
 impl Bootstrap {
@@ -53,7 +57,7 @@ impl Bootstrap {
         }
         let Some(last) = titles.last() else { return Ok(()) };
         let mut is_vacant = true;
-        core.store.visit_titles(shards, after, &mut |first| {
+        core.store.reader().visit_titles(shards, after, &mut |first| {
             let stored = &first.title;
             let copied = &last.key.title;
             is_vacant = (stored.profile.shard(), stored) > (copied.profile.shard(), copied);
@@ -75,41 +79,13 @@ impl Bootstrap {
     ) -> Result<(), StoreError> {
         // A profile's tombstone deletes titles that may lie outside of the vacant range.
         let is_vacant = is_vacant && !item.key.title.is_profile_entry();
+        let vacant = is_vacant.then_some(VacantRange { partial_profile });
         for (key, register) in item.keyed_registers() {
-            let store = &VacantRangeReader { store: &core.store, partial_profile, is_vacant };
-            let mut merger = Merger { stage: &mut core.stage, retain: core.retain, store };
+            let mut merger = Merger { vacant, ..core.merger() };
             if merger.merge(&key, &register)? == MergeResult::Changed {
                 core.log_uncovered(register.dot, &key, self.copied_up_to(register.dot.origin));
             }
         }
         Ok(())
-    }
-}
-
-/// Avoids lookups in a range without stored titles. Only the own registers of `partial_profile` may
-/// exist there.
-struct VacantRangeReader<'a> {
-    store: &'a dyn Read,
-    partial_profile: Option<&'a ProfileId>,
-    is_vacant: bool,
-}
-
-impl VacantRangeReader<'_> {
-    fn is_vacant(&self, title: &TitleId) -> bool {
-        self.is_vacant && !(title.is_profile_entry() && Some(&title.profile) == self.partial_profile)
-    }
-}
-
-impl Read for VacantRangeReader<'_> {
-    fn delegate(&self) -> &dyn Read {
-        self.store
-    }
-
-    fn register(&self, key: &Key) -> Result<Option<Register>, StoreError> {
-        if self.is_vacant(&key.title) { Ok(None) } else { self.store.register(key) }
-    }
-
-    fn title(&self, title: &TitleId) -> Result<Vec<(Slot, Register)>, StoreError> {
-        if self.is_vacant(title) { Ok(Vec::new()) } else { self.store.title(title) }
     }
 }

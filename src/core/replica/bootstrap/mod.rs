@@ -104,7 +104,7 @@ struct Donor {
 impl Bootstrap {
     /// Continues the bootstrap of an earlier process, if it was not finished.
     pub(super) fn open(core: &Core, readiness: Readiness) -> Result<Self, StoreError> {
-        let metadata = core.store.metadata(BOOTSTRAP_KEY)?.filter(|_| !readiness.is_caught_up());
+        let metadata = core.store.reader().metadata(BOOTSTRAP_KEY)?.filter(|_| !readiness.is_caught_up());
         let is_saved = metadata.is_some();
         let state = metadata.and_then(|value| decode(FORMAT, &value).ok()).unwrap_or_default();
         Ok(Self { state, is_saved, ..Self::default() })
@@ -205,7 +205,7 @@ impl Bootstrap {
 
     pub(super) fn poll_chunk(&mut self, core: &Core) -> Result<Option<Transmit>, StoreError> {
         let Some((to, request)) = self.requests.pop_front() else { return Ok(None) };
-        Ok(Some(Transmit { to, message: Message::Chunk(read_chunk(&core.store, &request)?) }))
+        Ok(Some(Transmit { to, message: Message::Chunk(read_chunk(core.store.reader(), &request)?) }))
     }
 
     pub(super) fn poll_request(&mut self, core: &Core, peers: &Peers, now: Monotonic) -> Option<Transmit> {

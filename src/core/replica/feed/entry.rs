@@ -27,7 +27,7 @@ pub(super) fn read_entry(
     key: Key,
     up_to: Version,
 ) -> Result<Option<Vec<Item>>, StoreError> {
-    let Some(register) = core.store.register(&key)? else {
+    let Some(register) = core.store.reader().register(&key)? else {
         return read_pruned(core, sent, entry, key).map(Some);
     };
     let Dot { origin, version } = register.dot;
@@ -50,11 +50,11 @@ fn read_pruned(core: &Core, sent: &mut SentTitles, entry: Dot, key: Key) -> Resu
     }
     let mut items = Vec::new();
     let tombstone_key = key.title.profile.profile_entry().key(core.options.retain_rule.tombstone);
-    if let Some(tombstone) = core.store.register(&tombstone_key)? {
+    if let Some(tombstone) = core.store.reader().register(&tombstone_key)? {
         let registers = vec![(tombstone_key.slot, tombstone)];
         items.push(Item { version, key: tombstone_key, registers });
     }
-    let registers = core.store.title(&key.title)?;
+    let registers = core.store.reader().title(&key.title)?;
     items.push(Item { version, key, registers });
     Ok(items)
 }

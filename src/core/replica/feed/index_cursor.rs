@@ -106,7 +106,7 @@ impl IndexCursor {
             return Ok(());
         }
         let up_to = core.vector().get(origin);
-        let entries = core.store.changes(Span { origin, after: self.listed_up_to, up_to }, limit)?;
+        let entries = core.store.reader().changes(Span { origin, after: self.listed_up_to, up_to }, limit)?;
         if entries.len() < limit {
             self.up_to = Some(up_to);
         }

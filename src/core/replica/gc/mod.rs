@@ -97,7 +97,7 @@ pub(super) struct Gc {
 
 impl Gc {
     pub(super) fn open(core: &mut Core, now: Monotonic) -> Result<Self, StoreError> {
-        let GcState { horizon, time } = GcState::read(&core.store)?;
+        let GcState { horizon, time } = GcState::read(core.store.reader())?;
         core.retain.horizon = horizon;
         Ok(Self { time, advanced_at: now, sweep: Sweep::new(now) })
     }

@@ -98,7 +98,7 @@ impl Gc {
             (Origin::default(), Version::ZERO)
         });
         let up_to = core.vector().get(origin);
-        let entries = core.store.changes(Span { origin, after, up_to }, ENTRIES_MAX)?;
+        let entries = core.store.reader().changes(Span { origin, after, up_to }, ENTRIES_MAX)?;
         for (version, key) in &entries {
             let dot = Dot { origin, version: *version };
             match find_target(core, key)? {
@@ -127,7 +127,7 @@ pub(in crate::replica) fn redirect_entry(core: &mut Core, dot: Dot) -> Result<()
     // A commit may have removed the entry since it was found.
     let after = Version::from_u64(dot.version.as_u64().saturating_sub(1));
     let span = Span { origin: dot.origin, after, up_to: dot.version };
-    if let Some((_, key)) = core.store.changes(span, 1)?.pop()
+    if let Some((_, key)) = core.store.reader().changes(span, 1)?.pop()
         && let Target::Tombstone(tombstone) = find_target(core, &key)?
         && tombstone != key
     {
@@ -138,7 +138,7 @@ pub(in crate::replica) fn redirect_entry(core: &mut Core, dot: Dot) -> Result<()
 
 fn find_target(core: &Core, key: &Key) -> Result<Target, StoreError> {
     let tombstone = core.options.retain_rule.tombstone;
-    let registers = core.store.title(&key.title)?;
+    let registers = core.store.reader().title(&key.title)?;
     if registers.iter().any(|(slot, _)| *slot != tombstone) {
         return Ok(Target::Registers);
     }
@@ -146,6 +146,6 @@ fn find_target(core: &Core, key: &Key) -> Result<Target, StoreError> {
         return Ok(Target::Tombstone(key.title.key(tombstone)));
     }
     let profile_tombstone = key.title.profile.profile_entry().key(tombstone);
-    let is_deleted = core.store.register(&profile_tombstone)?.is_some();
+    let is_deleted = core.store.reader().register(&profile_tombstone)?.is_some();
     Ok(if is_deleted { Target::Tombstone(profile_tombstone) } else { Target::Nothing })
 }

@@ -106,7 +106,7 @@ impl ForkDetector {
     /// `new_origin` is the one that the replica uses unless it continues its last one.
     pub(in crate::replica) fn open(core: &Core, new_origin: Origin, now: Now) -> Result<Self, StoreError> {
         let mut unconfirmed = Vec::new();
-        if let Some(saved) = core.store.metadata(UNCONFIRMED_KEY)? {
+        if let Some(saved) = core.store.reader().metadata(UNCONFIRMED_KEY)? {
             unconfirmed = decode(UNCONFIRMED_FORMAT, &saved).map_err(|error| StoreError::CannotDecode {
                 kind: "list of unconfirmed writes".into(),
                 error: error.to_string(),
@@ -201,7 +201,7 @@ impl ForkDetector {
             // Its last writes are not in the change index before this commit.
             return Ok(());
         }
-        let entries = core.store.changes(*span, REISSUED_PER_TURN_MAX)?;
+        let entries = core.store.reader().changes(*span, REISSUED_PER_TURN_MAX)?;
         match entries.last() {
             Some(&(last, _)) if entries.len() == REISSUED_PER_TURN_MAX => span.after = last,
             Some(_) | None => {

@@ -3,16 +3,16 @@
 //! Each record has all registers and index entries that a commit has changed, also those that it wrote to
 //! the tables. So the records in their order restore the latest state, whatever the tables have of it.
 
-use std::{
-    borrow::Cow,
-    collections::{BTreeMap, HashSet},
-};
+use std::{borrow::Cow, collections::BTreeMap};
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    crdt::{DecodeError, Dot, Key, Origin, Register, Slot, Span, TitleId, Version, decode, encode},
-    store::{Batch, CommitMode, Read, Store, StoreError, key_bytes, register_bytes},
+    crdt::{DecodeError, Dot, Key, Origin, TitleId, Version, decode, encode_with_capacity},
+    store::{
+        Batch, CommitMode, JournalEdit, Record, RecordNumber, RegisterChanges, StoreError, Tables,
+        batch::SlotChange, key_bytes, register_bytes,
+    },
 };
 
 /// Version byte of the records.
@@ -23,14 +23,14 @@ const KIND: &str = "a record of the journal";
 /// Number of records that are read at a time. One has all changes of a commit, so up to a few megabytes.
 const RECORDS_READ: usize = 8;
 
-/// Size at which the changes that a store recovers are written together.
-const WRITTEN_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Size of a usual heartbeat in a record, with the removal of the previous one's index entry.
+const HEARTBEAT_BYTES: usize = 256;
 
-type TitleChanges<'a> = (Cow<'a, TitleId>, Cow<'a, [(Slot, Option<Register>)]>);
+type TitleChanges<'a> = (Cow<'a, TitleId>, Cow<'a, [SlotChange]>);
 
-/// A record, borrowed when it is written.
+/// The content of a record, borrowed when it is written.
 #[derive(Serialize, Deserialize)]
-struct Record<'a> {
+struct Changes<'a> {
     registers: Vec<TitleChanges<'a>>,
     /// Number of registers that were logged under their own dots, in this order. That saves most keys.
     logged: usize,
@@ -45,7 +45,8 @@ pub fn encode_record(batch: &Batch) -> Vec<u8> {
         registers.push((Cow::Borrowed(title), Cow::Borrowed(slots)));
     }
     let logged = count_logged(batch);
-    encode(FORMAT, &Record { registers, logged, changes: Cow::Borrowed(&batch.changes[logged..]) })
+    let changes = Changes { registers, logged, changes: Cow::Borrowed(&batch.changes[logged..]) };
+    encode_with_capacity(FORMAT, &changes, HEARTBEAT_BYTES * batch.registers.len())
 }
 
 /// Number of index entries that follow from the batch's first registers.
@@ -69,7 +70,7 @@ fn count_logged(batch: &Batch) -> usize {
 /// # Errors
 /// Fails if a later build has written it, or if its bytes have changed.
 pub fn decode_record(bytes: &[u8]) -> Result<Batch, StoreError> {
-    let Record { registers, mut logged, changes } = match decode(FORMAT, bytes) {
+    let Changes { registers, mut logged, changes } = match decode(FORMAT, bytes) {
         Ok(record) => record,
         Err(error @ DecodeError::Version { .. }) => {
             return Err(StoreError::CannotDecode { kind: KIND.into(), error: error.to_string() });
@@ -93,98 +94,100 @@ pub fn decode_record(bytes: &[u8]) -> Result<Batch, StoreError> {
 
 /// Writes what the journal holds to the tables, and empties it. A store does so when it opens.
 ///
+/// It collects changes of up to `bytes_max` bytes before it writes them. With less, it writes more of those that
+/// later records replace.
+///
 /// # Errors
 /// The store cannot be read or written.
-pub fn recover(store: &mut impl Store) -> Result<(), StoreError> {
-    let last = last_record(store)?;
-    let mut before = u64::MAX;
-    let mut written = Batch::default();
-    // Most changes were replaced by later ones, so the latest record comes first.
-    let mut keys = HashSet::new();
-    let mut dots = HashSet::new();
-    let mut saved = BTreeMap::new();
+pub fn recover(tables: &mut impl Tables, bytes_max: usize) -> Result<(), StoreError> {
+    let mut replay = Replay::default();
+    let mut next = RecordNumber::FIRST;
     let mut has_changes = false;
-    let mut written_bytes = 0;
     loop {
-        let records = store.journal(before, RECORDS_READ)?;
+        let records = tables.records(next, RECORDS_READ)?;
         if records.is_empty() {
             break;
         }
-        for (number, record) in records {
-            before = number;
-            let Batch { registers, changes, .. } = decode_record(&record)?;
-            has_changes |= !registers.is_empty() || !changes.is_empty();
-            for (key, register) in registers.iter() {
-                if keys.insert(key.clone()) {
-                    written_bytes += key_bytes(&key.title) + register.as_ref().map_or(0, register_bytes);
-                    written.registers.insert(key, register.clone());
-                }
-            }
-            // Also those of a dot in one record.
-            for (dot, key) in changes.into_iter().rev() {
-                let saved_up_to = last_saved(store, &mut saved, dot.origin)?;
-                if dots.insert(dot) && (key.is_some() || dot.version <= saved_up_to) {
-                    written_bytes += key.as_ref().map_or(size_of::<Key>(), |key| key_bytes(&key.title));
-                    written.changes.push((dot, key));
-                }
-            }
+        for Record { number, bytes } in records {
+            next = number.next();
+            let batch = decode_record(&bytes)?;
+            has_changes |= !batch.is_empty();
+            replay.add(batch, tables)?;
         }
-        if written_bytes >= WRITTEN_BYTES_MAX {
-            written_bytes = 0;
-            store.commit(&std::mem::take(&mut written), CommitMode::Buffered)?;
+        if replay.bytes >= bytes_max {
+            std::mem::take(&mut replay).write(tables)?;
         }
     }
-    store.commit(&written, CommitMode::Buffered)?;
-    if has_changes { clear(store, last) } else { Ok(()) }
+    // After a clean shutdown, the journal has only an empty record.
+    if !has_changes {
+        return Ok(());
+    }
+    replay.write(tables)?;
+    trim(tables, next, next)
 }
 
-/// Removes all records after the tables have what they changed.
+/// Removes the records before `before`, whose changes the tables have. `next` is the number of the next record.
 ///
 /// # Errors
 /// The store cannot be written.
-pub(super) fn clear(store: &mut impl Store, last: u64) -> Result<(), StoreError> {
+pub(super) fn trim(
+    tables: &mut impl Tables,
+    before: RecordNumber,
+    next: RecordNumber,
+) -> Result<(), StoreError> {
     // Otherwise a power cut could keep the removal, but not the changes.
-    store.sync()?;
-    store.commit(&removal(last, last + 1), CommitMode::Buffered)
+    tables.sync()?;
+    // An empty record keeps the last number, which must never be used again.
+    let empty = Record { number: next, bytes: encode_record(&Batch::default()) };
+    let journal = JournalEdit { remove_before: Some(before), append: Some(empty) };
+    tables.commit_with_journal(&Batch::default(), &journal, CommitMode::Buffered)
 }
 
-/// A batch that removes the records up to a number. It adds the record `next`.
-pub(super) fn removal(up_to: u64, next: u64) -> Batch {
-    // The empty record keeps the last number, which must never be used again.
-    let record = Some((next, encode_record(&Batch::default())));
-    Batch { record, first_record: up_to + 1, ..Batch::default() }
+/// The result of several records, without the changes that later ones replace.
+#[derive(Default)]
+struct Replay {
+    registers: RegisterChanges,
+    entries: BTreeMap<Dot, Option<Box<Key>>>,
+    /// The last entry of each origin in the table.
+    last_in_table: BTreeMap<Origin, Option<Version>>,
+    /// Memory of the changes. A register counts with its first value.
+    bytes: usize,
 }
 
-/// The number of the last record, or zero.
-pub(super) fn last_record(store: &impl Read) -> Result<u64, StoreError> {
-    Ok(store.journal(u64::MAX, 1)?.first().map_or(0, |(number, _)| *number))
-}
-
-fn last_saved(
-    store: &impl Read,
-    saved: &mut BTreeMap<Origin, Version>,
-    origin: Origin,
-) -> Result<Version, StoreError> {
-    if let Some(&version) = saved.get(&origin) {
-        return Ok(version);
-    }
-    let version = last_entry(store, origin)?;
-    saved.insert(origin, version);
-    Ok(version)
-}
-
-/// The version of an origin's last entry in the change index, or zero.
-pub(super) fn last_entry(store: &(impl Read + ?Sized), origin: Origin) -> Result<Version, StoreError> {
-    // Halves the range after which the last entry can be.
-    let mut low = 0;
-    let mut high = u64::MAX;
-    while low < high {
-        let after = Version::from_u64(low + (high - low) / 2);
-        let span = Span { origin, after, up_to: Version::from_u64(u64::MAX) };
-        match store.changes(span, 1)?.first() {
-            Some((version, _)) => low = version.as_u64(),
-            None => high = after.as_u64(),
+impl Replay {
+    fn add(&mut self, batch: Batch, tables: &impl Tables) -> Result<(), StoreError> {
+        for (key, register) in batch.registers.iter() {
+            let bytes = key_bytes(&key.title) + register.as_ref().map_or(0, register_bytes);
+            let known = self.registers.len();
+            self.registers.insert(key, register.clone());
+            self.bytes += if self.registers.len() > known { bytes } else { 0 };
         }
+        for (dot, key) in batch.changes {
+            let replaced = if key.is_some() || self.table_may_have(dot, tables)? {
+                self.bytes += entry_bytes(key.as_ref());
+                self.entries.insert(dot, key.map(Box::new))
+            } else {
+                self.entries.remove(&dot)
+            };
+            self.bytes -= replaced.map_or(0, |key| entry_bytes(key.as_deref()));
+        }
+        Ok(())
     }
-    Ok(Version::from_u64(low))
+
+    fn table_may_have(&mut self, dot: Dot, tables: &impl Tables) -> Result<bool, StoreError> {
+        let last = match self.last_in_table.get(&dot.origin) {
+            Some(last) => *last,
+            None => *self.last_in_table.entry(dot.origin).or_insert(tables.last_entry(dot.origin)?),
+        };
+        Ok(Some(dot.version) <= last)
+    }
+
+    fn write(self, tables: &mut impl Tables) -> Result<(), StoreError> {
+        let changes = self.entries.into_iter().map(|(dot, key)| (dot, key.map(|key| *key))).collect();
+        tables.load(&Batch { registers: self.registers, changes, ..Batch::default() })
+    }
+}
+
+fn entry_bytes(key: Option<&Key>) -> usize {
+    size_of::<(Dot, Option<Key>)>() + key.map_or(0, |key| key_bytes(&key.title))
 }

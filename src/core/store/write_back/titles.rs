@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use arrayvec::ArrayVec;
 use quick_cache::{
     DefaultHashBuilder, Weighter,
     sync::{Cache, DefaultLifecycle},
@@ -9,14 +10,21 @@ use quick_cache::{
 
 use crate::{
     crdt::{Register, Slot, TitleId},
-    store::batch::{find_slot, id_bytes, register_bytes},
+    store::{
+        RecordNumber,
+        batch::{SlotChange, find_slot, register_bytes, title_id_bytes},
+    },
 };
 
 /// Size of a usual title, with one session. It only sizes the cache's tables, and limits nothing.
 const USUAL_TITLE_BYTES: u64 = 512;
 
-/// Memory of a title besides its ids and registers: the cache's entry and its hash table.
-const TITLE_OVERHEAD_BYTES: usize = 160;
+/// Memory of a title besides its id and registers: the cache's entry and its hash table.
+const TITLE_OVERHEAD_BYTES: usize = 128;
+
+/// Maximum number of dirty registers of a title. A heartbeat replaces at most four: the position, the player's
+/// state, the next title and the end.
+const DIRTY_REGISTERS_MAX: usize = 4;
 
 pub(super) type Titles = Cache<TitleId, CachedTitle, TitleWeighter>;
 
@@ -24,107 +32,147 @@ pub(super) type Titles = Cache<TitleId, CachedTitle, TitleWeighter>;
 #[derive(Clone, Debug)]
 pub(super) struct CachedTitle {
     /// Ordered by slot, and shared with readers.
-    pub(super) registers: Arc<[(Slot, Register)]>,
-    /// The register that the tables lack. If another one changes, this one moves there.
-    pub(super) unsaved: Option<Unsaved>,
-    // Invariant: the memory of this entry with `registers`, without the title's ids.
+    registers: Arc<[(Slot, Register)]>,
+    dirty: Option<Dirty>,
+    // Invariant: the memory of this entry with `registers`, without the title's id.
     bytes: usize,
 }
 
-/// A register that the tables lack.
+/// What the tables lack of a title: at most the changes of its latest commit.
+#[derive(Clone, Debug)]
+struct Dirty {
+    /// The journal's record of that commit.
+    record: RecordNumber,
+    /// The places in `registers` that it has replaced. Empty if it was written through, which a scan that began
+    /// before does not see.
+    places: ArrayVec<u16, DIRTY_REGISTERS_MAX>,
+}
+
+/// When the changes of a title go to the tables.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Unsaved {
-    pub(super) slot: Slot,
-    /// The journal's record with it.
-    pub(super) record: u64,
+pub(super) enum WritePolicy {
+    /// With their commit.
+    Through,
+    /// With a flush, unless a later commit replaces them.
+    Back,
 }
 
 impl CachedTitle {
     /// Wraps the registers that the tables have.
     pub(super) fn new(registers: Vec<(Slot, Register)>) -> Self {
         let bytes: usize = registers.iter().map(|(_, register)| register_bytes(register)).sum();
-        Self { registers: registers.into(), unsaved: None, bytes: TITLE_OVERHEAD_BYTES + bytes }
+        // Most profiles have neither tombstone nor settings. The default is one list that all of them share.
+        let registers = if registers.is_empty() { Arc::default() } else { registers.into() };
+        Self { registers, dirty: None, bytes: TITLE_OVERHEAD_BYTES + bytes }
     }
 
-    /// Memory that the cache cannot evict: all of the title if one register is unsaved.
-    pub(super) fn unsaved_bytes(&self) -> usize {
-        if self.unsaved.is_some() { self.bytes } else { 0 }
+    pub(super) fn registers(&self) -> &[(Slot, Register)] {
+        &self.registers
     }
 
-    /// Memory that the cache can evict.
-    pub(super) fn saved_bytes(&self) -> usize {
-        self.bytes - self.unsaved_bytes()
-    }
-
-    /// Size of the title after a commit.
-    pub(super) fn bytes_after(&self, changes: &[(Slot, Option<Register>)]) -> usize {
-        let mut bytes = self.bytes;
-        for (slot, register) in changes {
-            bytes += register.as_ref().map_or(0, register_bytes);
-            bytes -= self.register(*slot).map_or(0, register_bytes);
-        }
-        bytes
+    pub(super) fn into_registers(self) -> Arc<[(Slot, Register)]> {
+        self.registers
     }
 
     pub(super) fn register(&self, slot: Slot) -> Option<&Register> {
-        find_slot(&self.registers, slot).ok().map(|index| &self.registers[index].1)
+        find_slot(&self.registers, slot).ok().map(|place| &self.registers[place].1)
     }
 
-    /// The last register that a commit replaces, which need not go to the tables.
-    pub(super) fn last_replaced(&self, changes: &[(Slot, Option<Register>)]) -> Option<Slot> {
-        for (slot, register) in changes.iter().rev() {
-            if register.is_some() && self.register(*slot).is_some() {
-                return Some(*slot);
-            }
+    pub(super) fn is_dirty(&self) -> bool {
+        self.dirty.is_some()
+    }
+
+    /// The record of the latest commit, if the title is dirty.
+    pub(super) fn dirty_record(&self) -> Option<RecordNumber> {
+        self.dirty.as_ref().map(|dirty| dirty.record)
+    }
+
+    /// The registers that the tables lack.
+    pub(super) fn dirty_registers(&self) -> impl Iterator<Item = &(Slot, Register)> {
+        let places = self.dirty.iter().flat_map(|dirty| &dirty.places);
+        places.map(|&place| &self.registers[usize::from(place)])
+    }
+
+    /// Memory that the cache cannot evict: all of a dirty title.
+    pub(super) fn dirty_bytes(&self) -> usize {
+        if self.is_dirty() { self.bytes } else { 0 }
+    }
+
+    /// Memory that the cache can evict.
+    pub(super) fn clean_bytes(&self) -> usize {
+        self.bytes - self.dirty_bytes()
+    }
+
+    /// The size of the title after changes that can be written back. `None` if they cannot, because they are too
+    /// many, or add or delete a key.
+    pub(super) fn bytes_if_written_back(&self, changes: &[SlotChange]) -> Option<usize> {
+        if changes.len() > DIRTY_REGISTERS_MAX {
+            return None;
         }
-        None
-    }
-
-    /// Applies a commit, after which the tables lack `unsaved`.
-    pub(super) fn apply(&mut self, changes: &[(Slot, Option<Register>)], unsaved: Option<Unsaved>) {
-        self.unsaved = unsaved.or(self.unsaved.filter(|unsaved| find_slot(changes, unsaved.slot).is_err()));
-        // Only new and deleted registers need another allocation, and readers that still use this one.
-        let mut copy: Option<Vec<(Slot, Register)>> = None;
+        let mut bytes = self.bytes;
         for (slot, register) in changes {
-            let index = find_slot(copy.as_deref().unwrap_or(&self.registers), *slot);
-            self.bytes += register.as_ref().map_or(0, register_bytes);
-            if let (Ok(index), Some(register), None) = (index, register, &copy)
-                && let Some(registers) = Arc::get_mut(&mut self.registers)
-            {
-                self.bytes -= register_bytes(&registers[index].1);
-                registers[index].1 = register.clone();
-                continue;
-            }
-            let registers = copy.get_or_insert_with(|| self.registers.to_vec());
-            if let Ok(index) = index {
-                self.bytes -= register_bytes(&registers[index].1);
-            }
-            match (index, register) {
-                (Ok(index), Some(register)) => registers[index].1 = register.clone(),
-                (Ok(index), None) => drop(registers.remove(index)),
-                (Err(index), Some(register)) => registers.insert(index, (*slot, register.clone())),
-                (Err(_), None) => {}
+            bytes += register_bytes(register.as_ref()?);
+            bytes -= register_bytes(self.register(*slot)?);
+        }
+        Some(bytes)
+    }
+
+    /// Applies a commit. The tables must have the dirty registers that it does not change.
+    pub(super) fn apply(&mut self, changes: &[SlotChange], policy: WritePolicy, record: RecordNumber) {
+        for (slot, register) in changes {
+            self.set(*slot, register.as_ref());
+        }
+        if policy == WritePolicy::Through && !self.is_dirty() {
+            return;
+        }
+        let mut places = ArrayVec::new();
+        if policy == WritePolicy::Back {
+            for (slot, _) in changes {
+                let place = find_slot(&self.registers, *slot).expect("deletions are written through");
+                places.push(u16::try_from(place).expect("a title has a few hundred registers"));
             }
         }
-        if let Some(registers) = copy {
-            self.registers = registers.into();
+        self.dirty = Some(Dirty { record, places });
+    }
+
+    /// Lets the cache evict the title.
+    pub(super) fn mark_clean(&mut self) {
+        self.dirty = None;
+    }
+
+    fn set(&mut self, slot: Slot, register: Option<&Register>) {
+        let found = find_slot(&self.registers, slot);
+        self.bytes += register.map_or(0, register_bytes);
+        if let Ok(place) = found {
+            self.bytes -= register_bytes(&self.registers[place].1);
         }
+        let (before, after) = match (found, register) {
+            (Ok(place), Some(register)) => {
+                // Copies the list only if a reader still uses it.
+                Arc::make_mut(&mut self.registers)[place].1 = register.clone();
+                return;
+            }
+            (Ok(place), None) => (&self.registers[..place], &self.registers[place + 1..]),
+            (Err(place), Some(_)) => self.registers.split_at(place),
+            (Err(_), None) => return,
+        };
+        let added = register.map(|register| (slot, register.clone()));
+        self.registers = before.iter().cloned().chain(added).chain(after.iter().cloned()).collect();
     }
 }
 
-/// Creates a cache for titles of this total weight.
+/// Creates a cache for clean titles of this total size.
 pub(super) fn new_titles(capacity: u64) -> Titles {
     let items = usize::try_from(capacity / USUAL_TITLE_BYTES).unwrap_or(usize::MAX);
     Cache::with(items, capacity, TitleWeighter, DefaultHashBuilder::default(), DefaultLifecycle::default())
 }
 
-/// Weighs a title by its size in memory. The cache never evicts what has no weight, so the
-/// writer limits unsaved titles itself.
+/// Weighs a clean title by its size in memory. A dirty one has no weight, and so the cache never evicts it.
 #[derive(Clone, Debug)]
 pub(super) struct TitleWeighter;
 
 impl Weighter<TitleId, CachedTitle> for TitleWeighter {
     fn weight(&self, title: &TitleId, cached: &CachedTitle) -> u64 {
-        if cached.unsaved.is_some() { 0 } else { (cached.bytes + id_bytes(title)) as u64 }
+        if cached.is_dirty() { 0 } else { (cached.bytes + title_id_bytes(title)) as u64 }
     }
 }

@@ -1,0 +1,133 @@
+//! Entries of the change index that its table lacks.
+
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    ops::Bound::{Excluded, Included, Unbounded},
+};
+
+use crate::{
+    crdt::{Dot, Key, Origin, Span, Version},
+    store::{RecordNumber, key_bytes},
+};
+
+/// Memory of an entry besides its key: version, record, and the free places in the nodes of the tree.
+const ENTRY_OVERHEAD_BYTES: usize = 56;
+
+/// The dirty entries, by origin.
+#[derive(Clone, Debug, Default)]
+pub(super) struct DirtyEntries {
+    origins: BTreeMap<Origin, OriginEntries>,
+    // Invariant: the memory of all entries.
+    bytes: usize,
+}
+
+#[derive(Clone, Debug)]
+struct OriginEntries {
+    /// Invariant: the table has no later entry. So most reads and removals need not touch it.
+    last_in_table: Option<Version>,
+    entries: BTreeMap<Version, DirtyEntry>,
+}
+
+#[derive(Clone, Debug)]
+struct DirtyEntry {
+    /// In a box, because the tree moves the neighbours of each entry that it removes.
+    key: Box<Key>,
+    /// The journal's record with this entry.
+    record: RecordNumber,
+}
+
+impl DirtyEntries {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn has_origin(&self, origin: Origin) -> bool {
+        self.origins.contains_key(&origin)
+    }
+
+    /// Adds an origin, whose last entry in the table has this version.
+    pub(super) fn add_origin(&mut self, origin: Origin, last_in_table: Option<Version>) {
+        self.origins.insert(origin, OriginEntries { last_in_table, entries: BTreeMap::new() });
+    }
+
+    /// Whether the table may have an entry.
+    pub(super) fn table_may_have(&self, dot: Dot) -> bool {
+        self.origins.get(&dot.origin).is_none_or(|known| Some(dot.version) <= known.last_in_table)
+    }
+
+    /// Whether the table may have entries of an origin after a version.
+    pub(super) fn table_may_have_after(&self, origin: Origin, after: Version) -> bool {
+        self.origins.get(&origin).is_none_or(|known| Some(after) < known.last_in_table)
+    }
+
+    /// Records that the table is about to get an entry. Call it before the write, so that no reader misses it.
+    pub(super) fn announce_in_table(&mut self, dot: Dot) {
+        if let Some(known) = self.origins.get_mut(&dot.origin) {
+            known.last_in_table = known.last_in_table.max(Some(dot.version));
+        }
+    }
+
+    /// Adds an entry of an origin that is known.
+    pub(super) fn insert(&mut self, dot: Dot, key: &Key, record: RecordNumber) {
+        let known = self.origins.get_mut(&dot.origin).expect("the origin was added");
+        self.bytes += entry_bytes(key);
+        let entry = DirtyEntry { key: Box::new(key.clone()), record };
+        if let Some(replaced) = known.entries.insert(dot.version, entry) {
+            self.bytes -= entry_bytes(&replaced.key);
+        }
+    }
+
+    /// Removes an entry, if a record before `before` has added it.
+    pub(super) fn remove(&mut self, dot: Dot, before: RecordNumber) {
+        let Some(known) = self.origins.get_mut(&dot.origin) else { return };
+        if let Entry::Occupied(entry) = known.entries.entry(dot.version)
+            && entry.get().record < before
+        {
+            self.bytes -= entry_bytes(&entry.remove().key);
+        }
+    }
+
+    /// The first `limit` entries in a span.
+    pub(super) fn range(&self, span: Span, limit: usize) -> Vec<(Version, Key)> {
+        let Span { origin, after, up_to } = span;
+        let mut entries = Vec::new();
+        if let Some(known) = self.origins.get(&origin)
+            && after < up_to
+        {
+            for (&version, entry) in known.entries.range((Excluded(after), Included(up_to))).take(limit) {
+                entries.push((version, Key::clone(&entry.key)));
+            }
+        }
+        entries
+    }
+
+    /// Visits up to `visits` entries after a dot, and selects those of records before `before`. Returns the last
+    /// visited one, or `None` after the last of all.
+    pub(super) fn select_old(
+        &self,
+        after: Dot,
+        before: RecordNumber,
+        mut visits: usize,
+        selected: &mut Vec<(Dot, Option<Key>)>,
+    ) -> Option<Dot> {
+        let mut last = after;
+        for (&origin, known) in self.origins.range(after.origin..) {
+            let after = if origin == after.origin { after.version } else { Version::ZERO };
+            for (&version, entry) in known.entries.range((Excluded(after), Unbounded)) {
+                if visits == 0 {
+                    return Some(last);
+                }
+                visits -= 1;
+                last = Dot { origin, version };
+                if entry.record < before {
+                    selected.push((last, Some(Key::clone(&entry.key))));
+                }
+            }
+        }
+        None
+    }
+}
+
+fn entry_bytes(key: &Key) -> usize {
+    ENTRY_OVERHEAD_BYTES + key_bytes(&key.title)
+}

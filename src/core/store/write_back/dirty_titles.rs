@@ -1,0 +1,225 @@
+//! The writer's side of the titles in memory: which are dirty, and how much memory they take.
+
+use std::collections::VecDeque;
+
+use quick_cache::sync::{EntryAction, EntryResult};
+
+use super::{
+    Memory,
+    titles::{CachedTitle, Titles, WritePolicy},
+};
+use crate::{
+    crdt::TitleId,
+    store::{
+        Batch, Read, RecordNumber, RegisterChanges, StoreError,
+        batch::{SlotChange, find_slot, title_id_bytes},
+    },
+};
+
+/// Growth of the clean titles after which the writer makes the cache evict. The cache does that by itself
+/// only if a read adds a title, and not if one grows.
+const EVICT_AFTER_BYTES: usize = 16 * 1024;
+
+/// Accounts for the dirty titles.
+#[derive(Clone, Debug)]
+pub(super) struct DirtyTitles {
+    /// The order in which a flush visits them. Invariant: it has every dirty title. It can also have clean ones.
+    queue: VecDeque<TitleId>,
+    // Invariant: the memory of all dirty titles, and of `queue`.
+    bytes: usize,
+    bytes_max: usize,
+    /// Growth of the clean titles since the last eviction.
+    grown_bytes: usize,
+}
+
+/// The changes of a title in a commit, and when the tables get them.
+pub(super) struct PlannedTitle<'a> {
+    title: &'a TitleId,
+    changes: &'a [SlotChange],
+    policy: WritePolicy,
+}
+
+impl DirtyTitles {
+    pub(super) const fn new(bytes_max: usize) -> Self {
+        Self { queue: VecDeque::new(), bytes: 0, bytes_max, grown_bytes: 0 }
+    }
+
+    /// Number of visits after which a flush has seen all titles that are dirty now.
+    pub(super) fn queued(&self) -> usize {
+        self.queue.len()
+    }
+
+    /// Visits the next title of the queue. If its latest commit is before `before`, adds its dirty registers to
+    /// `written` and returns it. The caller must then pass it to [`Self::mark_flushed`].
+    pub(super) fn visit_next(
+        &mut self,
+        titles: &Titles,
+        before: RecordNumber,
+        written: &mut RegisterChanges,
+    ) -> Option<TitleId> {
+        let title = self.queue.pop_front().expect("only a flush removes titles");
+        self.bytes -= queued_bytes(&title);
+        let cached = titles.peek(&title)?;
+        if cached.dirty_record()? >= before {
+            self.enqueue(title);
+            return None;
+        }
+        for (slot, register) in cached.dirty_registers() {
+            written.insert(title.key(*slot), Some(register.clone()));
+        }
+        Some(title)
+    }
+
+    /// Decides for each title of a batch whether it is written back. Adds to `written` what the tables need now.
+    pub(super) fn plan<'a>(
+        &self,
+        titles: &Titles,
+        batch: &'a Batch,
+        written: &mut RegisterChanges,
+    ) -> Vec<PlannedTitle<'a>> {
+        let mut free_bytes = self.bytes_max.saturating_sub(self.bytes);
+        let mut planned = Vec::with_capacity(batch.registers.len());
+        for (title, changes) in batch.registers.titles() {
+            let mut policy = WritePolicy::Through;
+            if let Some(cached) = titles.peek(title) {
+                policy = self.select_policy(title, &cached, changes, &mut free_bytes);
+                // A title remembers only the record of its latest commit, so earlier changes cannot stay dirty.
+                for (slot, register) in cached.dirty_registers() {
+                    if find_slot(changes, *slot).is_err() {
+                        written.insert(title.key(*slot), Some(register.clone()));
+                    }
+                }
+            }
+            if policy == WritePolicy::Through {
+                for (slot, register) in changes {
+                    written.insert(title.key(*slot), register.clone());
+                }
+            }
+            planned.push(PlannedTitle { title, changes, policy });
+        }
+        planned
+    }
+
+    /// Writes back what it can, and subtracts the memory for that from `free_bytes`.
+    fn select_policy(
+        &self,
+        title: &TitleId,
+        cached: &CachedTitle,
+        changes: &[SlotChange],
+        free_bytes: &mut usize,
+    ) -> WritePolicy {
+        let Some(bytes) = cached.bytes_if_written_back(changes) else { return WritePolicy::Through };
+        let mut needed = bytes.saturating_sub(cached.dirty_bytes());
+        let mut reserved = 0;
+        if !cached.is_dirty() {
+            needed += queued_bytes(title);
+            // Titles that are dirty already must be able to grow. Otherwise the writer would often wait for scans.
+            reserved = self.bytes_max / 16;
+        }
+        if needed + reserved > *free_bytes {
+            return WritePolicy::Through;
+        }
+        *free_bytes -= needed;
+        WritePolicy::Back
+    }
+
+    /// Applies the changes of a commit to the titles in memory.
+    ///
+    /// # Errors
+    /// A title was evicted since the plan, and the tables cannot be read.
+    pub(super) fn apply(
+        &mut self,
+        titles: &Titles,
+        tables: &dyn Read,
+        planned: &[PlannedTitle<'_>],
+        record: RecordNumber,
+    ) -> Result<(), StoreError> {
+        for plan in planned {
+            // Waits if a reader is loading the title, which may have read it before this commit.
+            let entry = titles.entry(plan.title, None, |_, cached| {
+                self.apply_to(cached, plan, record);
+                EntryAction::Retain(())
+            });
+            if let EntryResult::Vacant(guard) = entry
+                && plan.policy == WritePolicy::Back
+            {
+                let mut cached = CachedTitle::new(tables.title(plan.title)?);
+                self.apply_to(&mut cached, plan, record);
+                if let Err(cached) = guard.insert(cached) {
+                    titles.insert(plan.title.clone(), cached);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn apply_to(&mut self, cached: &mut CachedTitle, plan: &PlannedTitle<'_>, record: RecordNumber) {
+        if plan.policy == WritePolicy::Back && !cached.is_dirty() {
+            self.enqueue(plan.title.clone());
+        }
+        self.change(cached, |cached| cached.apply(plan.changes, plan.policy, record));
+    }
+
+    /// Lets the cache evict the titles that a flush has written, unless they have changed since `before`.
+    pub(super) fn mark_flushed(&mut self, memory: &Memory, flushed: Vec<TitleId>, before: RecordNumber) {
+        // During a scan they stay dirty, and the next flush writes them again.
+        let no_scans = memory.scans.try_write();
+        for title in flushed {
+            let is_clean =
+                no_scans.is_some() && self.mark_clean_if(&memory.titles, &title, |record| record < before);
+            if !is_clean {
+                self.enqueue(title);
+            }
+        }
+    }
+
+    /// Brings both kinds of titles back within their limits after a commit.
+    pub(super) fn enforce_limits(&mut self, memory: &Memory, planned: &[PlannedTitle<'_>]) {
+        if self.bytes > self.bytes_max {
+            // Only dirty titles that were written through can have grown so much. The tables have all of them.
+            let _no_scans = memory.scans.write();
+            for plan in planned.iter().filter(|plan| plan.policy == WritePolicy::Through) {
+                self.mark_clean_if(&memory.titles, plan.title, |_| true);
+            }
+        }
+        if self.grown_bytes >= EVICT_AFTER_BYTES {
+            self.grown_bytes = 0;
+            memory.titles.set_capacity(memory.titles.capacity());
+        }
+    }
+
+    /// Marks a title as clean if the tables have its latest commit. Returns whether it is clean now.
+    fn mark_clean_if(
+        &mut self,
+        titles: &Titles,
+        title: &TitleId,
+        is_in_tables: impl Fn(RecordNumber) -> bool,
+    ) -> bool {
+        let entry = titles.entry(title, None, |_, cached| {
+            if cached.dirty_record().is_some_and(&is_in_tables) {
+                self.change(cached, CachedTitle::mark_clean);
+            }
+            EntryAction::Retain(cached.is_dirty())
+        });
+        !matches!(entry, EntryResult::Retained(true))
+    }
+
+    /// Changes a title, and accounts for its memory.
+    fn change(&mut self, cached: &mut CachedTitle, change: impl FnOnce(&mut CachedTitle)) {
+        let clean_bytes = cached.clean_bytes();
+        self.bytes -= cached.dirty_bytes();
+        change(cached);
+        self.bytes += cached.dirty_bytes();
+        self.grown_bytes += cached.clean_bytes().saturating_sub(clean_bytes);
+    }
+
+    fn enqueue(&mut self, title: TitleId) {
+        self.bytes += queued_bytes(&title);
+        self.queue.push_back(title);
+    }
+}
+
+/// Memory of the id of a dirty title: in the cache, which does not count it, and in the queue.
+fn queued_bytes(title: &TitleId) -> usize {
+    2 * title_id_bytes(title)
+}

@@ -1,0 +1,102 @@
+//! When dirty changes go to the tables.
+//!
+//! A *flush* visits all dirty titles and index entries, a few with each commit. It writes those that nothing has
+//! replaced since the flush before it began:
+//!
+//! ```text
+//! journal   ───── a ─────┼───── b ─────┼───── c ─────┼────▶ time
+//!                     flush 1       flush 2       flush 3
+//!                                   writes a      writes b, removes a
+//! ```
+
+use std::time::Duration;
+
+use crate::{
+    crdt::{Dot, Monotonic},
+    store::RecordNumber,
+};
+
+/// Time between two flushes. Players report every 10 s at the longest, so a playing title is never written. A
+/// longer interval delays the start after a crash, which reads the journal.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(15);
+
+/// The schedule of the flushes.
+#[derive(Clone, Debug)]
+pub(super) struct Flushes {
+    /// Growth of the journal after which a flush begins, whatever the time.
+    journal_bytes_max: usize,
+    bytes_since_flush: usize,
+    flush_began_at: Monotonic,
+    /// The next flush writes what is still dirty of the records before this one.
+    next_before: RecordNumber,
+    /// The tables have the changes of all records before this one.
+    flushed_before: RecordNumber,
+    current: Option<Flush>,
+}
+
+/// The progress of a flush. It visits the titles, then the index entries.
+#[derive(Clone, Debug)]
+pub(super) struct Flush {
+    /// It writes what is still dirty of the records before this one.
+    pub(super) before: RecordNumber,
+    pub(super) titles_left: usize,
+    /// The last visited index entry, or `None` after the last of all.
+    pub(super) entries_after: Option<Dot>,
+}
+
+impl Flushes {
+    pub(super) const fn new(journal_bytes_max: usize) -> Self {
+        Self {
+            journal_bytes_max,
+            bytes_since_flush: 0,
+            flush_began_at: Monotonic::since_start(Duration::ZERO),
+            next_before: RecordNumber::FIRST,
+            flushed_before: RecordNumber::FIRST,
+            current: None,
+        }
+    }
+
+    /// The flush that is running.
+    pub(super) fn current(&mut self) -> Option<&mut Flush> {
+        self.current.as_mut()
+    }
+
+    /// Whether the tables have the changes of all records before this one.
+    pub(super) fn has_flushed_before(&self, record: RecordNumber) -> bool {
+        self.flushed_before >= record
+    }
+
+    /// Counts a new record of `bytes` bytes. If a flush is due, begins one that visits `titles` titles.
+    pub(super) fn handle_record(
+        &mut self,
+        record: RecordNumber,
+        bytes: usize,
+        now: Monotonic,
+        titles: usize,
+    ) {
+        self.bytes_since_flush = self.bytes_since_flush.saturating_add(bytes);
+        let is_large = self.bytes_since_flush >= self.journal_bytes_max;
+        let is_due = is_large || now.since(self.flush_began_at) >= FLUSH_INTERVAL;
+        if is_due && self.current.is_none() {
+            self.begin(self.next_before, titles);
+            self.bytes_since_flush = 0;
+            self.flush_began_at = now;
+            self.next_before = record.next();
+        }
+    }
+
+    /// Begins a flush of the records before `before`. It replaces one that is running.
+    pub(super) fn begin(&mut self, before: RecordNumber, titles: usize) {
+        self.next_before = self.next_before.max(before);
+        self.current = Some(Flush { before, titles_left: titles, entries_after: Some(Dot::default()) });
+    }
+
+    /// Ends the flush if it has visited everything. Then returns the first record that the journal must keep.
+    pub(super) fn end_if_complete(&mut self) -> Option<RecordNumber> {
+        let flush = self.current.take_if(|flush| flush.titles_left == 0 && flush.entries_after.is_none())?;
+        // A power cut can still lose this flush, so free only the previous one's records.
+        let first_needed = self.flushed_before;
+        self.flushed_before = flush.before;
+        Some(first_needed)
+    }
+}

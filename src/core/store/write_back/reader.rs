@@ -1,0 +1,123 @@
+//! Reads that combine memory and tables.
+
+use std::{
+    ops::{ControlFlow, Range},
+    sync::Arc,
+};
+
+use super::{Memory, titles::CachedTitle};
+use crate::{
+    crdt::{ContentId, Key, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector},
+    store::{Read, StoreError, TitleRegisters},
+};
+
+/// A concurrent reader of a cached store. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct CachedReader<R> {
+    pub(super) tables: R,
+    pub(super) memory: Arc<Memory>,
+}
+
+impl<R> CachedReader<R> {
+    /// The tables, which lack what is dirty.
+    pub fn tables(&self) -> &R {
+        &self.tables
+    }
+}
+
+impl<R: Read> CachedReader<R> {
+    /// A title's registers, ordered by slot and shared with the cache.
+    ///
+    /// # Errors
+    /// Fails if the tables cannot be read.
+    pub fn shared_title(&self, title: &TitleId) -> Result<Arc<[(Slot, Register)]>, StoreError> {
+        Ok(self.cached_title(title)?.into_registers())
+    }
+
+    fn cached_title(&self, title: &TitleId) -> Result<CachedTitle, StoreError> {
+        // The title is locked while it loads. So a commit waits, and then changes what was loaded.
+        self.memory.titles.get_or_insert_with(title, || Ok(CachedTitle::new(self.tables.title(title)?)))
+    }
+
+    /// Replaces what a scan has read from the tables, if it is dirty.
+    fn refresh(&self, title: &mut TitleRegisters) {
+        let Some(cached) = self.memory.titles.peek(&title.title) else { return };
+        if cached.is_dirty() {
+            title.registers = cached.registers().to_vec();
+        } else if cached.registers() != title.registers {
+            // If the disk has lost data, an intact copy here would keep a peer's off the disk.
+            self.memory.titles.remove_if(&title.title, |cached| !cached.is_dirty());
+        }
+    }
+}
+
+/// Lists and scans do not fill the cache. They would evict the titles of active viewers.
+impl<R: Read> Read for CachedReader<R> {
+    fn register(&self, key: &Key) -> Result<Option<Register>, StoreError> {
+        Ok(self.cached_title(&key.title)?.register(key.slot).cloned())
+    }
+
+    fn title(&self, title: &TitleId) -> Result<Vec<(Slot, Register)>, StoreError> {
+        Ok(self.cached_title(title)?.registers().to_vec())
+    }
+
+    fn titles(
+        &self,
+        profile: &ProfileId,
+        after: Option<&ContentId>,
+        limit: usize,
+    ) -> Result<Vec<TitleId>, StoreError> {
+        self.tables.titles(profile, after, limit)
+    }
+
+    fn titles_with_registers(
+        &self,
+        profile: &ProfileId,
+        after: Option<&ContentId>,
+        limit: usize,
+    ) -> Result<Vec<TitleRegisters>, StoreError> {
+        let _scan = self.memory.scans.read();
+        let mut titles = self.tables.titles_with_registers(profile, after, limit)?;
+        for title in &mut titles {
+            self.refresh(title);
+        }
+        Ok(titles)
+    }
+
+    fn visit_titles(
+        &self,
+        shards: Range<u16>,
+        after: Option<&TitleId>,
+        visit: &mut dyn FnMut(TitleRegisters) -> ControlFlow<()>,
+    ) -> Result<(), StoreError> {
+        let _scan = self.memory.scans.read();
+        self.tables.visit_titles(shards, after, &mut |mut title| {
+            self.refresh(&mut title);
+            visit(title)
+        })
+    }
+
+    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, Key)>, StoreError> {
+        // Memory first: an entry that is flushed meanwhile is read twice, but never missed.
+        let dirty = self.memory.entries.read();
+        let mut entries = dirty.range(span, limit);
+        let needs_table = dirty.table_may_have_after(span.origin, span.after);
+        drop(dirty);
+        if needs_table {
+            entries.extend(self.tables.changes(span, limit)?);
+            // Stable, so that the entry in memory comes before the one in the table.
+            entries.sort_by_key(|(version, _)| *version);
+            entries.dedup_by_key(|(version, _)| *version);
+            entries.truncate(limit);
+        }
+        Ok(entries)
+    }
+
+    fn vector(&self) -> Result<VersionVector, StoreError> {
+        self.tables.vector()
+    }
+
+    fn metadata(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
+        self.tables.metadata(name)
+    }
+}

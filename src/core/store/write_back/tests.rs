@@ -1,0 +1,259 @@
+//! Tests of the write-back cache as a whole.
+
+use std::{
+    ops::{ControlFlow, Range},
+    sync::Mutex,
+};
+
+use super::*;
+use crate::{
+    crdt::{
+        ContentId, Dot, Key, Now, Origin, ProfileId, Register, SHARDS, Slot, Span, Stamp, TitleId,
+        VALUE_BYTES_MAX, Version, VersionVector, WallTime,
+    },
+    store::{
+        Batch, CommitMode, MemoryStore, Read, RecordNumber, Store, StoreError, Tables, TitleRegisters,
+        conformance, recover,
+    },
+};
+
+const IN_MEMORY: &str = "it is in memory";
+
+/// Memory for so few titles that some changes go to the tables at once.
+const FEW_TITLES_BYTES: u64 = 40 * 512;
+
+/// So little that a recovery takes several writes.
+const RECOVERY_BYTES: usize = 16 * 1024;
+
+fn open(mut store: MemoryStore, bytes_max: u64) -> CachedStore<MemoryStore> {
+    recover(&mut store, RECOVERY_BYTES).expect(IN_MEMORY);
+    CachedStore::new(store, bytes_max).expect(IN_MEMORY)
+}
+
+#[test]
+fn passes_the_conformance_suite_despite_power_cuts() {
+    for (seed, bytes_max) in [(1, 0), (2, FEW_TITLES_BYTES), (3, FEW_TITLES_BYTES), (4, TITLE_CACHE_BYTES)] {
+        let mut is_clean = false;
+        conformance::check(open(MemoryStore::default(), bytes_max), seed, |store, model| {
+            let mut tables = store.tables().clone();
+            is_clean = !is_clean;
+            if is_clean {
+                model.sync().expect(IN_MEMORY);
+                // The tables have everything, so nothing needs the journal.
+                return CachedStore::new(store.close().expect(IN_MEMORY), bytes_max).expect(IN_MEMORY);
+            }
+            // Half of the batches that no sync has made durable.
+            let lost = model.lose_unsynced(model.unsynced() / 2);
+            tables.lose_unsynced(tables.unsynced() - lost);
+            open(tables, bytes_max)
+        });
+    }
+}
+
+/// A reader that runs something after it has taken its snapshot.
+struct SlowReader<'a> {
+    snapshot: MemoryStore,
+    during_read: Mutex<Option<Box<dyn FnOnce() + Send + 'a>>>,
+}
+
+impl SlowReader<'_> {
+    fn pause(&self) {
+        if let Some(run) = self.during_read.lock().expect("nothing has panicked").take() {
+            run();
+        }
+    }
+}
+
+impl Read for SlowReader<'_> {
+    fn register(&self, key: &Key) -> Result<Option<Register>, StoreError> {
+        self.snapshot.register(key)
+    }
+
+    fn titles(
+        &self,
+        profile: &ProfileId,
+        after: Option<&ContentId>,
+        limit: usize,
+    ) -> Result<Vec<TitleId>, StoreError> {
+        self.snapshot.titles(profile, after, limit)
+    }
+
+    fn titles_with_registers(
+        &self,
+        profile: &ProfileId,
+        after: Option<&ContentId>,
+        limit: usize,
+    ) -> Result<Vec<TitleRegisters>, StoreError> {
+        self.snapshot.titles_with_registers(profile, after, limit)
+    }
+
+    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, Key)>, StoreError> {
+        self.snapshot.changes(span, limit)
+    }
+
+    fn vector(&self) -> Result<VersionVector, StoreError> {
+        self.snapshot.vector()
+    }
+
+    fn metadata(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
+        self.snapshot.metadata(name)
+    }
+
+    fn title(&self, title: &TitleId) -> Result<Vec<(Slot, Register)>, StoreError> {
+        let registers = self.snapshot.title(title);
+        self.pause();
+        registers
+    }
+
+    fn visit_titles(
+        &self,
+        shards: Range<u16>,
+        after: Option<&TitleId>,
+        visit: &mut dyn FnMut(TitleRegisters) -> ControlFlow<()>,
+    ) -> Result<(), StoreError> {
+        self.pause();
+        self.snapshot.visit_titles(shards, after, visit)
+    }
+}
+
+fn batch(key: &Key, seconds: u64) -> Batch {
+    let stamp = Stamp { time: WallTime::from_ms(seconds * 1_000), counter: 0, writer: [1; 16] };
+    let dot = Dot { origin: Origin::from_random(1), version: Version::new(stamp.time, 0) };
+    let register = Register::new(key, stamp, dot, seconds.to_be_bytes().as_slice().into());
+    let mut batch = Batch { registers: [(key.clone(), Some(register))].into(), ..Batch::default() };
+    batch.vector.advance(dot.origin, dot.version);
+    batch.time = Now::at_ms(seconds * 1_000).mono;
+    batch
+}
+
+fn seconds(registers: &[(Slot, Register)]) -> Vec<u64> {
+    registers.iter().map(|(_, register)| register.stamp.time.as_ms() / 1_000).collect()
+}
+
+#[test]
+fn scan_that_began_before_a_register_was_flushed_returns_the_latest_value() {
+    let key = TitleId::parse("ann", "film").expect("ids").key(Slot::FIRST);
+    let other = TitleId::parse("ann", "other film").expect("ids").key(Slot::FIRST);
+    let mut owner = open(MemoryStore::default(), TITLE_CACHE_BYTES);
+    for number in [1, 2] {
+        owner.commit(&batch(&key, number), CommitMode::Buffered).expect(IN_MEMORY);
+        assert_eq!(seconds(&owner.reader().title(&key.title).expect(IN_MEMORY)), [number]);
+    }
+    let snapshot = owner.tables().clone();
+    assert_eq!(seconds(&snapshot.title(&key.title).expect(IN_MEMORY)), [1], "the tables lack the latest one");
+    let reader = owner.with_reader(SlowReader { snapshot, during_read: Mutex::default() });
+    // Two flushes, so that the register is written.
+    *reader.tables().during_read.lock().expect("nothing has panicked") = Some(Box::new(|| {
+        for number in [100, 200, 300] {
+            owner.commit(&batch(&other, number), CommitMode::Buffered).expect(IN_MEMORY);
+        }
+        assert_eq!(seconds(&owner.tables().title(&key.title).expect(IN_MEMORY)), [2], "it was flushed");
+    }));
+    let mut visited = Vec::new();
+    let result = reader.visit_titles(0..SHARDS, None, &mut |title| {
+        visited.extend(seconds(&title.registers));
+        ControlFlow::Continue(())
+    });
+    result.expect(IN_MEMORY);
+    assert_eq!(visited, [2]);
+}
+
+#[test]
+fn title_that_was_read_before_a_commit_is_not_cached_as_it_was() {
+    let key = TitleId::parse("ann", "film").expect("ids").key(Slot::FIRST);
+    for _ in 0..100 {
+        let mut owner = open(MemoryStore::default(), TITLE_CACHE_BYTES);
+        owner.commit(&batch(&key, 1), CommitMode::Buffered).expect(IN_MEMORY);
+        let (sender, has_read) = std::sync::mpsc::sync_channel(1);
+        let during_read: Box<dyn FnOnce() + Send> = Box::new(move || sender.send(()).expect("it waits"));
+        let reader = owner.with_reader(SlowReader {
+            snapshot: owner.tables().clone(),
+            during_read: Mutex::new(Some(during_read)),
+        });
+        std::thread::scope(|scope| {
+            scope.spawn(|| reader.shared_title(&key.title).expect(IN_MEMORY));
+            has_read.recv().expect("it reads");
+            owner.commit(&batch(&key, 2), CommitMode::Buffered).expect(IN_MEMORY);
+        });
+        assert_eq!(seconds(&owner.reader().title(&key.title).expect(IN_MEMORY)), [2]);
+    }
+}
+
+#[test]
+fn version_in_the_future_does_not_stop_the_flushes() {
+    let key = TitleId::parse("ann", "film").expect("ids").key(Slot::FIRST);
+    let mut owner = open(MemoryStore::default(), TITLE_CACHE_BYTES);
+    let mut ahead = batch(&key, 20);
+    ahead.vector.advance(Origin::from_random(2), Version::new(WallTime::YEAR_2200, 0));
+    owner.commit(&ahead, CommitMode::Buffered).expect(IN_MEMORY);
+    for seconds in 21..300 {
+        owner.commit(&batch(&key, seconds), CommitMode::Buffered).expect(IN_MEMORY);
+    }
+    let records = owner.tables().records(RecordNumber::FIRST, usize::MAX).expect(IN_MEMORY).len();
+    assert!(records <= 45, "the journal has the commits of {records} seconds");
+}
+
+/// Size of the cache in the tests of its limit.
+const LIMIT_BYTES: usize = 512 * 1024;
+
+/// Reads a title and writes one of its sessions, as a heartbeat does. The ids are as long as possible.
+fn write_session(owner: &mut CachedStore<MemoryStore>, title: usize, session: u8, value_bytes: usize) {
+    let title = TitleId::parse(&"p".repeat(128), &format!("{title:0256}")).expect("ids");
+    let key = title.key(Slot { kind: 2, id: [session; 16] });
+    let dot = Dot { origin: Origin::from_random(1), version: Version::from_u64(owner.next_record().0) };
+    let register = Register::new(&key, Stamp::default(), dot, vec![7; value_bytes].into());
+    let mut batch = Batch { registers: [(key.clone(), Some(register.clone()))].into(), ..Batch::default() };
+    batch.changes.push((dot, Some(key.clone())));
+    // A full cache keeps a large title only from its second read.
+    for _ in 0..2 {
+        owner.reader().title(&title).expect(IN_MEMORY);
+    }
+    owner.commit(&batch, CommitMode::Buffered).expect(IN_MEMORY);
+    assert_eq!(owner.reader().register(&key).expect(IN_MEMORY), Some(register));
+}
+
+/// Counts the ids and values that memory holds, independently of the cache's own accounts.
+fn held_bytes(owner: &CachedStore<MemoryStore>) -> usize {
+    let memory = owner.with_reader(()).memory;
+    let mut bytes = 0;
+    for (_, cached) in memory.titles.iter() {
+        bytes += 384 + cached.registers().iter().map(|(_, register)| register.value.len()).sum::<usize>();
+    }
+    let origin = Origin::from_random(1);
+    let all = Span { origin, after: Version::ZERO, up_to: Version::from_u64(u64::MAX) };
+    let entries = memory.entries.read().range(all, usize::MAX);
+    bytes + 384 * entries.len()
+}
+
+#[test]
+fn large_titles_with_a_dirty_register_stay_within_the_limit() {
+    let limit = 8 * LIMIT_BYTES;
+    let mut owner = open(MemoryStore::default(), limit as u64);
+    for title in 0..1_000 {
+        for session in 0..8 {
+            write_session(&mut owner, title, session, VALUE_BYTES_MAX);
+        }
+    }
+    for title in 0..1_000 {
+        write_session(&mut owner, title, 0, 1);
+    }
+    assert!(held_bytes(&owner) <= limit, "{} bytes", held_bytes(&owner));
+}
+
+#[test]
+fn titles_that_grow_in_memory_stay_within_the_limit() {
+    // A session that is written twice leaves its title dirty.
+    for writes in [1, 2] {
+        let mut owner = open(MemoryStore::default(), LIMIT_BYTES as u64);
+        for session in 0..16 {
+            for title in 0..60 {
+                for _ in 0..writes {
+                    write_session(&mut owner, title, session, if session == 0 { 1 } else { VALUE_BYTES_MAX });
+                }
+                assert!(held_bytes(&owner) <= LIMIT_BYTES, "{} bytes", held_bytes(&owner));
+            }
+        }
+        let tables = owner.close().expect(IN_MEMORY);
+        assert_eq!(tables.registers().count(), 16 * 60);
+    }
+}
