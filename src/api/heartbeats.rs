@@ -15,7 +15,7 @@ use crate::{
     },
     crdt::Dot,
     node::DurabilityLevel,
-    playback::RawHeartbeat,
+    playback::{RawHeartbeat, json::Ignored},
     server::{App, Problem, auth::RequestAuth, body},
 };
 
@@ -77,8 +77,8 @@ pub(crate) async fn send_heartbeats(
 }
 
 /// Names the members that were ignored because their values have no meaning.
-fn name_ignored<'a>(members: impl IntoIterator<Item = &'a &'static str>) -> Option<HeaderValue> {
-    let mut names: Vec<_> = members.into_iter().copied().collect();
+fn name_ignored<'a>(members: impl IntoIterator<Item = &'a Ignored>) -> Option<HeaderValue> {
+    let mut names: Vec<_> = members.into_iter().map(|member| member.name).collect();
     if names.is_empty() {
         return None;
     }

@@ -97,9 +97,10 @@ fn field_without_a_meaning_is_ignored_and_named() {
     ] {
         let json = format!(r#"{{"position_ms":1,{json_field}}}"#);
         let heartbeat = parse(&json).expect(&json);
-        assert_eq!(heartbeat.ignored, [name], "{json}");
-        let expected = Heartbeat { ignored: vec![name], ..parse(r#"{"position_ms":1}"#).expect("enough") };
-        assert_eq!(heartbeat, expected, "{json}");
+        let names: Vec<_> = heartbeat.ignored.iter().map(|member| member.name).collect();
+        assert_eq!(names, [name], "{json}");
+        let expected = parse(r#"{"position_ms":1}"#).expect("enough");
+        assert_eq!(Heartbeat { ignored: Vec::new(), ..heartbeat }, expected, "{json}");
     }
 }
 
@@ -174,7 +175,7 @@ fn position(json: &str) -> Result<u64, InvalidRequest> {
 
 fn duration(json: &str) -> Option<u64> {
     let heartbeat = parse(&format!(r#"{{"position_ms":100000,"duration_ms":{json}}}"#)).expect(json);
-    assert_eq!(heartbeat.ignored, [""; 0], "it means something: {json}");
+    assert_eq!(heartbeat.ignored, [], "it means something: {json}");
     heartbeat.duration_ms
 }
 

@@ -6,7 +6,7 @@ use crate::{
     api::{generation::find_open_generation, title_quota::TitleQuota},
     crdt::{TitleId, WallTime},
     node::ReadError,
-    playback::{self, Accepted, Claims, Heartbeat, RejectReason, Sender, TitleState, accept},
+    playback::{self, Accepted, Claims, Heartbeat, RejectReason, Sender, TitleState, accept, json::Ignored},
     server::{
         App, Problem,
         auth::{RequestAuth, Scope},
@@ -22,6 +22,8 @@ pub(super) struct Admitted {
     pub(super) sent_elapsed_ms: u64,
     /// The tombstone and the settings of its profile.
     pub(super) profile: playback::ProfileState,
+    /// Its members without a meaning, which the result explains.
+    pub(super) ignored: Vec<Ignored>,
 }
 
 impl Admitted {
@@ -81,7 +83,7 @@ impl<'a> Admission<'a> {
             changed.apply(&accepted.writes);
             self.changed.insert(title, changed);
         }
-        Ok(Admitted { accepted, claims, sent_elapsed_ms, profile })
+        Ok(Admitted { accepted, claims, sent_elapsed_ms, profile, ignored: heartbeat.ignored.clone() })
     }
 
     /// Creates the error. If the player's clock is ahead, it includes a fresh token.

@@ -104,8 +104,9 @@ pub(super) async fn accept_one(
 
     let outcome = next_outcome(&mut written.outcomes.iter(), &admitted)?;
     let result = build_result(app, &admitted, outcome, admitted.claims.as_deref(), now)?;
-    // Players without a token are simple ones that read only the status, so they always get the short response.
-    let must_react = admitted.claims.is_some() && result.must_react();
+    // Players without a token are simple ones that read only the status, so they get the short response.
+    // But the developer of any player must see a mistake.
+    let must_react = admitted.claims.is_some() && result.must_react() || result.ignored.is_some();
     Ok(SingleResult { dot: result.dot, achieved: written.durability, result: must_react.then_some(result) })
 }
 

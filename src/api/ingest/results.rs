@@ -1,7 +1,7 @@
 //! The results of heartbeats, as players see them.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     slice::Iter,
 };
 
@@ -46,6 +46,9 @@ pub(in crate::api) struct ItemResult {
     anchor_ms: Option<u64>,
     /// The resume point, if another session won or the token changes.
     resume: Option<ResumeView>,
+    /// The members that were ignored because their values have no meaning, each with what to send instead.
+    #[schema(value_type = Option<BTreeMap<String, String>>)]
+    pub(super) ignored: Option<BTreeMap<&'static str, String>>,
     /// Why the item was refused.
     #[schema(value_type = Option<ProblemDocument>)]
     problem: Option<Map<String, Value>>,
@@ -70,7 +73,7 @@ impl From<Problem> for ItemResult {
 
 impl ItemResult {
     pub(in crate::api) fn new(result: ItemStatus, dot: Option<Dot>) -> Self {
-        Self { result, dot, token: None, anchor_ms: None, resume: None, problem: None }
+        Self { result, dot, token: None, anchor_ms: None, resume: None, ignored: None, problem: None }
     }
 
     /// Whether the player must react: another session won, or the token changes.
@@ -169,5 +172,8 @@ pub(super) fn build_result(
         result.anchor_ms = Some(claims.anchor.as_ms());
     }
     result.resume = reply.resume_point.map(|point| ResumeView::new(app, &accepted.title, &point));
+    for member in &admitted.ignored {
+        result.ignored.get_or_insert_default().insert(member.name, member.reason.clone());
+    }
     Ok(result)
 }

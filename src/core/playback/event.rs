@@ -46,6 +46,25 @@ impl Event {
         self.into()
     }
 
+    /// Returns the event that a developer probably meant by an unknown name.
+    pub(super) fn nearest_to(name: &str) -> Self {
+        // Meaning comes before spelling, by which `resume` and `start` would be `restarted`. That event
+        // discards the viewer's position.
+        const WORDS: [(Event, &[&str]); 7] = [
+            (Event::Restarted, &["restart", "replay"]),
+            (Event::Paused, &["pause", "buffer", "wait", "stall"]),
+            (Event::Seeked, &["seek", "skip", "jump", "scrub"]),
+            (Event::Stopped, &["stop", "close", "exit", "quit"]),
+            (Event::Failed, &["fail", "error"]),
+            (Event::Ended, &["end", "finish", "complete"]),
+            (Event::Playing, &["play", "start", "resume", "progress", "time", "heartbeat"]),
+        ];
+        let name = name.to_lowercase();
+        let by_meaning = WORDS.iter().find(|(_, words)| words.iter().any(|word| name.contains(word)));
+        let by_spelling = || WORDS.iter().min_by_key(|(event, _)| strsim::levenshtein(&name, event.as_str()));
+        by_meaning.or_else(by_spelling).map_or(Self::Playing, |(event, _)| *event)
+    }
+
     /// Whether such a heartbeat must survive a power failure, because no other may follow it soon.
     pub const fn requires_sync(self) -> bool {
         matches!(self, Self::Paused | Self::Seeked | Self::Stopped | Self::Ended)

@@ -18,11 +18,20 @@ pub trait Request: DeserializeOwned {
     const LENIENT: &'static [&'static str] = &[];
 }
 
-/// Parses a JSON object. Also returns the names of the ignored members.
+/// A member that was ignored, because its value has no meaning.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Ignored {
+    /// One of [`Request::LENIENT`].
+    pub name: &'static str,
+    /// What to send instead.
+    pub reason: String,
+}
+
+/// Parses a JSON object. Also returns the ignored members.
 ///
 /// # Errors
 /// See [`InvalidRequest`].
-pub fn parse<T: Request>(json: &[u8]) -> Result<(T, Vec<&'static str>), InvalidRequest> {
+pub fn parse<T: Request>(json: &[u8]) -> Result<(T, Vec<Ignored>), InvalidRequest> {
     // A derived implementation would also accept a list of values.
     if !json.trim_ascii_start().starts_with(b"{") {
         return Err(InvalidRequest { field: None, reason: "it must be a JSON object".into() });
@@ -43,7 +52,7 @@ pub fn parse<T: Request>(json: &[u8]) -> Result<(T, Vec<&'static str>), InvalidR
             return Err(error);
         };
         members.remove(*name);
-        ignored.push(*name);
+        ignored.push(Ignored { name, reason: error.reason });
     }
 }
 

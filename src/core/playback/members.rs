@@ -134,8 +134,14 @@ fn read_rate(value: &Scalar<'_>) -> Result<i32, String> {
 }
 
 fn read_event(value: &Scalar<'_>) -> Result<playback::Event, String> {
-    let names = playback::Event::VARIANTS.join(", ");
-    value.text(usize::MAX)?.parse().map_err(|_| format!("must be one of {names}"))
+    let name = value.text(usize::MAX)?;
+    name.parse().map_err(|_| {
+        // The response repeats the name, so a long one is cut.
+        let name: String = name.chars().take(32).collect();
+        let nearest = playback::Event::nearest_to(&name).as_str();
+        let names = playback::Event::VARIANTS.join(", ");
+        format!("`{name}` is not an event; did you mean `{nearest}`? The events are {names}")
+    })
 }
 
 /// A text or a number. Text is borrowed if the format allows it.

@@ -39,6 +39,35 @@ async fn ignored_members_are_named() {
 }
 
 #[tokio::test]
+async fn unknown_event_is_named_with_the_nearest_one_and_keeps_the_position() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    let guesses = [
+        ("pause", "paused"),
+        ("PLAY", "playing"),
+        ("resume", "playing"),
+        ("start", "playing"),
+        ("restart", "restarted"),
+        ("finished", "ended"),
+        ("error", "failed"),
+        ("stoped", "stopped"),
+        ("puased", "paused"),
+    ];
+    let mut position_ms = 1_200_000;
+    for (guess, nearest) in guesses {
+        for is_list in [false, true] {
+            position_ms += 60_000;
+            let one = report(&json!({"position_ms": position_ms, "event": guess}));
+            let response = node.post_heartbeat(&if is_list { json!([one]) } else { one }).await;
+            let body: Value = response.json().await.expect("it has results");
+            let reason = body["results"][0]["ignored"]["event"].as_str().expect("it names the member");
+            let expected = format!("`{guess}` is not an event; did you mean `{nearest}`?");
+            assert!(reason.starts_with(&expected), "{reason}");
+            assert_eq!(node.position("metropolis").await, Some(position_ms), "{guess}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn both_spellings_of_an_accented_letter_are_one_title() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let report = json!({"profile": "ada", "content": "Ame\u{301}lie", "position_ms": 1_200_000});

@@ -66,8 +66,8 @@ pub struct Heartbeat {
     pub state: Option<Arc<str>>,
     /// The title that follows this one, such as the next episode.
     pub next: Option<ContentId>,
-    /// Names of the fields that were ignored, because their values have no meaning.
-    pub ignored: Vec<&'static str>,
+    /// The fields that were ignored, because their values have no meaning.
+    pub ignored: Vec<json::Ignored>,
 }
 
 /// A heartbeat. Needs `profile` and `content`, or a `token`. Other members are ignored if their values
