@@ -1,19 +1,20 @@
-//! Writes the changes that a start recovers from the journal, as finished table files.
+//! Writes the changes that a start recovers from the journal.
 //!
-//! A write batch would put each of a million registers into the write-ahead log, sort it into a write buffer, and
-//! then write it again. A node serves only after that. Sorted first, they are written once.
+//! A node serves only after that, and there can be millions. So they are sorted first, which makes each insertion
+//! into a write buffer cheap, and they bypass the write-ahead log.
+//!
+//! Rejected: to write table files outside of the database, and let it ingest them. Such a file does not name its
+//! column family, so the repair of a damaged store would drop it.
 
-use std::{fs, io};
-
-use rocksdb::{IngestExternalFileOptions, SstFileWriter};
+use rocksdb::{WriteBatch, WriteOptions};
 
 use crate::{
-    rocks::{RocksReader, error::store_error, family::Family, keys, options, values},
+    rocks::{RocksReader, error::store_error, family::Family, keys, values},
     store::{Batch, StoreError},
 };
 
-/// The name of a file until RocksDB takes it over.
-const TEMPORARY_FILE: &str = "recovered.tmp";
+/// Size of a write. A write buffer can exceed its limit by so much.
+const WRITE_BYTES: usize = 1024 * 1024;
 
 /// A key with its value, or its deletion.
 struct Row {
@@ -21,42 +22,39 @@ struct Row {
     value: Option<Vec<u8>>,
 }
 
-/// Adds the registers and index entries of a batch to the tables.
+/// Adds the registers and index entries of a batch to the tables. They are in table files when it returns.
 pub(super) fn load(reader: &RocksReader, batch: &Batch) -> Result<(), StoreError> {
     let registers = batch.registers.iter().map(|(key, register)| Row {
         key: keys::encode_register_key(&key),
         value: register.as_ref().map(values::encode_register),
     });
-    ingest(reader, Family::Registers, registers.collect())?;
+    write_sorted(reader, Family::Registers, registers.collect())?;
     let entries = batch.changes.iter().map(|(dot, key)| Row {
         key: keys::encode_change_key(dot.origin, dot.version).into(),
         value: key.as_ref().map(values::encode_change),
     });
-    ingest(reader, Family::Changes, entries.collect())
+    write_sorted(reader, Family::Changes, entries.collect())?;
+    // The log lacks them, so no sync would make them durable.
+    for family in [Family::Registers, Family::Changes] {
+        reader.db().flush_cf(reader.family(family)).map_err(store_error)?;
+    }
+    Ok(())
 }
 
-fn ingest(reader: &RocksReader, family: Family, mut rows: Vec<Row>) -> Result<(), StoreError> {
-    let path = reader.db().path().join(TEMPORARY_FILE);
-    // After a crash, the name can still be a link to a table in use. To overwrite it would destroy that table.
-    match fs::remove_file(&path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
-        Ok(()) | Err(_) => {}
-    }
-    if rows.is_empty() {
-        return Ok(());
-    }
+fn write_sorted(reader: &RocksReader, family: Family, mut rows: Vec<Row>) -> Result<(), StoreError> {
     rows.sort_unstable_by(|one, other| one.key.cmp(&other.key));
-    let options = options::file_options(family);
-    let mut file = SstFileWriter::create(&options);
-    file.open(&path).map_err(store_error)?;
+    let family = reader.family(family);
+    let mut without_log = WriteOptions::default();
+    without_log.disable_wal(true);
+    let mut written = WriteBatch::default();
     for Row { key, value } in rows {
         match value {
-            Some(value) => file.put(key, value).map_err(store_error)?,
-            None => file.delete(key).map_err(store_error)?,
+            Some(value) => written.put_cf(family, key, value),
+            None => written.delete_cf(family, key),
+        }
+        if written.size_in_bytes() >= WRITE_BYTES {
+            reader.db().write_opt(std::mem::take(&mut written), &without_log).map_err(store_error)?;
         }
     }
-    file.finish().map_err(store_error)?;
-    let mut by_link = IngestExternalFileOptions::default();
-    by_link.set_move_files(true);
-    reader.db().ingest_external_file_cf_opts(reader.family(family), &by_link, vec![path]).map_err(store_error)
+    reader.db().write_opt(written, &without_log).map_err(store_error)
 }

@@ -138,11 +138,6 @@ pub(super) fn family_descriptors(options: RocksOptions) -> Vec<ColumnFamilyDescr
     families
 }
 
-/// Options for a table file of a family that is written outside of the database.
-pub(super) fn file_options(family: Family) -> Options {
-    family_options(family, RocksOptions::default(), &Cache::new_lru_cache(0))
-}
-
 fn family_options(family: Family, options: RocksOptions, cache: &Cache) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);

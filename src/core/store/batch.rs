@@ -118,7 +118,8 @@ const ALLOCATION_BYTES: usize = 24;
 
 /// Memory of a register with its slot and its value.
 pub fn register_bytes(register: &Register) -> usize {
-    size_of::<(Slot, Register)>() + ALLOCATION_BYTES + register.value.len()
+    let allocated = if register.value.is_allocated() { ALLOCATION_BYTES + register.value.len() } else { 0 };
+    size_of::<(Slot, Register)>() + allocated
 }
 
 /// Memory of a key of this title, with its ids.

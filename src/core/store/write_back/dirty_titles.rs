@@ -175,10 +175,11 @@ impl DirtyTitles {
 
     /// Brings both kinds of titles back within their limits after a commit.
     pub(super) fn enforce_limits(&mut self, memory: &Memory, planned: &[PlannedTitle<'_>]) {
-        if self.bytes > self.bytes_max {
-            // Only dirty titles that were written through can have grown so much. The tables have all of them.
+        // The plan limits what is written back. But a dirty title that is written through can grow beyond the limit.
+        let mut through = planned.iter().filter(|plan| plan.policy == WritePolicy::Through).peekable();
+        if self.bytes > self.bytes_max && through.peek().is_some() {
             let _no_scans = memory.scans.write();
-            for plan in planned.iter().filter(|plan| plan.policy == WritePolicy::Through) {
+            for plan in through {
                 self.mark_clean_if(&memory.titles, plan.title, |_| true);
             }
         }

@@ -3,7 +3,10 @@
 //! Each record has all registers and index entries that a commit has changed, also those that it wrote to
 //! the tables. So the records in their order restore the latest state, whatever the tables have of it.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, VecDeque},
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -101,29 +104,30 @@ pub fn decode_record(bytes: &[u8]) -> Result<Batch, StoreError> {
 /// The store cannot be read or written.
 pub fn recover(tables: &mut impl Tables, bytes_max: usize) -> Result<(), StoreError> {
     let mut replay = Replay::default();
-    let mut next = RecordNumber::FIRST;
     let mut has_changes = false;
-    loop {
-        let records = tables.records(next, RECORDS_READ)?;
-        if records.is_empty() {
-            break;
+    let mut is_checked = false;
+    let mut records = Records::starting_at(RecordNumber::FIRST);
+    while let Some(batch) = records.next(tables)? {
+        has_changes |= !batch.is_empty();
+        replay.add(batch, tables)?;
+        if replay.bytes < bytes_max {
+            continue;
         }
-        for Record { number, bytes } in records {
-            next = number.next();
-            let batch = decode_record(&bytes)?;
-            has_changes |= !batch.is_empty();
-            replay.add(batch, tables)?;
+        // An early part replaces what later records have written to the tables. If one of those is damaged, the
+        // tables must keep that for the salvage.
+        if !is_checked {
+            let mut rest = records.clone();
+            while rest.next(tables)?.is_some() {}
+            is_checked = true;
         }
-        if replay.bytes >= bytes_max {
-            std::mem::take(&mut replay).write(tables)?;
-        }
+        std::mem::take(&mut replay).write(tables)?;
     }
     // After a clean shutdown, the journal has only an empty record.
     if !has_changes {
         return Ok(());
     }
     replay.write(tables)?;
-    trim(tables, next, next)
+    trim(tables, records.unread, records.unread)
 }
 
 /// Removes the records before `before`, whose changes the tables have. `next` is the number of the next record.
@@ -141,6 +145,28 @@ pub(super) fn trim(
     let empty = Record { number: next, bytes: encode_record(&Batch::default()) };
     let journal = JournalEdit { remove_before: Some(before), append: Some(empty) };
     tables.commit_with_journal(&Batch::default(), &journal, CommitMode::Buffered)
+}
+
+/// Reads the journal in its order, a few records at a time.
+#[derive(Clone)]
+struct Records {
+    page: VecDeque<Record>,
+    /// The first number after the page.
+    unread: RecordNumber,
+}
+
+impl Records {
+    const fn starting_at(first: RecordNumber) -> Self {
+        Self { page: VecDeque::new(), unread: first }
+    }
+
+    fn next(&mut self, tables: &impl Tables) -> Result<Option<Batch>, StoreError> {
+        if self.page.is_empty() {
+            self.page = tables.records(self.unread, RECORDS_READ)?.into();
+            self.unread = self.page.back().map_or(self.unread, |last| last.number.next());
+        }
+        self.page.pop_front().map(|record| decode_record(&record.bytes)).transpose()
+    }
 }
 
 /// The result of several records, without the changes that later ones replace.

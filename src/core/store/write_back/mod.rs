@@ -18,7 +18,8 @@
 //! # Invariants
 //!
 //! 1. **The journal has all that is dirty.** Its records, applied to the tables in their order, give the latest
-//!    state. A record is removed only after a flush has written its changes, and a sync has followed.
+//!    state. A record is removed one flush after the one that has written its changes. A node syncs every 50 ms,
+//!    so a power cut can no longer lose those then.
 //! 2. **The tables have every key.** Only the values of registers can be newer in memory. So lists find titles
 //!    in the tables, and memory needs no order.
 //! 3. **A title in memory is whole and current.** It has all its registers, as of the last commit.

@@ -11,6 +11,8 @@ use crate::{
     store::{Read, StoreError, TitleRegisters},
 };
 
+type SharedRegisters = Arc<[(Slot, Register)]>;
+
 /// A concurrent reader of a cached store. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct CachedReader<R> {
@@ -26,11 +28,11 @@ impl<R> CachedReader<R> {
 }
 
 impl<R: Read> CachedReader<R> {
-    /// A title's registers, ordered by slot and shared with the cache.
+    /// A title's registers, ordered by slot and shared with the cache. It can be `None` instead of empty.
     ///
     /// # Errors
     /// Fails if the tables cannot be read.
-    pub fn shared_title(&self, title: &TitleId) -> Result<Arc<[(Slot, Register)]>, StoreError> {
+    pub fn shared_title(&self, title: &TitleId) -> Result<Option<SharedRegisters>, StoreError> {
         Ok(self.cached_title(title)?.into_registers())
     }
 

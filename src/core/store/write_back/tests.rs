@@ -12,8 +12,8 @@ use crate::{
         VALUE_BYTES_MAX, Version, VersionVector, WallTime,
     },
     store::{
-        Batch, CommitMode, MemoryStore, Read, RecordNumber, Store, StoreError, Tables, TitleRegisters,
-        conformance, recover,
+        Batch, CommitMode, JournalEdit, MemoryStore, Read, Record, RecordNumber, Store, StoreError, Tables,
+        TitleRegisters, conformance, recover,
     },
 };
 
@@ -191,6 +191,43 @@ fn version_in_the_future_does_not_stop_the_flushes() {
     }
     let records = owner.tables().records(RecordNumber::FIRST, usize::MAX).expect(IN_MEMORY).len();
     assert!(records <= 45, "the journal has the commits of {records} seconds");
+}
+
+/// A heartbeat with a player's state replaces two registers. The next ones may replace only the position.
+#[test]
+fn register_that_later_commits_leave_alone_survives_the_removal_of_its_record() {
+    let title = TitleId::parse("ann", "film").expect("ids");
+    let position = title.key(Slot::FIRST);
+    let state = title.key(Slot::LAST);
+    let mut owner = open(MemoryStore::default(), TITLE_CACHE_BYTES);
+    for second in [1, 2] {
+        let mut both = batch(&position, second);
+        for (key, register) in batch(&state, second).registers.iter() {
+            both.registers.insert(key, register.clone());
+        }
+        owner.commit(&both, CommitMode::Buffered).expect(IN_MEMORY);
+        assert_eq!(seconds(&owner.reader().title(&title).expect(IN_MEMORY)), [second, second]);
+    }
+    assert_eq!(seconds(&owner.tables().title(&title).expect(IN_MEMORY)), [1, 1], "both are written back");
+    for second in 3..=100 {
+        owner.commit(&batch(&position, second), CommitMode::Buffered).expect(IN_MEMORY);
+    }
+    let restarted = open(owner.tables().clone(), TITLE_CACHE_BYTES);
+    assert_eq!(seconds(&restarted.reader().title(&title).expect(IN_MEMORY)), [100, 2]);
+}
+
+#[test]
+fn recovery_in_parts_changes_no_table_if_a_later_record_is_damaged() {
+    let key = TitleId::parse("ann", "film").expect("ids").key(Slot::FIRST);
+    let mut tables = MemoryStore::default();
+    let first = Record { number: RecordNumber::FIRST, bytes: encode_record(&batch(&key, 1)) };
+    let damaged = Record { number: first.number.next(), bytes: vec![1, 0xc1] };
+    for (second, record) in [(1, first), (2, damaged)] {
+        let journal = JournalEdit { append: Some(record), ..JournalEdit::default() };
+        tables.commit_with_journal(&batch(&key, second), &journal, CommitMode::Buffered).expect(IN_MEMORY);
+    }
+    assert!(matches!(recover(&mut tables, 1), Err(StoreError::Corrupt(_))));
+    assert_eq!(seconds(&tables.title(&key.title).expect(IN_MEMORY)), [2]);
 }
 
 /// Size of the cache in the tests of its limit.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arrayvec::ArrayVec;
 use quick_cache::{
-    DefaultHashBuilder, Weighter,
+    DefaultHashBuilder, OptionsBuilder, Weighter,
     sync::{Cache, DefaultLifecycle},
 };
 
@@ -26,13 +26,21 @@ const TITLE_OVERHEAD_BYTES: usize = 128;
 /// state, the next title and the end.
 const DIRTY_REGISTERS_MAX: usize = 4;
 
+/// Maximum number of parts of the cache, each with a lock. A heartbeat takes the lock of its title several times.
+/// With the library's four parts for each core, another core has mostly used it in between, which is slow.
+const SHARDS_MAX: u64 = 256;
+
+/// Minimum size of such a part: several of the largest titles.
+const SHARD_BYTES_MIN: u64 = 512 * 1024;
+
 pub(super) type Titles = Cache<TitleId, CachedTitle, TitleWeighter>;
 
 /// A title in memory.
 #[derive(Clone, Debug)]
 pub(super) struct CachedTitle {
-    /// Ordered by slot, and shared with readers.
-    registers: Arc<[(Slot, Register)]>,
+    /// Ordered by slot, and shared with readers. Most profiles have no registers of their own, and then `None`.
+    /// One empty list for all would have one counter of references, which all threads change.
+    registers: Option<Arc<[(Slot, Register)]>>,
     dirty: Option<Dirty>,
     // Invariant: the memory of this entry with `registers`, without the title's id.
     bytes: usize,
@@ -61,21 +69,20 @@ impl CachedTitle {
     /// Wraps the registers that the tables have.
     pub(super) fn new(registers: Vec<(Slot, Register)>) -> Self {
         let bytes: usize = registers.iter().map(|(_, register)| register_bytes(register)).sum();
-        // Most profiles have neither tombstone nor settings. The default is one list that all of them share.
-        let registers = if registers.is_empty() { Arc::default() } else { registers.into() };
+        let registers = (!registers.is_empty()).then(|| registers.into());
         Self { registers, dirty: None, bytes: TITLE_OVERHEAD_BYTES + bytes }
     }
 
     pub(super) fn registers(&self) -> &[(Slot, Register)] {
-        &self.registers
+        self.registers.as_deref().unwrap_or_default()
     }
 
-    pub(super) fn into_registers(self) -> Arc<[(Slot, Register)]> {
+    pub(super) fn into_registers(self) -> Option<Arc<[(Slot, Register)]>> {
         self.registers
     }
 
     pub(super) fn register(&self, slot: Slot) -> Option<&Register> {
-        find_slot(&self.registers, slot).ok().map(|place| &self.registers[place].1)
+        find_slot(self.registers(), slot).ok().map(|place| &self.registers()[place].1)
     }
 
     pub(super) fn is_dirty(&self) -> bool {
@@ -90,7 +97,7 @@ impl CachedTitle {
     /// The registers that the tables lack.
     pub(super) fn dirty_registers(&self) -> impl Iterator<Item = &(Slot, Register)> {
         let places = self.dirty.iter().flat_map(|dirty| &dirty.places);
-        places.map(|&place| &self.registers[usize::from(place)])
+        places.map(|&place| &self.registers()[usize::from(place)])
     }
 
     /// Memory that the cache cannot evict: all of a dirty title.
@@ -128,7 +135,7 @@ impl CachedTitle {
         let mut places = ArrayVec::new();
         if policy == WritePolicy::Back {
             for (slot, _) in changes {
-                let place = find_slot(&self.registers, *slot).expect("deletions are written through");
+                let place = find_slot(self.registers(), *slot).expect("deletions are written through");
                 places.push(u16::try_from(place).expect("a title has a few hundred registers"));
             }
         }
@@ -141,30 +148,38 @@ impl CachedTitle {
     }
 
     fn set(&mut self, slot: Slot, register: Option<&Register>) {
-        let found = find_slot(&self.registers, slot);
+        let found = find_slot(self.registers(), slot);
         self.bytes += register.map_or(0, register_bytes);
         if let Ok(place) = found {
-            self.bytes -= register_bytes(&self.registers[place].1);
+            self.bytes -= register_bytes(&self.registers()[place].1);
         }
         let (before, after) = match (found, register) {
             (Ok(place), Some(register)) => {
                 // Copies the list only if a reader still uses it.
-                Arc::make_mut(&mut self.registers)[place].1 = register.clone();
+                Arc::make_mut(self.registers.as_mut().expect("it has this register"))[place].1 =
+                    register.clone();
                 return;
             }
-            (Ok(place), None) => (&self.registers[..place], &self.registers[place + 1..]),
-            (Err(place), Some(_)) => self.registers.split_at(place),
+            (Ok(place), None) => (&self.registers()[..place], &self.registers()[place + 1..]),
+            (Err(place), Some(_)) => self.registers().split_at(place),
             (Err(_), None) => return,
         };
         let added = register.map(|register| (slot, register.clone()));
-        self.registers = before.iter().cloned().chain(added).chain(after.iter().cloned()).collect();
+        self.registers = Some(before.iter().cloned().chain(added).chain(after.iter().cloned()).collect());
     }
 }
 
 /// Creates a cache for clean titles of this total size.
 pub(super) fn new_titles(capacity: u64) -> Titles {
-    let items = usize::try_from(capacity / USUAL_TITLE_BYTES).unwrap_or(usize::MAX);
-    Cache::with(items, capacity, TitleWeighter, DefaultHashBuilder::default(), DefaultLifecycle::default())
+    let shards = (capacity / SHARD_BYTES_MIN).clamp(1, SHARDS_MAX);
+    let options = OptionsBuilder::new()
+        .estimated_items_capacity(usize::try_from(capacity / USUAL_TITLE_BYTES).unwrap_or(usize::MAX))
+        .weight_capacity(capacity)
+        // The library would round up.
+        .shards(1 << shards.ilog2())
+        .build()
+        .expect("both capacities are set");
+    Cache::with_options(options, TitleWeighter, DefaultHashBuilder::default(), DefaultLifecycle::default())
 }
 
 /// Weighs a clean title by its size in memory. A dirty one has no weight, and so the cache never evicts it.
