@@ -8,6 +8,7 @@
 //! | RocksDB's block cache | 1/12, at most 64 MB | 32 MB |
 //! | RocksDB's write buffers | 1/16, at most 48 MB; up to four times that on a slow disk | 24 MB |
 //! | large requests and responses | 1/16 | 24 MB |
+//! | verified logins | 1/32 | 12 MB |
 //! | connections | 1/8 | 48 MB |
 //!
 //! The rest is for the program, queues of a fixed size, links and the allocator.
@@ -42,6 +43,11 @@ impl MemoryLimit {
     /// Default size of the title cache.
     pub(super) const fn title_cache_bytes(self) -> u64 {
         self.bytes / 4
+    }
+
+    /// Size of the cache of verified bearer tokens.
+    pub(super) const fn login_cache_bytes(self) -> u64 {
+        self.bytes / 32
     }
 
     /// The limits of RocksDB.

@@ -168,13 +168,14 @@ fn read(reader: &mut Reader<'_>) -> Option<Config> {
     // If it is invalid, its problems are reported.
     let replication = if has_replication { replication::read(reader) } else { None };
     let name = read_name(reader);
-    let http = http::read(reader);
+    let mut http = http::read(reader);
     let policy = read_policy(reader);
     let log = read_log(reader);
     let clock_offset_ms = reader.integer("testing.clock_offset_ms", CLOCK_OFFSET_MS).unwrap_or_default();
     let reserve_mb = reader.integer("disk_reserve_mb", 0..=1_000_000);
     let memory_mb = reader.integer("memory_mb", MEMORY_MB);
     let memory = memory_mb.map_or_else(MemoryLimit::detect, |mb| MemoryLimit::from_bytes(mb * MEGABYTE));
+    http.login_cache_bytes = memory.login_cache_bytes();
     let cache_mb = reader.integer("title_cache_mb", TITLE_CACHE_MB);
     let retention_days = reader.integer("retention_days", RETENTION_DAYS);
     let backups = read_backups(reader);

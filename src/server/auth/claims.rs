@@ -155,7 +155,7 @@ impl ClaimOptions {
                 invalid_credential(&format!("its claim {name} (auth.profiles_claim) is invalid: {error}"))
             });
         }
-        Ok(Profiles::Only(BTreeSet::new()))
+        Ok(Profiles::Only(Box::default()))
     }
 }
 
@@ -236,7 +236,7 @@ fn parse_profiles(value: &Value) -> Result<Profiles, String> {
         return Err("only the list [\"*\"] means all profiles".to_owned());
     }
     let id = ProfileId::parse_normalized(&id).map_err(|error| error.to_string())?;
-    Ok(Profiles::Only(BTreeSet::from([id])))
+    Ok(Profiles::Only([id].into()))
 }
 
 fn profile_text(value: &Value) -> Result<String, String> {

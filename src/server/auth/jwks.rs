@@ -7,6 +7,7 @@ use jsonwebtoken::{
 };
 use serde::Deserialize;
 use serde_json::{Map, Value};
+use sha2::{Digest, Sha256};
 use x509_parser::{pem::parse_x509_pem, public_key};
 
 use super::signatures::algorithm_of;
@@ -20,6 +21,8 @@ pub(super) struct KeySet {
     keys: Vec<PublicKey>,
     /// Whether the set lists keys, but none for a supported algorithm.
     pub(super) is_unusable: bool,
+    /// The hash of its text, which tells whether a fetch has changed anything.
+    pub(super) hash: [u8; 32],
 }
 
 #[derive(Clone, Debug)]
@@ -50,7 +53,7 @@ impl KeySet {
         if keys.len() > JWKS_KEYS_MAX {
             return Err(format!("it has {} keys, but the maximum is {JWKS_KEYS_MAX}", keys.len()));
         }
-        Ok(Self { keys, is_unusable })
+        Ok(Self { keys, is_unusable, hash: Sha256::digest(text).into() })
     }
 
     /// Parses the operator's file, in which unusable keys alone are a mistake. An empty list is not.

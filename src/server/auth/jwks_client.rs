@@ -102,8 +102,8 @@ struct RefreshRequest {
     /// Whether a fetch is running or may start on request.
     is_allowed: AtomicBool,
     requested: Notify,
-    /// Number of successful fetches.
-    fetches: AtomicU64,
+    /// Number of fetches that have changed the keys.
+    changes: AtomicU64,
 }
 
 impl JwksClient {
@@ -125,7 +125,7 @@ impl JwksClient {
         let refresh = Arc::new(RefreshRequest {
             is_allowed: AtomicBool::new(true),
             requested: Notify::new(),
-            fetches: AtomicU64::new(0),
+            changes: AtomicU64::new(0),
         });
         tokio::spawn(refresh_periodically(location, agent, sender, Arc::clone(&refresh)));
         Ok(Self { set, refresh })
@@ -137,7 +137,7 @@ impl JwksClient {
 
     /// A number that grows after the keys were replaced.
     pub(super) fn generation(&self) -> u64 {
-        self.refresh.fetches.load(Ordering::Acquire)
+        self.refresh.changes.load(Ordering::Acquire)
     }
 
     /// Requests a fetch because a key is unknown. Returns whether a fetch will follow.
@@ -170,8 +170,12 @@ async fn refresh_periodically(
                     if set.is_unusable {
                         tracing::warn!("issuer has no key for RS256, ES256 or EdDSA: rejecting its tokens");
                     }
-                    sender.send_replace(Some(Arc::new(set)));
-                    refresh.fetches.fetch_add(1, Ordering::Release);
+                    let hash = set.hash;
+                    let previous = sender.send_replace(Some(Arc::new(set)));
+                    // Otherwise the node would verify all logins again after each fetch, which anybody can cause.
+                    if previous.is_none_or(|previous| previous.hash != hash) {
+                        refresh.changes.fetch_add(1, Ordering::Release);
+                    }
                     remaining = JWKS_LIFETIME.saturating_sub(REFRESH_INTERVAL_MIN);
                 }
                 Err(error) => {

@@ -23,6 +23,7 @@ mod recheck;
 mod request_auth;
 mod required_scope;
 mod signatures;
+mod verified;
 
 pub use claims::{Audiences, ClaimName, ClaimOptions};
 pub use jwks_client::{JwksLocation, JwksUrl};
@@ -42,6 +43,7 @@ use sha2::{Digest, Sha256};
 use self::{
     jwt::{PublicKeys, Secrets, TokenVerifier},
     keys::{KEY_PREFIX, Keys},
+    verified::VerifiedTokens,
 };
 use crate::{crdt::WallTime, file_watch::Reloaded, server::problems::Problem};
 
@@ -95,6 +97,7 @@ impl AuthOptions {
 pub struct Auth {
     keys: Option<Reloaded<Keys>>,
     tokens: Option<TokenVerifier>,
+    verified: VerifiedTokens,
 }
 
 /// A version of all keys and secrets of a node. It changes whenever some are replaced.
@@ -103,7 +106,9 @@ struct Generation(u64);
 
 impl Auth {
     /// Reads all files, and starts to watch them and to fetch keys on the current runtime.
-    pub fn start(options: &AuthOptions) -> Result<Self, String> {
+    ///
+    /// It remembers verified tokens in up to `cache_bytes` of memory.
+    pub fn start(options: &AuthOptions, cache_bytes: u64) -> Result<Self, String> {
         signatures::install();
         let mut keys = None;
         let mut secrets = None;
@@ -123,7 +128,7 @@ impl Auth {
             let claims = Arc::new(options.claims.clone());
             tokens = Some(TokenVerifier { secrets, keys: public_keys, keys_setting, claims });
         }
-        Ok(Self { keys, tokens })
+        Ok(Self { keys, tokens, verified: VerifiedTokens::new(cache_bytes) })
     }
 
     /// The credential files, each with what tells it from that of another node.
@@ -164,7 +169,8 @@ impl Auth {
                 "it is not a key, and tokens need auth.issuer or the issuer's keys",
             ));
         };
-        tokens.verify(credential, now).map(Arc::new)
+        let keys = Generation(tokens.generation());
+        self.verified.get_or_verify(credential, keys, now, || tokens.verify(credential, now))
     }
 
     fn generation(&self) -> Generation {

@@ -54,8 +54,8 @@ impl Scope {
 pub enum Profiles {
     /// Every profile, for the operator's own services.
     All,
-    /// Only the listed profiles.
-    Only(BTreeSet<ProfileId>),
+    /// Only the listed profiles, in the order of their ids.
+    Only(Box<[ProfileId]>),
 }
 
 impl Profiles {
@@ -72,7 +72,7 @@ impl Profiles {
             }
             ids.insert(ProfileId::parse_normalized(name).map_err(|error| error.to_string())?);
         }
-        Ok(Self::Only(ids))
+        Ok(Self::Only(ids.into_iter().collect()))
     }
 
     fn contains(&self, profile: &ProfileId) -> bool {

@@ -23,7 +23,7 @@ impl<S: Sync> FromRequestParts<S> for RequestAuth {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
-        Ok(parts.extensions.get().cloned().expect("the request guard adds it"))
+        Ok(parts.extensions.get().cloned().expect("the routes add it"))
     }
 }
 
