@@ -2,9 +2,17 @@
 //!
 //! One list creates both, so they cannot diverge. This is the only file that knows all endpoints.
 
-use std::sync::LazyLock;
+use std::{collections::BTreeMap, net::SocketAddr, sync::LazyLock};
 
-use axum::{Router, http::HeaderMap, response::Response};
+use axum::{
+    Router,
+    extract::{Request, State},
+    http::{HeaderMap, Method},
+    response::{IntoResponse, Response},
+    routing::MethodRouter,
+};
+use percent_encoding::percent_decode_str;
+use tower_service::Service;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::{
     router::{OpenApiRouter, UtoipaMethodRouter},
@@ -19,15 +27,86 @@ use crate::{
     },
     sdk,
     server::{
-        App, Listener, etag, middleware,
+        App, Listener, Problem, Respond,
+        auth::RequestAuth,
+        etag,
+        middleware::{self, Arrival},
         openapi::{self, params::IfNoneMatchHeader},
     },
 };
 
-/// Creates the router for one address of a node.
-pub fn router(app: App, listener: Listener) -> Router {
-    let (router, _) = all().split_for_parts();
-    middleware::wrap(router, app, listener)
+/// The routes of one address of a node.
+///
+/// It finds a request's route itself, because the checks need it before any handler runs.
+#[derive(Debug)]
+pub struct Routes {
+    app: App,
+    listener: Listener,
+    endpoints: matchit::Router<Endpoint>,
+}
+
+/// The handlers of one pattern.
+#[derive(Debug)]
+struct Endpoint {
+    pattern: String,
+    /// It has only this pattern. So a request cannot be checked for one route, and then reach another.
+    router: Router,
+}
+
+impl Routes {
+    /// Creates all routes.
+    ///
+    /// # Panics
+    /// Never: the patterns are valid and differ.
+    pub fn new(app: App, listener: Listener) -> Self {
+        let mut handlers = BTreeMap::<String, MethodRouter<App>>::new();
+        for (_, paths, methods) in routes() {
+            for pattern in paths.paths.into_keys() {
+                let others = handlers.remove(&pattern).unwrap_or_default();
+                handlers.insert(pattern, others.merge(methods.clone()));
+            }
+        }
+        let mut endpoints = matchit::Router::new();
+        for (pattern, methods) in handlers {
+            let methods = methods.fallback(async || Problem::METHOD_NOT_ALLOWED);
+            let router = Router::new().route(&pattern, methods).with_state(app.clone());
+            endpoints.insert(pattern.clone(), Endpoint { pattern, router }).expect("the patterns differ");
+        }
+        Self { app, listener, endpoints }
+    }
+
+    async fn call_handler(
+        &self,
+        endpoint: Option<&Endpoint>,
+        mut request: Request,
+        auth: RequestAuth,
+    ) -> Response {
+        let Some(Endpoint { pattern, router }) = endpoint else { return Problem::NOT_FOUND.into_response() };
+        // Nearly all requests are heartbeats. They need nothing of axum's router, which allocates a dozen times.
+        if pattern == heartbeats::PATH && request.method() == Method::POST {
+            return heartbeats::send_heartbeats(State(self.app.clone()), auth, request).await.into_response();
+        }
+        request.extensions_mut().insert(auth);
+        let Ok(response) = router.clone().call(request).await;
+        response
+    }
+}
+
+impl Respond for Routes {
+    async fn respond(&self, request: Request, peer: SocketAddr) -> Response {
+        let mut endpoint = None;
+        let mut profile = None;
+        if let Ok(found) = self.endpoints.at(request.uri().path()) {
+            endpoint = Some(found.value);
+            let decoded =
+                found.params.get("profile").map(|encoded| percent_decode_str(encoded).decode_utf8());
+            profile = decoded.and_then(Result::ok).map(String::from);
+        }
+        let pattern = endpoint.map(|endpoint| endpoint.pattern.as_str());
+        let arrival = Arrival { listener: self.listener, peer, pattern, profile: profile.as_deref() };
+        let handler = |request, auth| self.call_handler(endpoint, request, auth);
+        middleware::handle_request(&self.app, arrival, request, handler).await
+    }
 }
 
 /// The `OpenAPI` document, as it is checked in and served.
@@ -43,18 +122,13 @@ pub fn openapi_json() -> &'static str {
 }
 
 fn document() -> OpenApi {
-    let (_, mut document) = all().split_for_parts();
-    openapi::complete(&mut document);
-    document
-}
-
-/// The router, and its document.
-fn all() -> OpenApiRouter<App> {
     let mut all = OpenApiRouter::with_openapi(openapi::base_document(requests::additional_schemas()));
     for routes in routes() {
         all = all.routes(routes);
     }
-    all
+    let mut document = all.into_openapi();
+    openapi::complete(&mut document);
+    document
 }
 
 /// The routes in the order of the document, each with its schemas.
@@ -121,7 +195,7 @@ async fn get_open_api(headers: HeaderMap) -> Response {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
+    use std::collections::BTreeSet;
 
     use serde_json::Value;
 

@@ -135,8 +135,8 @@ async fn serve(config: Config) -> Result<(), Failure> {
     // The socket's address, because the configured port can be 0.
     state.players_url = Some(format!("{scheme}://{}", player_socket.local_addr()?));
     let app = App::from(state);
-    let player_router = routes::router(app.clone(), Listener::Players);
-    let admin_router = routes::router(app.clone(), Listener::Operators);
+    let player_routes = routes::Routes::new(app.clone(), Listener::Players);
+    let admin_routes = routes::Routes::new(app.clone(), Listener::Operators);
     tokio::spawn(admin::run_backup_schedule(app.clone()));
     tokio::spawn(app.record_metrics());
     tokio::spawn(handle.clone().log_cut_off_regions());
@@ -148,7 +148,7 @@ async fn serve(config: Config) -> Result<(), Failure> {
     announce(log.format, &format!("admin listens on {address}"));
     let admin = tokio::spawn(server::serve(
         admin_listener,
-        admin_router,
+        admin_routes,
         tls.clone().filter(|_| http.admin_tls),
         Connections::new(ADMIN_CONNECTIONS_MAX, Vec::new()),
         start_workers()?,
@@ -167,7 +167,7 @@ async fn serve(config: Config) -> Result<(), Failure> {
         files::write_atomically(&data_dir.join("http.addr"), &format!("{address}\n"))?;
         announce(log.format, &format!("{scheme} listens on {address}"));
         notify_systemd(NotifyState::Ready);
-        server::serve(listener, player_router, tls, player_connections, workers, wait_until_dropped(stopped))
+        server::serve(listener, player_routes, tls, player_connections, workers, wait_until_dropped(stopped))
             .await;
         anyhow::Ok(())
     });

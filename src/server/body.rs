@@ -1,13 +1,15 @@
-//! Reads request bodies, with limits on size and time.
+//! Reads request bodies, with limits on size and time, and writes those of responses.
 
 use std::time::Duration;
 
 use axum::{
     body::{Body, Bytes, HttpBody},
     extract::{FromRequest, Request},
-    http::{HeaderMap, header},
+    http::{HeaderMap, HeaderValue, header},
+    response::Response,
 };
 use http_body_util::BodyExt;
+use serde::Serialize;
 
 use crate::{
     fairness::{SLICE_BYTES, next_slice},
@@ -25,6 +27,9 @@ const SMALL_BODY_BYTES: usize = 8 * 1024;
 /// Maximum time to receive a body: enough for the longest one from a phone on a bad link.
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Number of headers of a usual response to a page.
+const RESPONSE_HEADERS: usize = 10;
+
 /// The supported content types.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum MediaType {
@@ -33,6 +38,13 @@ pub(crate) enum MediaType {
     /// `text/plain`, as browsers send text from a page that closes: JSON or JSON lines.
     Text,
 }
+
+const MEDIA_TYPES: [(&str, MediaType); 4] = [
+    ("text/plain", MediaType::Text),
+    ("application/json", MediaType::Json),
+    ("application/x-ndjson", MediaType::JsonLines),
+    ("application/jsonl", MediaType::JsonLines),
+];
 
 /// The body of a request that must be a JSON object.
 pub(crate) struct JsonBody<T>(pub(crate) T);
@@ -92,13 +104,17 @@ async fn receive(app: &App, mut body: Body) -> Result<Bytes, Problem> {
 /// Parses the content type. The default is JSON, because browsers send no type if a page sets none.
 pub(crate) fn parse_media_type(headers: &HeaderMap) -> Option<MediaType> {
     let Some(value) = headers.get(header::CONTENT_TYPE) else { return Some(MediaType::Json) };
-    let essence = value.to_str().ok()?.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
-    match essence.as_str() {
-        "application/json" => Some(MediaType::Json),
-        "application/x-ndjson" | "application/jsonl" => Some(MediaType::JsonLines),
-        "text/plain" => Some(MediaType::Text),
-        _ => None,
-    }
+    let essence = value.to_str().ok()?.split(';').next().unwrap_or_default().trim();
+    MEDIA_TYPES.iter().find(|(name, _)| name.eq_ignore_ascii_case(essence)).map(|(_, media_type)| *media_type)
+}
+
+/// Responds with JSON. Unlike axum's `Json`, it leaves room for the headers that follow.
+pub(crate) fn json_response(value: &impl Serialize) -> Response {
+    let bytes = serde_json::to_vec(value).expect("a response can be encoded as JSON");
+    let mut response = Response::new(Body::from(bytes));
+    response.headers_mut().reserve(RESPONSE_HEADERS);
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
 }
 
 /// Returns an error if a request has too many items.

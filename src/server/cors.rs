@@ -1,14 +1,31 @@
 //! Cross-origin requests (CORS): which web pages may use the API.
+//!
+//! A response exposes only the headers that it has. `tower-http` sends the whole list each time, which was longer
+//! than the rest of a heartbeat's response.
 
-use std::time::Duration;
-
-use axum::http::{HeaderName, HeaderValue, Method, Uri, header};
-use tower_http::cors::{AllowOrigin, CorsLayer};
+use axum::{
+    body::Body,
+    http::{HeaderMap, HeaderName, HeaderValue, Uri, header},
+    response::Response,
+};
 
 use crate::server::request_log::REQUEST_ID;
 
-/// Time for which browsers may cache a preflight response: most allow no more.
-const PREFLIGHT_LIFETIME: Duration = Duration::from_hours(2);
+/// What a preflight response allows. Browsers cache it for two hours at most.
+const PREFLIGHT_HEADERS: [(HeaderName, &str); 3] = [
+    (header::ACCESS_CONTROL_ALLOW_METHODS, "GET,POST,PUT,DELETE"),
+    (header::ACCESS_CONTROL_ALLOW_HEADERS, "authorization,content-type,if-none-match,last-event-id"),
+    (header::ACCESS_CONTROL_MAX_AGE, "7200"),
+];
+
+/// The headers that pages may read, besides those that begin with one of [`EXPOSED_PREFIXES`].
+const EXPOSED: [HeaderName; 5] =
+    [REQUEST_ID, header::ETAG, header::LOCATION, header::RETRY_AFTER, header::WWW_AUTHENTICATE];
+
+const EXPOSED_PREFIXES: [&str; 2] = ["playmark-", "ratelimit"];
+
+/// Length of a usual list of exposed headers.
+const EXPOSED_BYTES: usize = 96;
 
 /// Parses an origin in the form that browsers send. Nothing else would ever match.
 fn parse_origin(text: &str) -> Option<HeaderValue> {
@@ -58,42 +75,47 @@ impl Origins {
         }
     }
 
-    /// Handles preflight requests and adds CORS headers. `None` if no origin is allowed.
-    pub(super) fn layer(&self) -> Option<CorsLayer> {
-        let origins = match self {
-            Self::None => return None,
-            Self::Any => AllowOrigin::any(),
-            Self::Only(origins) => AllowOrigin::list(origins.iter().cloned()),
-        };
-        let header_name = HeaderName::from_static;
-        Some(
-            CorsLayer::new()
-                .allow_origin(origins)
-                .allow_methods([Method::GET, Method::POST, Method::PUT, Method::DELETE])
-                .allow_headers([
-                    header::AUTHORIZATION,
-                    header::CONTENT_TYPE,
-                    header::IF_NONE_MATCH,
-                    header_name("last-event-id"),
-                ])
-                .expose_headers([
-                    header_name("playmark-cursor"),
-                    header_name("playmark-dot"),
-                    header_name("playmark-durability"),
-                    header_name("playmark-heartbeat-interval-ms"),
-                    header_name("playmark-ignored"),
-                    header_name("playmark-stale"),
-                    header_name("ratelimit"),
-                    header_name("ratelimit-policy"),
-                    header::ETAG,
-                    header::LOCATION,
-                    header::RETRY_AFTER,
-                    REQUEST_ID,
-                    header::WWW_AUTHENTICATE,
-                ])
-                .max_age(PREFLIGHT_LIFETIME),
-        )
+    /// The value of `Access-Control-Allow-Origin` for a request, or `None` if its page may read nothing.
+    pub(super) fn allow_origin(&self, request: &HeaderMap) -> Option<HeaderValue> {
+        match self {
+            Self::None => None,
+            Self::Any => Some(HeaderValue::from_static("*")),
+            Self::Only(_) => request.get(header::ORIGIN).filter(|origin| self.allows(origin)).cloned(),
+        }
     }
+
+    /// Adds the headers that let a page read a response. Call it last. `allowed` is from [`Self::allow_origin`].
+    pub(super) fn add_headers(&self, allowed: Option<HeaderValue>, response: &mut HeaderMap) {
+        // Only responses that say so may be cached. A cache must not give them to a page of another origin.
+        let lifetimes = [header::CACHE_CONTROL, header::ACCESS_CONTROL_MAX_AGE];
+        if matches!(self, Self::Only(_)) && lifetimes.iter().any(|name| response.contains_key(name)) {
+            response.append(header::VARY, HeaderValue::from_static("origin"));
+        }
+        let Some(origin) = allowed else { return };
+        let mut names = String::with_capacity(EXPOSED_BYTES);
+        for name in response.keys() {
+            if EXPOSED_PREFIXES.iter().any(|prefix| name.as_str().starts_with(prefix))
+                || EXPOSED.contains(name)
+            {
+                names.push_str(if names.is_empty() { "" } else { "," });
+                names.push_str(name.as_str());
+            }
+        }
+        response.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+        if !names.is_empty() {
+            let names = HeaderValue::from_str(&names).expect("names of headers are ASCII");
+            response.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, names);
+        }
+    }
+}
+
+/// Answers a browser that asks what its page may send. The headers of the origin decide whether it may at all.
+pub(super) fn preflight_response() -> Response {
+    let mut response = Response::new(Body::empty());
+    for (name, value) in PREFLIGHT_HEADERS {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    response
 }
 
 #[cfg(test)]

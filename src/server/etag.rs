@@ -1,12 +1,13 @@
 //! Conditional requests: `If-None-Match` and `ETag` (RFC 9110, 13).
 
 use axum::{
-    Json,
     http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_128;
+
+use crate::server::body::json_response;
 
 /// Clients may store responses, but revalidate them each time. The hash makes that cheap.
 const REVALIDATED: HeaderValue = HeaderValue::from_static("private, no-cache");
@@ -19,7 +20,7 @@ pub(crate) fn respond_conditionally(headers: &HeaderMap, view: &impl Serialize) 
 
 /// Responds with the view and its `ETag`.
 pub(crate) fn with_etag(etag: HeaderValue, view: &impl Serialize) -> Response {
-    (etag_headers(etag), Json(view)).into_response()
+    (etag_headers(etag), json_response(view)).into_response()
 }
 
 /// Responds with 304.

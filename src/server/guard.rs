@@ -7,7 +7,7 @@ use std::{
 };
 
 use axum::{
-    extract::{MatchedPath, RawPathParams, Request},
+    extract::Request,
     http::{HeaderMap, Method, Uri, header, uri::Authority},
 };
 use ipnet::IpNet;
@@ -44,6 +44,8 @@ pub struct HttpOptions {
     pub certificate: Option<Certificate>,
     /// The accepted credentials.
     pub auth: AuthOptions,
+    /// Memory for verified bearer tokens, at about 400 bytes each. Those that do not fit are verified again.
+    pub login_cache_bytes: u64,
     /// Allows a public address without authentication. Explicit, because few want it.
     pub unauthenticated: bool,
     /// Host names that requests may use, besides loopback names.
@@ -66,6 +68,7 @@ impl Default for HttpOptions {
             drain: DRAIN,
             certificate: None,
             auth: AuthOptions::default(),
+            login_cache_bytes: 64 * 1024 * 1024,
             unauthenticated: false,
             allowed_hosts: Vec::new(),
             cors_origins: Origins::None,
@@ -107,7 +110,7 @@ impl RequestGuard {
             limits: Limits::new(options.limits),
         };
         if options.auth.is_enabled() {
-            guard.auth = Some(Arc::new(Auth::start(&options.auth)?));
+            guard.auth = Some(Arc::new(Auth::start(&options.auth, options.login_cache_bytes)?));
         }
         Ok(guard)
     }
@@ -121,21 +124,18 @@ impl RequestGuard {
     }
 
     /// The client's address. `None` for this machine and for proxies that do not name it.
-    pub(super) fn client(&self, peer: Option<SocketAddr>, headers: &HeaderMap) -> Option<ClientNetwork> {
-        ClientNetwork::from_request(peer?.ip(), headers, &self.trusted_proxies)
+    pub(super) fn client(&self, peer: SocketAddr, headers: &HeaderMap) -> Option<ClientNetwork> {
+        ClientNetwork::from_request(peer.ip(), headers, &self.trusted_proxies)
     }
 
-    /// Checks a request, and adds the authentication result. Returns the check for a streamed response, if the
-    /// request has a valid credential.
+    /// Checks a request, and returns the authentication result.
     pub(super) fn check(
         &self,
         node: &Handle,
-        Route { listener, pattern, required_scope, purpose }: Route<'_>,
-        params: Option<&RawPathParams>,
+        Route { listener, pattern, profile, required_scope, purpose }: Route<'_>,
         client: Option<ClientNetwork>,
-        request: &mut Request,
-    ) -> Result<Option<Recheck>, Problem> {
-        let now = node.now().wall;
+        request: &Request,
+    ) -> Result<RequestAuth, Problem> {
         if !pattern.is_some_and(is_health_check) {
             self.limits.check_address(client)?;
         }
@@ -148,15 +148,13 @@ impl RequestGuard {
             self.check_host_and_origin(listener, request)?;
         }
         let principal = match &self.auth {
-            Some(auth) => auth.authenticate(request.headers(), now),
+            Some(auth) => auth.authenticate(request.headers(), node.now().wall),
             None => Ok(Principal::Anonymous),
         };
         if let Ok(principal) = &principal {
             self.limits.check_principal(principal)?;
         }
         let request_auth = RequestAuth::new(principal, required_scope);
-        let mut params = params.into_iter().flatten();
-        let profile = params.find(|(name, _)| *name == "profile").map(|(_, value)| value);
         if let Err(error) = request_auth.authorize(profile) {
             tracing::debug!(%error, pattern, "request rejected");
             return Err(error);
@@ -167,9 +165,7 @@ impl RequestGuard {
         if purpose == Purpose::Write {
             check_writable(node, request.method())?;
         }
-        let recheck = self.recheck(&request_auth, request.headers());
-        request.extensions_mut().insert(request_auth);
-        Ok(recheck)
+        Ok(request_auth)
     }
 
     fn check_host_and_origin(&self, listener: Listener, request: &Request) -> Result<(), Problem> {
@@ -193,7 +189,8 @@ impl RequestGuard {
         Ok(())
     }
 
-    fn recheck(&self, request_auth: &RequestAuth, headers: &HeaderMap) -> Option<Recheck> {
+    /// The check for a streamed response, if the request has a valid credential.
+    pub(super) fn recheck(&self, request_auth: &RequestAuth, headers: &HeaderMap) -> Option<Recheck> {
         let auth = self.auth.as_ref()?;
         let value = headers.get(header::AUTHORIZATION)?;
         let credential = request_auth.principal().ok()?.credential()?;
@@ -271,27 +268,23 @@ pub(super) struct Route<'a> {
     listener: Listener,
     /// `None` if no route matches.
     pattern: Option<&'a str>,
+    /// The profile in the path, decoded.
+    profile: Option<&'a str>,
     required_scope: RequiredScope,
     pub(super) purpose: Purpose,
 }
 
 impl<'a> Route<'a> {
-    pub(super) fn new(listener: Listener, method: &Method, pattern: Option<&'a MatchedPath>) -> Self {
-        let Some(pattern) = pattern.map(MatchedPath::as_str) else {
-            return Self {
-                listener,
-                pattern: None,
-                required_scope: RequiredScope::Public,
-                purpose: Purpose::Operate,
-            };
-        };
-        let required_scope = RequiredScope::for_route(method, pattern);
-        Self {
-            listener,
-            pattern: Some(pattern),
-            required_scope,
-            purpose: required_scope.purpose(method, pattern),
-        }
+    pub(super) fn new(
+        listener: Listener,
+        method: &Method,
+        pattern: Option<&'a str>,
+        profile: Option<&'a str>,
+    ) -> Self {
+        let required_scope =
+            pattern.map_or(RequiredScope::Public, |pattern| RequiredScope::for_route(method, pattern));
+        let purpose = required_scope.purpose(method, pattern.unwrap_or_default());
+        Self { listener, pattern, profile, required_scope, purpose }
     }
 }
 

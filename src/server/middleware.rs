@@ -1,13 +1,13 @@
-//! What happens to every request before and after its handler. One layer, because each costs as much
-//! as parsing a heartbeat.
+//! What happens to every request before and after its handler.
+//!
+//! One function, and no layers of the router, because each layer costs as much as parsing a heartbeat.
 
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 use axum::{
-    Router,
-    extract::{MatchedPath, RawPathParams, Request, State, rejection::RawPathParamsRejection},
-    http::{HeaderName, HeaderValue, StatusCode, header},
-    middleware::{self, Next},
+    body::Body,
+    extract::Request,
+    http::{HeaderName, HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
 };
 use rand::Rng;
@@ -17,12 +17,12 @@ use tracing::Instrument;
 use crate::{
     server::{
         app::App,
-        auth::Purpose,
+        auth::{Purpose, RequestAuth},
         budget,
+        cors::{self, Origins},
         guard::{Listener, Route},
         problems::{Problem, Reason},
         request_log::{LoggedRequest, REQUEST_ID},
-        serve::Peer,
     },
     timeout::with_timeout,
 };
@@ -39,40 +39,47 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// have to wait for all of them.
 const REJECT_DELAY: Duration = Duration::from_millis(100);
 
-/// Completes a router with the state, fallbacks, checks, the request timeout and CORS.
-pub(crate) fn wrap(router: Router<App>, app: App, listener: Listener) -> Router {
-    let cors = app.guard.origins(listener).layer();
-    let router = router
-        .fallback(async || Problem::NOT_FOUND)
-        .method_not_allowed_fallback(async || Problem::METHOD_NOT_ALLOWED)
-        .layer(middleware::from_fn_with_state((app.clone(), listener), handle_request))
-        .with_state(app);
-    // Outermost, so that pages can read errors, and preflight requests need no credential.
-    match cors {
-        Some(cors) => router.layer(cors),
-        None => router,
-    }
+/// Where a request comes from, and what it asks for.
+pub(crate) struct Arrival<'a> {
+    pub(crate) listener: Listener,
+    pub(crate) peer: SocketAddr,
+    /// The pattern of its route, or `None` if none matches.
+    pub(crate) pattern: Option<&'a str>,
+    /// The profile in its path, decoded.
+    pub(crate) profile: Option<&'a str>,
 }
 
-/// Checks, times and limits requests.
-async fn handle_request(
-    State((app, listener)): State<(App, Listener)>,
-    pattern: Option<MatchedPath>,
-    params: Result<RawPathParams, RawPathParamsRejection>,
-    mut request: Request,
-    next: Next,
+/// Checks, times, limits and logs a request. Calls `handler` if it may run.
+pub(crate) async fn handle_request<F: Future<Output = Response>>(
+    app: &App,
+    Arrival { listener, peer, pattern, profile }: Arrival<'_>,
+    request: Request,
+    handler: impl FnOnce(Request, RequestAuth) -> F,
 ) -> Response {
+    let origins = app.guard.origins(listener);
+    let allowed_origin = origins.allow_origin(request.headers());
+    // First, because browsers send no credential with a preflight request.
+    if request.method() == Method::OPTIONS && *origins != Origins::None {
+        let mut response = cors::preflight_response();
+        origins.add_headers(allowed_origin, response.headers_mut());
+        return response;
+    }
     let started = Instant::now();
-    let route = Route::new(listener, request.method(), pattern.as_ref());
-    let peer = request.extensions().get().map(|Peer(peer)| *peer);
+    let route = Route::new(listener, request.method(), pattern, profile);
     let client = app.guard.client(peer, request.headers());
+    // Caches never store the responses to other methods by themselves (RFC 9110, 9.2.3).
+    let is_cacheable = request.method() == Method::GET || request.method() == Method::HEAD;
+    let is_head = request.method() == Method::HEAD;
     // Before the read: the node may catch up before it responds.
     let is_stale = route.purpose == Purpose::Read && app.node.is_behind();
     let mut logged = LoggedRequest::new(&request, client);
-    let mut response = match app.guard.check(&app.node, route, params.ok().as_ref(), client, &mut request) {
-        Ok(recheck) => {
-            let span = logged.start(&request);
-            let response = with_timeout(REQUEST_TIMEOUT, next.run(request).instrument(span)).await;
+    let mut response = match app.guard.check(&app.node, route, client, &request) {
+        Ok(auth) => {
+            let span = logged.start(&auth);
+            let recheck = app.guard.recheck(&auth, request.headers());
+            // In a box, so that an idle connection does not keep the memory of the largest handler.
+            let handled = Box::pin(handler(request, auth));
+            let response = with_timeout(REQUEST_TIMEOUT, handled.instrument(span)).await;
             match (response, recheck) {
                 (Some(response), Some(recheck)) => recheck.apply(response, &app.node),
                 (Some(response), None) => response,
@@ -87,8 +94,13 @@ async fn handle_request(
     if is_stale && response.status().as_u16() < StatusCode::BAD_REQUEST.as_u16() {
         response.headers_mut().insert(STALE, HeaderValue::from_static("true"));
     }
-    let uncached = HeaderValue::from_static("no-store");
-    response.headers_mut().entry(header::CACHE_CONTROL).or_insert(uncached);
+    if is_cacheable {
+        response.headers_mut().entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
+    }
+    if is_head {
+        // Only the router removes the body, and rejected requests do not reach it. HTTP/2 would send it.
+        *response.body_mut() = Body::empty();
+    }
     if app.connections.is_draining() {
         // The client connects to another node. hyper removes this header from HTTP/2 responses.
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
@@ -96,12 +108,14 @@ async fn handle_request(
     let status = response.status();
     let duration = started.elapsed();
     let reason = response.extensions().get().map_or("", |Reason(reason)| reason);
-    app.metrics.responses.record(pattern.as_ref(), status, reason);
+    app.metrics.responses.record(pattern, status, reason);
     app.metrics.latency.record(route.purpose, status, duration);
     let may_take_long = route.purpose == Purpose::Operate;
     let slow_log = if may_take_long { None } else { Some(&app.metrics.slow_log) };
-    let request_id = logged.finish(pattern.as_ref(), status, duration, slow_log);
+    let request_id = logged.finish(pattern, status, duration, slow_log);
     response.headers_mut().insert(REQUEST_ID, request_id);
+    // Also to errors, so that pages can read them.
+    origins.add_headers(allowed_origin, response.headers_mut());
     if response.status() == StatusCode::TOO_MANY_REQUESTS {
         let delay = rand::rng().random_range(REJECT_DELAY / 2..REJECT_DELAY * 3 / 2);
         sleep(delay).await;

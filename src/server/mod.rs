@@ -46,7 +46,7 @@ pub use budget::MemoryBudget;
 pub use connections::{CLOSING_MAX, CONNECTIONS_MAX, Connections};
 pub use guard::{HttpOptions, Listener, RequestGuard};
 pub use problems::{PROBLEMS, Problem, markdown as problems};
-pub use serve::{HEAD_BYTES_MAX, HEADERS_MAX, serve};
+pub use serve::{HEAD_BYTES_MAX, HEADERS_MAX, Respond, serve};
 pub use streams::{STREAMS_MAX, Streams};
 pub use tokens::Tokens;
 pub use workers::Workers;

@@ -7,9 +7,10 @@
 use std::time::Duration;
 
 use axum::{
-    extract::{MatchedPath, Request},
+    extract::Request,
     http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri},
 };
+use data_encoding::HEXLOWER;
 use tracing::{Span, field::display};
 
 use crate::{
@@ -52,8 +53,8 @@ impl LoggedRequest {
 
     /// Records who sent the request, and returns the span for its handler: every line that it logs has the
     /// id.
-    pub(super) fn start(&mut self, request: &Request) -> Span {
-        self.auth = request.extensions().get().cloned();
+    pub(super) fn start(&mut self, auth: &RequestAuth) -> Span {
+        self.auth = Some(auth.clone());
         tracing::error_span!("request", request_id = self.id())
     }
 
@@ -61,12 +62,12 @@ impl LoggedRequest {
     /// long.
     pub(super) fn finish(
         self,
-        pattern: Option<&MatchedPath>,
+        pattern: Option<&str>,
         status: StatusCode,
         duration: Duration,
         slow_log: Option<&Throttle>,
     ) -> HeaderValue {
-        let pattern = pattern.map_or("", MatchedPath::as_str);
+        let pattern = pattern.unwrap_or_default();
         let request_id = self.id();
         let status = status.as_u16();
         let ms = to_ms(duration);
@@ -103,8 +104,9 @@ fn request_id(headers: &HeaderMap) -> HeaderValue {
     {
         return id.clone();
     }
-    let id = format!("{:032x}", rand::random::<u128>());
-    HeaderValue::from_str(&id).expect("digits are valid")
+    let mut digits = [0; 32];
+    HEXLOWER.encode_mut(&rand::random::<[u8; 16]>(), &mut digits);
+    HeaderValue::from_bytes(&digits).expect("digits are valid")
 }
 
 #[cfg(test)]

@@ -6,9 +6,11 @@
 use std::{convert::Infallible, future::Future, io::Cursor, net::SocketAddr, sync::Arc, time::Duration};
 
 use axum::{
-    BoxError, Router,
+    BoxError,
     body::{Body, Bytes, HttpBody},
+    extract::Request,
     http::{HeaderValue, header},
+    response::Response,
 };
 use futures_util::stream::unfold;
 use http_body_util::BodyExt;
@@ -78,9 +80,11 @@ const USER_TIMEOUT_MS: u32 = 30_000;
 
 const _: () = assert!(USER_TIMEOUT_MS as u128 == WRITE_TIMEOUT.as_millis());
 
-/// The address of the client.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Peer(pub(crate) SocketAddr);
+/// Answers the requests of a listener.
+pub trait Respond: Send + Sync + 'static {
+    /// Returns the response to a request of the client at `peer`.
+    fn respond(&self, request: Request, peer: SocketAddr) -> impl Future<Output = Response> + Send;
+}
 
 const _: () = assert!(HEAD_BYTES_MAX >= 8_192, "hyper's minimum");
 
@@ -90,19 +94,19 @@ const _: () = assert!(HEAD_BYTES_MAX >= 8_192, "hyper's minimum");
 /// [`CONNECTIONS_MAX`](super::CONNECTIONS_MAX) is a good limit for `connections`. With `tls`, plain HTTP is not available.
 pub async fn serve(
     listener: TcpListener,
-    router: Router,
+    routes: impl Respond,
     tls: Option<Tls>,
     connections: Connections,
     workers: Workers,
     stop: impl Future<Output = ()>,
 ) {
-    let service = Arc::new(Service::new(router, tls));
+    let service = Arc::new(Service::new(routes, tls));
     let graceful = GracefulShutdown::new();
     let mut stop = std::pin::pin!(stop);
     loop {
         let accepted = async {
             let (stream, peer) = accept(&listener).await;
-            (stream, peer, connections.acquire(peer.0).await)
+            (stream, peer, connections.acquire(peer).await)
         };
         let (stream, peer, guard) = tokio::select! {
             accepted = accepted => accepted,
@@ -125,8 +129,8 @@ pub async fn serve(
 }
 
 /// The protocols and limits of connections.
-struct Service {
-    router: Router,
+struct Service<R> {
+    routes: Arc<R>,
     tls: Option<Tls>,
     http1: http1::Builder,
     /// For trusted proxies.
@@ -134,8 +138,8 @@ struct Service {
     http2: http2::Builder<TokioExecutor>,
 }
 
-impl Service {
-    fn new(router: Router, tls: Option<Tls>) -> Self {
+impl<R: Respond> Service<R> {
+    fn new(routes: R, tls: Option<Tls>) -> Self {
         let mut http1 = http1::Builder::new();
         http1
             .timer(TokioTimer::new())
@@ -157,14 +161,14 @@ impl Service {
             .initial_stream_window_size(body_bytes)
             .initial_connection_window_size(body_bytes)
             .max_send_buf_size(BODY_BYTES_MAX);
-        Self { router, tls, http1, proxied_http1, http2 }
+        Self { routes: Arc::new(routes), tls, http1, proxied_http1, http2 }
     }
 
     /// Serves a connection until one side closes it.
     async fn handle_connection(
         &self,
         stream: std::net::TcpStream,
-        peer: Peer,
+        peer: SocketAddr,
         guard: &ConnectionGuard,
         watcher: Watcher,
     ) -> Result<(), BoxError> {
@@ -172,8 +176,9 @@ impl Service {
         let http1 = if guard.is_proxied() { &self.proxied_http1 } else { &self.http1 };
         // Registers the socket with the runtime of this worker.
         let stream = Socket::new(TcpStream::from_std(stream)?, Arc::clone(activity));
-        let handler =
-            service_fn(|request| route_request(self.router.clone(), request, peer, Arc::clone(activity)));
+        let handler = service_fn(|request| {
+            route_request(Arc::clone(&self.routes), request, peer, Arc::clone(activity))
+        });
         let Some(tls) = &self.tls else {
             return Ok(watcher.watch(http1.serve_connection(TokioIo::new(stream), handler)).await?);
         };
@@ -208,7 +213,7 @@ async fn read_preface<S: AsyncRead + AsyncWrite + Unpin>(
 }
 
 /// Accepts a connection, and detaches it from the listener's runtime.
-async fn accept(listener: &TcpListener) -> (std::net::TcpStream, Peer) {
+async fn accept(listener: &TcpListener) -> (std::net::TcpStream, SocketAddr) {
     loop {
         let accepted = listener.accept().await;
         match accepted.and_then(|(stream, peer)| Ok((stream.into_std()?, peer))) {
@@ -217,7 +222,7 @@ async fn accept(listener: &TcpListener) -> (std::net::TcpStream, Peer) {
                 let _ = stream.set_nodelay(true);
                 // Otherwise a vanished client counts as active for 15 minutes.
                 let _ = set_tcp_user_timeout(&stream, USER_TIMEOUT_MS);
-                return (stream, Peer(peer));
+                return (stream, peer);
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept connection");
@@ -228,14 +233,13 @@ async fn accept(listener: &TcpListener) -> (std::net::TcpStream, Peer) {
 }
 
 async fn route_request(
-    mut router: Router,
+    routes: Arc<impl Respond>,
     request: hyper::Request<Incoming>,
-    peer: Peer,
+    peer: SocketAddr,
     activity: Arc<Activity>,
-) -> Result<axum::response::Response, Infallible> {
-    let (mut request, unread) = Unread::split_request(request);
-    request.extensions_mut().insert(peer);
-    let mut response = tower_service::Service::call(&mut router, request).await?;
+) -> Result<Response, Infallible> {
+    let (request, unread) = Unread::split_request(request);
+    let mut response = routes.respond(request, peer).await;
     if let Some(length) = response.body().size_hint().exact()
         && length > PIECE_BYTES as u64
     {

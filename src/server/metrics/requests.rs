@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use axum::{extract::MatchedPath, http::StatusCode};
+use axum::http::StatusCode;
 use parking_lot::Mutex;
 
 /// Responses since the start of the node. The routes, statuses and error types limit its size.
@@ -14,13 +14,8 @@ type RouteCounts = BTreeMap<String, u64>;
 
 impl ResponseCounts {
     /// Counts a response. `reason` is the type of the error, if it is one.
-    pub(in crate::server) fn record(
-        &self,
-        pattern: Option<&MatchedPath>,
-        status: StatusCode,
-        reason: &'static str,
-    ) {
-        let pattern = pattern.map_or("", MatchedPath::as_str);
+    pub(in crate::server) fn record(&self, pattern: Option<&str>, status: StatusCode, reason: &'static str) {
+        let pattern = pattern.unwrap_or_default();
         let mut counts = self.0.lock();
         let routes = counts.entry((status.as_u16(), reason)).or_default();
         // Allocates only for the first response.

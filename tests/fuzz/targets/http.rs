@@ -4,7 +4,6 @@
 use std::{fs, time::Duration};
 
 use axum::{
-    Router,
     body::Body,
     http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header},
 };
@@ -14,9 +13,9 @@ use playmark::{
     node::{Clock, GcOptions, Node, Options},
     playback::{Policy, TokenKeys},
     rocks::RocksOptions,
-    routes,
+    routes::Routes,
     server::{
-        AppState, HttpOptions, Listener, RequestGuard,
+        AppState, HttpOptions, Listener, RequestGuard, Respond,
         auth::{Audiences, AuthOptions, ClaimOptions},
     },
     store::TITLE_CACHE_BYTES,
@@ -25,7 +24,6 @@ use playmark::{
 use ring::hmac;
 use tempfile::TempDir;
 use tokio::{runtime::Runtime, time::timeout};
-use tower_service::Service;
 
 use crate::Check;
 
@@ -62,11 +60,11 @@ impl Server {
         Self { runtime, node, home }
     }
 
-    fn router(&self, options: &HttpOptions) -> Router {
+    fn routes(&self, options: &HttpOptions) -> Routes {
         let _guard = self.runtime.enter();
         let keys = TokenKeys::new(&[7; 32]).expect("it is long enough");
         let guard = RequestGuard::start(options).expect("the options are valid");
-        routes::router(
+        Routes::new(
             AppState::new(self.node.handle(), keys, Policy::default(), guard).into(),
             Listener::Operators,
         )
@@ -74,12 +72,12 @@ impl Server {
 
     /// A request as text: a method and a path, header lines, an empty line and the body.
     pub(crate) fn check_requests(self) -> Check {
-        let mut router = self.router(&HttpOptions::default());
+        let routes = self.routes(&HttpOptions::default());
         Box::new(move |input| {
             let Some(request) = parse(input) else { return };
             let handle = self.node.handle();
             let before = handle.vector();
-            let status = self.send(&mut router, request);
+            let status = self.send(&routes, request);
             assert_ne!(status, StatusCode::INTERNAL_SERVER_ERROR);
             if status.is_client_error() {
                 assert_eq!(handle.vector(), before, "a rejected request has changed something");
@@ -95,7 +93,7 @@ impl Server {
         let claims =
             ClaimOptions { audiences: Audiences::Only(vec!["playmark".into()]), ..ClaimOptions::default() };
         let auth = AuthOptions { jwt_secret_file: Some(file), claims, ..AuthOptions::default() };
-        let mut router = self.router(&HttpOptions { auth, ..HttpOptions::default() });
+        let routes = self.routes(&HttpOptions { auth, ..HttpOptions::default() });
         Box::new(move |input| {
             let is_signed = input.starts_with(b"{");
             let credential = if is_signed { sign(input).into_bytes() } else { input.to_vec() };
@@ -103,17 +101,17 @@ impl Server {
             let mut request = Request::new(Body::empty());
             *request.uri_mut() = "/v1/profiles/ann/settings".parse().expect("a path");
             request.headers_mut().insert(header::AUTHORIZATION, credential);
-            let status = self.send(&mut router, request);
+            let status = self.send(&routes, request);
             let rejected = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN];
             assert!(rejected.contains(&status) || is_signed && status == StatusCode::OK, "{status}");
         })
     }
 
     /// Reads the response to its end.
-    fn send(&self, router: &mut Router, request: Request<Body>) -> StatusCode {
+    fn send(&self, routes: &Routes, request: Request<Body>) -> StatusCode {
         self.runtime.block_on(async {
-            let called = timeout(RESPONSE_TIMEOUT, router.call(request)).await;
-            let response: Response<Body> = called.expect("a response in time").expect("it cannot fail");
+            let called = timeout(RESPONSE_TIMEOUT, routes.respond(request, ([127, 0, 0, 1], 0).into())).await;
+            let response: Response<Body> = called.expect("a response in time");
             let status = response.status();
             let headers = response.headers().clone();
             if has_type(&headers, "text/event-stream") {

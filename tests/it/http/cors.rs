@@ -48,27 +48,46 @@ async fn allowed_origin_passes_preflight_and_reads_exposed_headers() {
         assert!(lowercase(headers, "access-control-allow-headers").contains(name), "{name}");
     }
     assert!(headers.contains_key(header::ACCESS_CONTROL_MAX_AGE));
+    assert_eq!(headers["vary"], "origin");
 
     let heartbeat = anonymous_heartbeat("metropolis", 61_000, "playing");
     let response = post_heartbeat(&node, ALLOWED_ORIGIN, "application/json", &heartbeat).await;
     assert_eq!(response.status(), StatusCode::NO_CONTENT);
     assert_eq!(response.headers()["access-control-allow-origin"], ALLOWED_ORIGIN);
-    let exposed = response.headers()["access-control-expose-headers"].to_str().expect("it is ASCII");
-    for name in [
-        "playmark-cursor",
-        "playmark-dot",
-        "playmark-durability",
-        "playmark-heartbeat-interval-ms",
-        "playmark-stale",
-        "etag",
-        "retry-after",
-    ] {
-        assert!(exposed.split(',').any(|value| value.trim().eq_ignore_ascii_case(name)), "{name}: {exposed}");
+    let exposed = lowercase(response.headers(), "access-control-expose-headers");
+    assert_eq!(exposed, "playmark-durability,playmark-dot,playmark-heartbeat-interval-ms,x-request-id");
+    // A cache must not give a page the response that it has stored for another origin, or for none.
+    for origin in [ALLOWED_ORIGIN, "http://localhost:3000"] {
+        let response = request(&node, origin, Method::GET, "/v1/profiles/ada/resume-points/metropolis").await;
+        assert_eq!(response.headers()["vary"], "origin");
+        let exposed = response.headers().get("access-control-expose-headers");
+        assert_eq!(exposed.is_some_and(|names| names == "etag,x-request-id"), origin == ALLOWED_ORIGIN);
     }
     // Pages must be able to read error responses.
     let response = request(&node, ALLOWED_ORIGIN, Method::GET, "/v1/erasures/metropolis").await;
     assert_eq!(response.headers()["access-control-allow-origin"], ALLOWED_ORIGIN);
     expect_problem(response, 422, "invalid", "no erasure").await;
+}
+
+#[tokio::test]
+async fn response_to_a_heartbeat_has_only_headers_that_its_client_needs() {
+    let (_home, node) = Node::start_with_config(CONFIGURATION).await;
+    let opened: Value = node.open_session("metropolis").await;
+    let list = Value::Array(vec![session_heartbeat(&opened, 1, 61_000, "playing")]);
+    let response = post_heartbeat(&node, ALLOWED_ORIGIN, "text/plain", &list).await;
+    let mut names: Vec<_> = response.headers().keys().map(header::HeaderName::as_str).collect();
+    names.sort_unstable();
+    let expected = [
+        "access-control-allow-origin",
+        "access-control-expose-headers",
+        "content-length",
+        "content-type",
+        "date",
+        "playmark-durability",
+        "playmark-heartbeat-interval-ms",
+        "x-request-id",
+    ];
+    assert_eq!(names, expected);
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! Keep-alives on idle event streams, with a short interval.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use axum::{body::Body, extract::Request, http::StatusCode, response::Response};
 use http_body_util::BodyExt;
@@ -8,11 +8,10 @@ use playmark::{
     node,
     playback::{Policy, TokenKeys},
     routes,
-    server::{App, AppState, Listener, RequestGuard},
+    server::{App, AppState, Listener, RequestGuard, Respond},
 };
 use tempfile::TempDir;
 use tokio::time::Instant;
-use tower_service::Service;
 
 use crate::{harness::start_in_process, wait::with_timeout};
 
@@ -29,8 +28,7 @@ fn start(home: &TempDir) -> (node::Node, App) {
 
 async fn open_stream(app: App) -> Response {
     let request = Request::get("/v1/profiles/ada/events").body(Body::empty()).expect("a request");
-    let response: Result<Response, Infallible> = routes::router(app, Listener::Players).call(request).await;
-    response.expect("it cannot fail")
+    routes::Routes::new(app, Listener::Players).respond(request, ([127, 0, 0, 1], 0).into()).await
 }
 
 async fn next_chunk(stream: &mut Body) -> String {
@@ -61,4 +59,18 @@ async fn idle_stream_sends_keep_alive_comments_with_its_cursor() {
     }
     drop(stream);
     node.shut_down().await.expect("the device is sound");
+}
+
+/// HTTP/2 would send the body, and clients would report a protocol error instead of the status.
+#[tokio::test]
+async fn rejected_head_request_gets_no_body() {
+    let home = TempDir::new().expect("a directory can be made");
+    let (_node, app) = start(&home);
+    let routes = routes::Routes::new(app, Listener::Players);
+    for path in ["/nothing", "/metrics"] {
+        let request = Request::head(path).body(Body::empty()).expect("a request");
+        let response = routes.respond(request, ([127, 0, 0, 1], 0).into()).await;
+        assert_eq!(response.status(), 404, "{path}");
+        assert!(response.into_body().frame().await.is_none(), "{path}");
+    }
 }

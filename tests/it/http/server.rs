@@ -46,12 +46,12 @@ impl InProcessNode {
         app.streams.max = streams;
         app.connections = connections.clone();
         // It has all routes, so that one address is enough.
-        let router = routes::router(app.into(), Listener::Operators);
+        let routes = routes::Routes::new(app.into(), Listener::Operators);
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("it listens");
         let workers = server::Workers::start().expect("threads can be had");
         let (stop, stopped) = oneshot::channel();
-        let server = tokio::spawn(server::serve(listener, router, None, connections, workers, async {
+        let server = tokio::spawn(server::serve(listener, routes, None, connections, workers, async {
             let _ = stopped.await;
         }));
         Self { _home: home, node, handle, address, stop, server }
