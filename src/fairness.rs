@@ -4,14 +4,17 @@
 //! and yields in between. That alone is not enough: with 24 exports, a heartbeat would wait for 24
 //! slices. So a thread runs only one slice before it checks for new requests again.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use tokio::{spawn, sync::Semaphore, task::yield_now};
+use tokio::{spawn, sync::Semaphore, task::yield_now, time::Instant};
 
-/// Maximum number of titles that a request reads in one slice: about 0.1 ms of work.
+/// Time for which a request may work before others may.
+const SLICE_DURATION: Duration = Duration::from_micros(100);
+
+/// Maximum number of titles that a request reads from the disk at once: about 0.1 ms of work.
 pub const SLICE_TITLES: usize = 8;
 
-/// Number of body bytes to parse in one slice: about 0.1 ms of work for the longest body.
+/// Size of a body from which its request is long, and waits for a slice before it begins.
 pub(crate) const SLICE_BYTES: usize = 4 * 1024;
 
 thread_local! {
@@ -38,10 +41,25 @@ pub(crate) async fn run_as_slice<T>(work: impl Future<Output = T>) -> T {
     work.await
 }
 
-/// Waits for a new slice before every few titles. `done` is the number of titles done so far.
-pub(crate) async fn next_slice_for_title(done: usize) {
-    if done.is_multiple_of(SLICE_TITLES) {
-        next_slice().await;
+/// The slice of a request that works through a list.
+///
+/// It ends by time, because an item takes a microsecond if its title is in memory, and a hundred if not.
+pub(crate) struct Slice {
+    began_at: Instant,
+}
+
+impl Slice {
+    /// Begins without waiting, so that a short request never waits.
+    pub(crate) fn begin() -> Self {
+        Self { began_at: Instant::now() }
+    }
+
+    /// Waits for the next slice if this one is over. Call it before each item.
+    pub(crate) async fn renew_if_over(&mut self) {
+        if self.began_at.elapsed() >= SLICE_DURATION {
+            next_slice().await;
+            *self = Self::begin();
+        }
     }
 }
 
@@ -73,6 +91,18 @@ mod tests {
         spawn(async {}).await.expect("it ends");
         let waited_for = slices.load(Relaxed) - before;
         assert!(waited_for <= 2, "it waited for {waited_for} slices");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn request_waits_only_when_its_slice_is_over() {
+        use futures_util::FutureExt;
+
+        let mut slice = Slice::begin();
+        assert!(slice.renew_if_over().now_or_never().is_some());
+        tokio::time::advance(SLICE_DURATION).await;
+        assert!(slice.renew_if_over().now_or_never().is_none());
+        slice.renew_if_over().await;
+        assert!(slice.renew_if_over().now_or_never().is_some(), "it has a new one");
     }
 
     #[tokio::test]

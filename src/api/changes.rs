@@ -16,7 +16,7 @@ use crate::{
         title_event::{ChangedData, TitleSnapshot, parse_cursor},
     },
     crdt::{Key, Span, TitleId, VersionVector},
-    fairness::next_slice_for_title,
+    fairness::Slice,
     node::{CursorStatus, ReadError, TAIL_ENTRIES_MAX},
     server::{App, Problem, middleware::STALE},
 };
@@ -117,12 +117,13 @@ impl ChangePage {
         let mut spans = up_to.missing_in(&self.read_up_to);
         // A cursor names only the latest origins, so the others must be complete.
         spans.sort_unstable_by_key(|span| span.up_to);
+        let mut slice = Slice::begin();
         for mut span in spans {
             loop {
                 let entries = app.node.changes(span, TAIL_ENTRIES_MAX)?;
                 let is_last = entries.len() < TAIL_ENTRIES_MAX;
-                for (number, (version, key)) in entries.into_iter().enumerate() {
-                    next_slice_for_title(number).await;
+                for (version, key) in entries {
+                    slice.renew_if_over().await;
                     if self.is_full() {
                         return Ok(());
                     }

@@ -1,23 +1,23 @@
 //! `POST /v1/heartbeats`: accepts one heartbeat, or many.
 
 use axum::{
-    Json,
     extract::{Request, State},
-    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, request::Parts},
+    http::{HeaderName, HeaderValue, StatusCode},
     response::{IntoResponse, Response},
 };
 
 use crate::{
     api::{
-        ingest::{self, HeartbeatResults, Heartbeats},
-        params::{DurabilityQuery, write_headers},
+        ingest::{self, Form, HeartbeatResults, Heartbeats, ItemResult},
+        params::{DurabilityQuery, add_write_headers, parse_durability},
         requests::HeartbeatLines,
     },
-    crdt::Dot,
-    node::DurabilityLevel,
     playback::{RawHeartbeat, json::Ignored},
     server::{App, Problem, auth::RequestAuth, body},
 };
+
+/// The path of the endpoint.
+pub(crate) const PATH: &str = "/v1/heartbeats";
 
 const HEARTBEAT_INTERVAL: HeaderName = HeaderName::from_static("playmark-heartbeat-interval-ms");
 
@@ -47,33 +47,40 @@ const IGNORED: HeaderName = HeaderName::from_static("playmark-ignored");
 pub(crate) async fn send_heartbeats(
     State(app): State<App>,
     auth: RequestAuth,
-    durability: DurabilityLevel,
     request: Request,
 ) -> Result<Response, Problem> {
-    let (Parts { headers, .. }, body) = request.into_parts();
-    let bytes = body::read_bytes(&app, body).await?;
+    let durability = parse_durability(request.uri())?;
+    let media_type = body::parse_media_type(request.headers());
+    let bytes = body::read_bytes(&app, request.into_body()).await?;
     // Before the parsing, so that an overloaded node rejects a request cheaply.
     let reservation = app.node.reserve(ingest::estimate_count(&bytes))?;
-    match ingest::parse_heartbeats(&headers, &bytes).await? {
-        Heartbeats::One(heartbeat) => {
-            // One heartbeat is checked at once, and its write reserves its own places. A batch needs longer.
-            drop(reservation);
-            let ignored = name_ignored(&heartbeat.ignored);
-            let accepted = ingest::accept_one(&app, &auth, *heartbeat, durability).await?;
-            let headers = response_headers(&app, accepted.dot, accepted.achieved, ignored);
-            Ok(match accepted.result {
-                Some(result) => (headers, Json(HeartbeatResults { results: vec![result] })).into_response(),
-                None => (StatusCode::NO_CONTENT, headers).into_response(),
-            })
-        }
-        Heartbeats::Many(heartbeats) => {
-            let ignored = name_ignored(heartbeats.iter().flatten().flat_map(|item| &item.ignored));
-            let (results, achieved) =
-                ingest::accept_many(&app, &auth, heartbeats, durability, Some(reservation)).await?;
-            Ok((response_headers(&app, None, achieved, ignored), Json(HeartbeatResults { results }))
-                .into_response())
-        }
+    let Heartbeats { items, form } = ingest::parse_heartbeats(media_type, &bytes).await?;
+    let ignored = name_ignored(items.iter().flatten().flat_map(|item| &item.ignored));
+    let has_token = items.iter().flatten().any(|item| item.token.is_some());
+    let (results, achieved) = ingest::accept(&app, &auth, items, durability, Some(reservation)).await?;
+
+    let mut dot = None;
+    let mut has_body = true;
+    if form == Form::Object
+        && let [result] = results.as_slice()
+    {
+        let result = result.as_ref().map_err(Problem::clone)?;
+        dot = result.dot;
+        // Players without a token are simple ones that read only the status, so they get the short response.
+        // But the developer of any player must see a mistake.
+        has_body = (has_token && result.must_react()) || ignored.is_some();
     }
+    let mut response = if has_body {
+        let results = results.into_iter().map(|result| result.unwrap_or_else(ItemResult::from)).collect();
+        body::json_response(&HeartbeatResults { results })
+    } else {
+        StatusCode::NO_CONTENT.into_response()
+    };
+    let headers = response.headers_mut();
+    add_write_headers(headers, dot, achieved);
+    headers.insert(HEARTBEAT_INTERVAL, app.heartbeat_interval_ms().into());
+    headers.extend(ignored.map(|names| (IGNORED, names)));
+    Ok(response)
 }
 
 /// Names the members that were ignored because their values have no meaning.
@@ -85,16 +92,4 @@ fn name_ignored<'a>(members: impl IntoIterator<Item = &'a Ignored>) -> Option<He
     names.sort_unstable();
     names.dedup();
     Some(HeaderValue::from_str(&names.join(", ")).expect("names of members are ASCII"))
-}
-
-fn response_headers(
-    app: &App,
-    dot: Option<Dot>,
-    achieved: DurabilityLevel,
-    ignored: Option<HeaderValue>,
-) -> HeaderMap {
-    let mut headers = write_headers(dot, achieved);
-    headers.insert(HEARTBEAT_INTERVAL, app.heartbeat_interval_ms().into());
-    headers.extend(ignored.map(|names| (IGNORED, names)));
-    headers
 }

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 use crate::{
     api::{generation::find_open_generation, requests::ImportLines, title_quota::TitleQuota},
     crdt::{WallTime, WriteResult},
-    fairness::next_slice_for_title,
+    fairness::Slice,
     node::{DurabilityLevel, WriteOutcome},
     playback::{CLOCK_TOLERANCE_MS, ImportRow, Settings, Write},
     server::{
@@ -72,8 +72,9 @@ pub(crate) async fn import_rows(
     let mut quota = TitleQuota::default();
     let mut result = ImportResult::default();
     let mut rows = Vec::new();
-    for (index, (line, json)) in lines.into_iter().enumerate() {
-        next_slice_for_title(index).await;
+    let mut slice = Slice::begin();
+    for (line, json) in lines {
+        slice.renew_if_over().await;
         match ImportRow::from_json(json) {
             Ok(row) => rows.push((line, row)),
             Err(error) => result.reject(line, &error.into()),
@@ -83,8 +84,8 @@ pub(crate) async fn import_rows(
     rows.sort_by_key(|(_, row)| Reverse(row.time));
     let mut admitted = Vec::new();
     let mut writes = Vec::new();
-    for (index, (line, mut row)) in rows.into_iter().enumerate() {
-        next_slice_for_title(index).await;
+    for (line, mut row) in rows {
+        slice.renew_if_over().await;
         match admit(&app, &auth, now, &mut quota, &mut row).await {
             Ok(registers) => {
                 admitted.push((line, registers.len()));

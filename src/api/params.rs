@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use axum::{
     extract::{FromRequestParts, Path, Query},
-    http::{HeaderMap, HeaderName, HeaderValue, request::Parts},
+    http::{HeaderMap, HeaderName, HeaderValue, Uri, request::Parts},
 };
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -75,13 +75,17 @@ impl FromRequestParts<App> for DurabilityLevel {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _: &App) -> Result<Self, Problem> {
-        let Query(DurabilityQuery { durability }) = Query::try_from_uri(&parts.uri)?;
-        match durability.as_deref() {
-            None | Some("process") => Ok(Self::Process),
-            Some("synced") => Ok(Self::Synced),
-            Some("replicated") => Ok(Self::Replicated),
-            Some(_) => Err(Problem::invalid("durability", "must be process, synced or replicated")),
-        }
+        parse_durability(&parts.uri)
+    }
+}
+
+pub(super) fn parse_durability(uri: &Uri) -> Result<DurabilityLevel, Problem> {
+    let Query(DurabilityQuery { durability }) = Query::try_from_uri(uri)?;
+    match durability.as_deref() {
+        None | Some("process") => Ok(DurabilityLevel::Process),
+        Some("synced") => Ok(DurabilityLevel::Synced),
+        Some("replicated") => Ok(DurabilityLevel::Replicated),
+        Some(_) => Err(Problem::invalid("durability", "must be process, synced or replicated")),
     }
 }
 
@@ -115,11 +119,16 @@ pub(super) fn parse_limit(text: &str, max: usize) -> Result<usize, Problem> {
 /// The response headers with the current write and its durability.
 pub(super) fn write_headers(dot: Option<Dot>, achieved: DurabilityLevel) -> HeaderMap {
     let mut headers = HeaderMap::new();
+    add_write_headers(&mut headers, dot, achieved);
+    headers
+}
+
+/// Adds them to those of a response.
+pub(super) fn add_write_headers(headers: &mut HeaderMap, dot: Option<Dot>, achieved: DurabilityLevel) {
     headers.insert(DURABILITY, HeaderValue::from_static(achieved.as_str()));
     if let Some(dot) = dot {
         headers.insert(DOT, HeaderValue::try_from(dot.to_string()).expect("digits and a colon"));
     }
-    headers
 }
 
 /// Parses the key of a series.

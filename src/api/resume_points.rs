@@ -19,7 +19,7 @@ use crate::{
         views::{ExplanationView, ResumeView},
     },
     crdt::{ProfileId, TitleId},
-    fairness::next_slice_for_title,
+    fairness::Slice,
     node::identity,
     playback::{
         Claims, Device, Rights, SessionId, TitleState,
@@ -125,12 +125,13 @@ pub(crate) async fn batch_get_resume_points(
     let mut response = BatchGetResponse { resume_points: Vec::new(), missing: Vec::new(), stale: is_behind };
     let mut seen = BTreeSet::new();
     let mut meter = app.budget.start_read();
-    for (number, Content(content)) in request.contents.into_iter().enumerate() {
+    let mut slice = Slice::begin();
+    for Content(content) in request.contents {
         if !seen.insert(content.clone()) {
             continue;
         }
         meter.wait_if_large().await;
-        next_slice_for_title(number).await;
+        slice.renew_if_over().await;
         let title = TitleId { profile: profile.clone(), content };
         let state = app.node.title_with_profile(&title, &scope)?;
         meter.add(&state);

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use playmark_core::driver::WriteRequest;
+use quick_cache::DefaultHashBuilder;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::{
@@ -69,7 +70,7 @@ impl Handle {
         let mut rest = ordered.into_iter().peekable();
         let mut committed = Vec::new();
         let written = loop {
-            let mut batch: Vec<Write> = Vec::new();
+            let mut batch = Vec::with_capacity(COMMIT_WRITES_MAX);
             while let Some(write) = rest.next_if(|write| fits(&batch, write)) {
                 batch.push(write);
             }
@@ -131,13 +132,14 @@ fn fits(batch: &[Write], write: &Write) -> bool {
 
 /// The indices of all writes, grouped by title, in the order in which the titles first occur.
 fn group_by_title(writes: &[Write]) -> Vec<usize> {
-    let mut first = HashMap::new();
+    let mut first = HashMap::with_capacity_and_hasher(writes.len(), DefaultHashBuilder::default());
+    let mut groups = Vec::with_capacity(writes.len());
     for (index, write) in writes.iter().enumerate() {
-        first.entry(&write.key.title).or_insert(index);
+        groups.push(*first.entry(&write.key.title).or_insert(index));
     }
     let mut order: Vec<_> = (0..writes.len()).collect();
     // Stable, so that the order within a title stays.
-    order.sort_by_key(|&index| first[&writes[index].key.title]);
+    order.sort_by_key(|&index| groups[index]);
     order
 }
 

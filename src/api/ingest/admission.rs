@@ -6,7 +6,9 @@ use crate::{
     api::{generation::find_open_generation, title_quota::TitleQuota},
     crdt::{TitleId, WallTime},
     node::ReadError,
-    playback::{self, Accepted, Claims, Heartbeat, RejectReason, Sender, TitleState, accept, json::Ignored},
+    playback::{
+        self, Accepted, Claims, Heartbeat, RejectReason, Sender, TitleState, TokenKeys, Write, accept,
+    },
     server::{
         App, Problem,
         auth::{RequestAuth, Scope},
@@ -14,19 +16,23 @@ use crate::{
 };
 
 /// A valid heartbeat.
-pub(super) struct Admitted {
+pub(super) struct Admitted<'a> {
+    pub(super) heartbeat: &'a Heartbeat,
+    /// Without its writes, which have joined those of the request.
     pub(super) accepted: Accepted,
+    /// The place of its position among the writes of the request. `None` if it has nothing to write.
+    pub(super) last_write: Option<usize>,
     /// The claims of its token, if it has one.
     pub(super) claims: Option<Arc<Claims>>,
-    /// The player's clock at the time of sending.
-    pub(super) sent_elapsed_ms: u64,
     /// The tombstone and the settings of its profile.
     pub(super) profile: playback::ProfileState,
-    /// Its members without a meaning, which the result explains.
-    pub(super) ignored: Vec<Ignored>,
 }
 
-impl Admitted {
+impl Admitted<'_> {
+    pub(super) fn is_same_session(&self, other: &Self) -> bool {
+        self.accepted.session == other.accepted.session && self.accepted.title == other.accepted.title
+    }
+
     /// Reads the current state of its title.
     pub(super) fn title(&self, app: &App) -> Result<TitleState, ReadError> {
         app.node.title_with_profile(&self.accepted.title, &self.profile)
@@ -41,15 +47,34 @@ pub(super) struct Admission<'a> {
     /// Titles with heartbeats that the node dates itself, as earlier ones of this request leave them.
     changed: HashMap<TitleId, TitleState>,
     quota: TitleQuota,
+    keys: Arc<TokenKeys>,
+    /// The previous heartbeat's token with its claims. The SDK sends up to ten heartbeats with the same one.
+    verified: Option<(&'a str, Arc<Claims>)>,
+    /// What the valid heartbeats write, in their order.
+    writes: Vec<Write>,
 }
 
 impl<'a> Admission<'a> {
-    pub(super) fn new(app: &'a App, auth: &'a RequestAuth, now: WallTime) -> Self {
-        Self { app, auth, now, changed: HashMap::new(), quota: TitleQuota::default() }
+    pub(super) fn new(app: &'a App, auth: &'a RequestAuth, now: WallTime, heartbeats: usize) -> Self {
+        let writes = Vec::with_capacity(heartbeats);
+        Self {
+            app,
+            auth,
+            now,
+            changed: HashMap::new(),
+            quota: TitleQuota::default(),
+            keys: app.tokens.keys(),
+            verified: None,
+            writes,
+        }
     }
 
-    pub(super) async fn admit(&mut self, heartbeat: &Heartbeat) -> Result<Admitted, Problem> {
-        let claims = heartbeat.token.as_deref().map(|token| self.app.tokens.verify(token)).transpose()?;
+    pub(super) fn into_writes(self) -> Vec<Write> {
+        self.writes
+    }
+
+    pub(super) async fn admit(&mut self, heartbeat: &'a Heartbeat) -> Result<Admitted<'a>, Problem> {
+        let claims = heartbeat.token.as_deref().map(|token| self.verify(token)).transpose()?;
         // A token is its own credential, and names the generation of the profile.
         let (title, session) = if let Some(claims) = &claims {
             (claims.title.clone(), claims.session)
@@ -68,7 +93,8 @@ impl<'a> Admission<'a> {
         };
         let accepted = accept(heartbeat, sender, &state, self.now, &self.app.policy);
         let sent_elapsed_ms = heartbeat.sent_elapsed_ms.unwrap_or_default();
-        let accepted = accepted.map_err(|error| self.reject(error, claims.as_deref(), sent_elapsed_ms))?;
+        let mut accepted =
+            accepted.map_err(|error| self.reject(error, claims.as_deref(), sent_elapsed_ms))?;
         // All writes of a heartbeat have the same time, so the last one decides for all.
         if let Some(position) = accepted.writes.last() {
             if state.profile.deletions.covers(&state.registers, position) {
@@ -83,7 +109,21 @@ impl<'a> Admission<'a> {
             changed.apply(&accepted.writes);
             self.changed.insert(title, changed);
         }
-        Ok(Admitted { accepted, claims, sent_elapsed_ms, profile, ignored: heartbeat.ignored.clone() })
+        let has_writes = !accepted.writes.is_empty();
+        self.writes.extend(std::mem::take(&mut accepted.writes));
+        let last_write = has_writes.then(|| self.writes.len() - 1);
+        Ok(Admitted { heartbeat, accepted, last_write, claims, profile })
+    }
+
+    fn verify(&mut self, token: &'a str) -> Result<Arc<Claims>, Problem> {
+        if let Some((previous, claims)) = &self.verified
+            && *previous == token
+        {
+            return Ok(Arc::clone(claims));
+        }
+        let claims = Arc::new(self.keys.verify(token)?);
+        self.verified = Some((token, Arc::clone(&claims)));
+        Ok(claims)
     }
 
     /// Creates the error. If the player's clock is ahead, it includes a fresh token.

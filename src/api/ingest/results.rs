@@ -1,20 +1,21 @@
 //! The results of heartbeats, as players see them.
 
-use std::{
-    collections::{BTreeMap, HashMap, HashSet},
-    slice::Iter,
-};
+use std::collections::BTreeMap;
 
 use serde::Serialize;
 use serde_json::{Map, Value};
 use serde_with::{As, DisplayFromStr};
 
 use crate::{
-    api::{ingest::admission::Admitted, schemas, views::ResumeView},
+    api::{
+        ingest::{admission::Admitted, isolate_error},
+        schemas,
+        views::ResumeView,
+    },
     crdt::{Dot, WallTime, WriteResult},
-    fairness::next_slice_for_title,
+    fairness::Slice,
     node::{WriteOutcome, WriteResponse},
-    playback::{self, Claims},
+    playback,
     server::{App, Problem, openapi::responses::ProblemDocument},
 };
 
@@ -40,15 +41,16 @@ pub(in crate::api) struct ItemResult {
     /// The write that is current now.
     #[serde(with = "As::<Option<DisplayFromStr>>")]
     #[schema(value_type = Option<schemas::Dot>)]
-    pub(super) dot: Option<Dot>,
+    pub(in crate::api) dot: Option<Dot>,
     /// A renewed token, if the player should switch to one.
     token: Option<String>,
     anchor_ms: Option<u64>,
     /// The resume point, if another session won or the token changes.
-    resume: Option<ResumeView>,
+    #[schema(value_type = Option<ResumeView>)]
+    resume: Option<Box<ResumeView>>,
     /// The members that were ignored because their values have no meaning, each with what to send instead.
     #[schema(value_type = Option<BTreeMap<String, String>>)]
-    pub(super) ignored: Option<BTreeMap<&'static str, String>>,
+    ignored: Option<BTreeMap<&'static str, String>>,
     /// Why the item was refused.
     #[schema(value_type = Option<ProblemDocument>)]
     problem: Option<Map<String, Value>>,
@@ -77,80 +79,55 @@ impl ItemResult {
     }
 
     /// Whether the player must react: another session won, or the token changes.
-    pub(super) fn must_react(&self) -> bool {
+    pub(in crate::api) fn must_react(&self) -> bool {
         self.result == ItemStatus::Superseded || self.token.is_some()
     }
 }
 
-/// Creates the result of each heartbeat of a batch.
+/// Creates the result of each heartbeat of a request.
+///
+/// # Errors
+/// The store cannot be read.
 pub(super) async fn build_results(
     app: &App,
-    admitted: Vec<Result<Admitted, Problem>>,
+    admitted: &[Result<Admitted<'_>, Problem>],
     written: &WriteResponse,
     now: WallTime,
-) -> Result<Vec<ItemResult>, Problem> {
-    let mut outcomes = written.outcomes.iter();
+) -> Result<Vec<Result<ItemResult, Problem>>, Problem> {
     let mut results = Vec::with_capacity(admitted.len());
-    let last_of_sessions = find_last_of_sessions(&admitted);
-    for (index, item) in admitted.into_iter().enumerate() {
-        next_slice_for_title(index).await;
-        let admitted = match item {
-            Ok(admitted) => admitted,
-            Err(problem) => {
-                results.push(problem.into());
-                continue;
-            }
-        };
-        let claims = if last_of_sessions.contains(&index) { admitted.claims.as_deref() } else { None };
-        results.push(match next_outcome(&mut outcomes, &admitted) {
-            Ok(outcome) => build_result(app, &admitted, outcome, claims, now)?,
-            Err(problem) => problem.into(),
+    let mut slice = Slice::begin();
+    let mut rest = admitted;
+    while let [item, later @ ..] = rest {
+        slice.renew_if_over().await;
+        results.push(match item {
+            Ok(item) => isolate_error(build_result(app, item, later, written, now))?,
+            Err(problem) => Err(problem.clone()),
         });
+        rest = later;
     }
     Ok(results)
 }
 
-/// Returns the index of the last heartbeat of each session. Only its result can have a renewed token and
-/// the resume point.
-fn find_last_of_sessions(admitted: &[Result<Admitted, Problem>]) -> HashSet<usize> {
-    let mut last = HashMap::new();
-    for (index, item) in admitted.iter().enumerate() {
-        if let Ok(Admitted { accepted, .. }) = item {
-            last.insert((&accepted.title, accepted.session), index);
-        }
-    }
-    last.into_values().collect()
-}
-
-/// Returns the outcome of a heartbeat's last write, which is its position. `None` if it had nothing to
-/// write. `outcomes` are those of the request, without those of earlier heartbeats.
+/// Creates the result of a heartbeat from the state of its title after the write. `later` are the heartbeats that
+/// follow it in the request.
 ///
 /// # Errors
-/// The position has already expired.
-pub(super) fn next_outcome(
-    outcomes: &mut Iter<'_, WriteOutcome>,
-    admitted: &Admitted,
-) -> Result<Option<WriteOutcome>, Problem> {
-    let Some(last) = admitted.accepted.writes.len().checked_sub(1) else { return Ok(None) };
-    let outcome = outcomes.nth(last).copied();
-    match outcome.and_then(|outcome| outcome.rejected_before()) {
-        Some(horizon) => Err(Problem::too_old(horizon)),
-        None => Ok(outcome),
-    }
-}
-
-/// Creates the result of a heartbeat from the state of its title after the write. Without `claims`, it
-/// has neither a renewed token nor the resume point.
-pub(super) fn build_result(
+/// The position has already expired, or the store cannot be read.
+fn build_result(
     app: &App,
-    admitted: &Admitted,
-    outcome: Option<WriteOutcome>,
-    claims: Option<&Claims>,
+    admitted: &Admitted<'_>,
+    later: &[Result<Admitted<'_>, Problem>],
+    written: &WriteResponse,
     now: WallTime,
 ) -> Result<ItemResult, Problem> {
-    let accepted = &admitted.accepted;
+    let Admitted { heartbeat, accepted, .. } = admitted;
+    let outcome = admitted.last_write.map(|place| written.outcomes[place]);
+    if let Some(horizon) = outcome.and_then(|outcome| outcome.rejected_before()) {
+        return Err(Problem::too_old(horizon));
+    }
     let title = admitted.title(app)?;
-    let reply = playback::reply(accepted, claims, admitted.sent_elapsed_ms, &title, now);
+    let sent_elapsed_ms = heartbeat.sent_elapsed_ms.unwrap_or_default();
+    let reply = playback::reply(accepted, admitted.claims.as_deref(), sent_elapsed_ms, &title, now);
     let status = match outcome {
         _ if reply.is_superseded => ItemStatus::Superseded,
         Some(WriteOutcome { result: WriteResult::Stored, .. }) => ItemStatus::Stored,
@@ -166,14 +143,19 @@ pub(super) fn build_result(
         }
     }
     let mut result = ItemResult::new(status, dot);
+    for member in &heartbeat.ignored {
+        result.ignored.get_or_insert_default().insert(member.name, member.reason.clone());
+    }
+    // Only the last result of a session has the renewed token and the resume point.
+    let has_news = reply.renewed.is_some() || reply.resume_point.is_some();
+    if !has_news || later.iter().flatten().any(|other| other.is_same_session(admitted)) {
+        return Ok(result);
+    }
     if let Some(claims) = reply.renewed {
         tracing::debug!(session = %claims.session, "session token renewed");
         result.token = Some(app.sign(&claims));
         result.anchor_ms = Some(claims.anchor.as_ms());
     }
-    result.resume = reply.resume_point.map(|point| ResumeView::new(app, &accepted.title, &point));
-    for member in &admitted.ignored {
-        result.ignored.get_or_insert_default().insert(member.name, member.reason.clone());
-    }
+    result.resume = reply.resume_point.map(|point| ResumeView::new(app, &accepted.title, &point).into());
     Ok(result)
 }

@@ -11,7 +11,7 @@ use crate::{
         views::ResumeView,
     },
     crdt::{ProfileId, Version, VersionVector},
-    fairness::{next_slice, next_slice_for_title},
+    fairness::{Slice, next_slice},
     node::{ChangeCursor, CursorStatus, ReadError},
     server::{App, Problem},
 };
@@ -115,9 +115,10 @@ async fn find_changes(
     let mut changed = Vec::new();
     let mut bytes = 0;
     let mut meter = app.budget.start_read();
-    for (number, title) in titles.iter().enumerate() {
+    let mut slice = Slice::begin();
+    for title in &titles {
         meter.wait_if_large().await;
-        next_slice_for_title(number).await;
+        slice.renew_if_over().await;
         let title = TitleSnapshot::read(app, title)?;
         meter.add(&title.title);
         let new = title.title.registers.iter().filter(|(_, register)| !received.covers(register.dot));

@@ -8,6 +8,7 @@ use crate::{
         sync::DURABILITY_MIN,
     },
     crdt::{ProfileId, WriteResult},
+    fairness::Slice,
     node::DurabilityLevel,
     playback::{
         CommandKind, Heartbeat, InvalidRequest, OfflineCommand, RawHeartbeat, RejectReason, Watched,
@@ -92,9 +93,9 @@ impl Uploader<'_> {
         heartbeats: Vec<Result<Heartbeat, Problem>>,
     ) -> Result<Vec<ItemResult>, Problem> {
         let (results, achieved) =
-            ingest::accept_many(self.app, self.auth, heartbeats, self.durability, None).await?;
+            ingest::accept(self.app, self.auth, heartbeats, self.durability, None).await?;
         self.record(achieved);
-        Ok(results)
+        Ok(results.into_iter().map(|result| result.unwrap_or_else(ItemResult::from)).collect())
     }
 
     /// Executes the commands in order. An invalid command does not affect the others.
@@ -103,7 +104,9 @@ impl Uploader<'_> {
         commands: Vec<Result<SyncCommand, Problem>>,
     ) -> Result<Vec<ItemResult>, Problem> {
         let mut results = Vec::with_capacity(commands.len());
+        let mut slice = Slice::begin();
         for (index, command) in (0..).zip(commands) {
+            slice.renew_if_over().await;
             let result = match command {
                 Ok(SyncCommand::Register(command)) => self.execute(index, &command).await,
                 Ok(SyncCommand::Position(heartbeat)) => self.set_position(*heartbeat).await,
@@ -117,7 +120,7 @@ impl Uploader<'_> {
     /// Executes a command. `index` is its place in the request.
     async fn execute(&mut self, index: u32, command: &OfflineCommand) -> Result<ItemResult, Problem> {
         let now = self.app.node.now().wall;
-        let claims = self.app.tokens.verify(&command.token)?;
+        let claims = self.app.tokens.keys().verify(&command.token)?;
         if claims.title.profile.name() != self.profile.name() {
             return Err(RejectReason::TokenMismatch { field: "profile" }.into());
         }

@@ -36,7 +36,7 @@ use crate::{
         requests::{self, SYNC_COMMANDS_MAX, SYNC_SESSIONS_MAX},
     },
     crdt::{ProfileId, TitleId, WallTime},
-    fairness::next_slice_for_title,
+    fairness::Slice,
     node::{DurabilityLevel, ReadError},
     playback::{
         Claims, HEARTBEATS_MAX, Heartbeat, InvalidRequest, OfflineSession, Rights, json, members::Profile,
@@ -150,8 +150,9 @@ async fn derive_tokens(
     now: WallTime,
 ) -> Result<Vec<DerivedToken>, ReadError> {
     let mut results = Vec::with_capacity(sessions.len());
+    let mut slice = Slice::begin();
     for session in sessions {
-        next_slice_for_title(results.len()).await;
+        slice.renew_if_over().await;
         results.push(match session {
             Ok(session) => derive_token(app, profile, session, now)?,
             Err(problem) => DerivedToken { problem: Some(problem.document()), ..DerivedToken::default() },

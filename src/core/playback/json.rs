@@ -36,7 +36,10 @@ pub fn parse<T: Request>(json: &[u8]) -> Result<(T, Vec<Ignored>), InvalidReques
     if !json.trim_ascii_start().starts_with(b"{") {
         return Err(InvalidRequest { field: None, reason: "it must be a JSON object".into() });
     }
-    if let Ok(request) = serde_json::from_slice(json) {
+    // One check of the whole text is faster than one of each name and value.
+    if let Ok(text) = str::from_utf8(json)
+        && let Ok(request) = serde_json::from_str(text)
+    {
         return Ok((request, Vec::new()));
     }
     // Finds the invalid member. Only invalid requests pay for that.

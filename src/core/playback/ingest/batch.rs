@@ -13,15 +13,20 @@ use crate::playback::Heartbeat;
 /// * `seq` defaults to the index in the request, so heartbeats that arrive together keep their
 ///   order, even for different titles.
 pub fn fill_defaults<'a>(heartbeats: impl IntoIterator<Item = &'a mut Heartbeat>) {
-    let heartbeats: Vec<_> = heartbeats.into_iter().collect();
+    let mut heartbeats: Vec<_> = heartbeats.into_iter().collect();
+    for (index, heartbeat) in (0..).zip(&mut heartbeats) {
+        heartbeat.seq.get_or_insert(index);
+    }
+    // The SDK sends it, and to compare tokens takes long.
+    if heartbeats.iter().all(|heartbeat| heartbeat.sent_elapsed_ms.is_some()) {
+        return;
+    }
     let mut latest = BTreeMap::new();
     for heartbeat in &heartbeats {
-        let latest_ms = latest.entry(&heartbeat.token).or_default();
+        let latest_ms = latest.entry(heartbeat.token.clone()).or_default();
         *latest_ms = heartbeat.elapsed_ms.max(heartbeat.sent_elapsed_ms).max(*latest_ms);
     }
-    let sent_ms: Vec<_> = heartbeats.iter().map(|heartbeat| latest[&heartbeat.token]).collect();
-    for (index, (heartbeat, sent_ms)) in (0..).zip(heartbeats.into_iter().zip(sent_ms)) {
-        heartbeat.sent_elapsed_ms = heartbeat.sent_elapsed_ms.or(sent_ms);
-        heartbeat.seq.get_or_insert(index);
+    for heartbeat in heartbeats {
+        heartbeat.sent_elapsed_ms = heartbeat.sent_elapsed_ms.or(latest[&heartbeat.token]);
     }
 }

@@ -9,8 +9,9 @@
 //! expires, so a token that a node signed with a wrong clock stays valid. Admission checks which
 //! sample times a token covers.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
+use arc_swap::ArcSwapOption;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use hkdf::Hkdf;
 use hmac::{Hmac, Mac};
@@ -41,7 +42,22 @@ pub const SECRET_BYTES_MIN: usize = 32;
 /// so that a secret can be replaced while its tokens are in use.
 #[derive(Clone)]
 pub struct TokenKeys {
-    roots: Vec<Hkdf<Sha256>>,
+    secrets: Vec<Secret>,
+}
+
+/// A secret, and the keys that it has derived last.
+#[derive(Clone)]
+struct Secret {
+    root: Hkdf<Sha256>,
+    /// For an even and an odd day, because sessions last beyond midnight. To derive a key takes as long as to
+    /// verify a token.
+    days: Arc<[ArcSwapOption<DayKey>; 2]>,
+}
+
+struct DayKey {
+    epoch: u32,
+    /// It has read the key and [`PREFIX`].
+    mac: Hmac<Sha256>,
 }
 
 impl TokenKeys {
@@ -50,7 +66,7 @@ impl TokenKeys {
     /// # Errors
     /// See [`TokenKeys::add`].
     pub fn new(secret: &[u8]) -> Result<Self, SecretTooShort> {
-        let mut keys = Self { roots: Vec::new() };
+        let mut keys = Self { secrets: Vec::new() };
         keys.add(secret)?;
         Ok(keys)
     }
@@ -63,7 +79,7 @@ impl TokenKeys {
         if secret.len() < SECRET_BYTES_MIN {
             return Err(SecretTooShort { bytes: secret.len() });
         }
-        self.roots.push(Hkdf::new(Some(b"playmark tokens"), secret));
+        self.secrets.push(Secret { root: Hkdf::new(Some(b"playmark tokens"), secret), days: Arc::default() });
         Ok(())
     }
 
@@ -73,7 +89,7 @@ impl TokenKeys {
     /// Never: the length is valid.
     pub fn fingerprint(&self) -> String {
         let mut bytes = [0; 4];
-        self.roots[0].expand(b"fingerprint", &mut bytes).expect("one block is within HKDF's 255");
+        self.secrets[0].root.expand(b"fingerprint", &mut bytes).expect("one block is within HKDF's 255");
         format!("{:08x}", u32::from_be_bytes(bytes))
     }
 
@@ -82,7 +98,7 @@ impl TokenKeys {
         let epoch = u32::try_from(now.as_ms() / DAY_MS).unwrap_or(u32::MAX);
         let mut bytes = epoch.to_be_bytes().to_vec();
         bytes.extend(encode_named(FORMAT, &WireClaims::from(claims)));
-        let mac = mac(&self.roots[0], epoch, &bytes).finalize().into_bytes();
+        let mac = self.secrets[0].mac(epoch, &bytes).finalize().into_bytes();
         bytes.extend_from_slice(&mac);
         let mut text = PREFIX.to_owned();
         URL_SAFE_NO_PAD.encode_string(&bytes, &mut text);
@@ -104,7 +120,7 @@ impl TokenKeys {
         let (signed, signature) = bytes.split_last_chunk::<MAC_BYTES>().ok_or(TokenError::Malformed)?;
         let (epoch, body) = signed.split_first_chunk::<EPOCH_BYTES>().ok_or(TokenError::Malformed)?;
         let epoch = u32::from_be_bytes(*epoch);
-        if !self.roots.iter().any(|root| mac(root, epoch, signed).verify_slice(signature).is_ok()) {
+        if !self.secrets.iter().any(|secret| secret.mac(epoch, signed).verify_slice(signature).is_ok()) {
             return Err(TokenError::BadSignature);
         }
         let wire: WireClaims = decode(FORMAT, body).map_err(|_| TokenError::Malformed)?;
@@ -112,13 +128,25 @@ impl TokenKeys {
     }
 }
 
-fn mac(root: &Hkdf<Sha256>, epoch: u32, signed: &[u8]) -> Hmac<Sha256> {
-    let mut key = [0; MAC_BYTES];
-    root.expand(&epoch.to_be_bytes(), &mut key).expect("one block is within HKDF's 255");
-    let mut mac = Hmac::<Sha256>::new_from_slice(&key).expect("HMAC takes keys of any length");
-    mac.update(PREFIX.as_bytes());
-    mac.update(signed);
-    mac
+impl Secret {
+    fn mac(&self, epoch: u32, signed: &[u8]) -> Hmac<Sha256> {
+        self.day_key(epoch).chain_update(signed)
+    }
+
+    fn day_key(&self, epoch: u32) -> Hmac<Sha256> {
+        let kept = &self.days[usize::from(epoch % 2 == 1)];
+        if let Some(key) = &*kept.load()
+            && key.epoch == epoch
+        {
+            return key.mac.clone();
+        }
+        let mut key = [0; MAC_BYTES];
+        self.root.expand(&epoch.to_be_bytes(), &mut key).expect("one block is within HKDF's 255");
+        let mac =
+            Hmac::<Sha256>::new_from_slice(&key).expect("HMAC takes keys of any length").chain_update(PREFIX);
+        kept.store(Some(Arc::new(DayKey { epoch, mac: mac.clone() })));
+        mac
+    }
 }
 
 impl fmt::Debug for TokenKeys {
