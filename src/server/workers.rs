@@ -42,6 +42,21 @@ impl Workers {
         (0..count).map(Worker::start).collect::<io::Result<_>>().map(Self)
     }
 
+    /// Serves all connections on the current runtime, so that one thread has all the work of a request.
+    ///
+    /// # Panics
+    /// Panics outside of a runtime.
+    pub fn on_current_runtime() -> Self {
+        // It has no thread to stop, or to wait for.
+        let (stop_on_drop, stopped) = oneshot::channel();
+        Self(vec![Worker {
+            runtime: Handle::current(),
+            connection_refs: Arc::default(),
+            stop_on_drop,
+            stopped,
+        }])
+    }
+
     /// Runs `serve` on the worker with the fewest connections. The handle closes the connection.
     pub(super) fn spawn<F: Future<Output = ()> + Send + 'static>(&self, serve: F) -> AbortHandle {
         let least_busy = self.0.iter().min_by_key(|worker| Arc::strong_count(&worker.connection_refs));

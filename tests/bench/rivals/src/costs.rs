@@ -77,7 +77,8 @@ pub(crate) async fn measure(
     pace: Pace,
 ) -> Result<Round> {
     let mut design = Design::start(kind, programs).await?;
-    let mut sessions = load::open_sessions(&design, pace.sessions).await.context("opening sessions")?;
+    let mut sessions =
+        load::open_sessions(&design, &programs.issuer, pace.sessions).await.context("opening sessions")?;
     let mut round = Round::default();
     for &traffic in traffic {
         // Reads cause no background work, so a shorter time is enough.
@@ -86,7 +87,7 @@ pub(crate) async fn measure(
         round.costs.insert(traffic, cost.with_context(|| format!("{traffic:?}"))?);
     }
     round.memory = as_f64(design.frontends[0].process().memory());
-    if design.is_playmark() {
+    if !design.admin_addresses.is_empty() {
         round.disk_per_session = as_f64(design.compact_first_node(programs)?) / as_f64(sessions.len() as u64);
     }
     if kind == Kind::Playmark {

@@ -14,6 +14,7 @@ use tokio::time::sleep;
 use crate::{
     client::{Tokens, wait_until_ready},
     frontends::{FRONTEND, WORKER},
+    logins::{Issuer, Login},
     servers::{SENTINEL_GROUP, Server, create_dir, free_port, run},
     workload::PAGE_ORIGIN,
 };
@@ -27,6 +28,7 @@ const FIRST_NODE: &str = "eu-1";
 /// A way to store positions.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, clap::ValueEnum)]
 pub(crate) enum Kind {
+    Bare,
     NoStore,
     Playmark,
     Redis,
@@ -41,12 +43,16 @@ pub(crate) enum Kind {
     RedisSynced,
     PostgresSynced,
     RedisSentinels,
+    PlaymarkKey,
+    PlaymarkRs256,
+    PlaymarkEs256,
 }
 
 impl Kind {
     /// The name in tables.
     pub(crate) fn name(self) -> &'static str {
         match self {
+            Self::Bare => "`recv` and `send` alone",
             Self::NoStore => "HTTP server without a store",
             Self::Playmark => "Playmark, one node",
             Self::Redis => "Redis",
@@ -61,6 +67,19 @@ impl Kind {
             Self::RedisSynced => "Redis, `appendfsync always`",
             Self::PostgresSynced => "PostgreSQL, `synchronous_commit = on`",
             Self::RedisSentinels => "Redis with two replicas and three sentinels",
+            Self::PlaymarkKey => "Playmark, one static key",
+            Self::PlaymarkRs256 => "Playmark, an RS256 login for each viewer",
+            Self::PlaymarkEs256 => "Playmark, an ES256 login for each viewer",
+        }
+    }
+
+    /// The credential that requests need, if any.
+    pub(crate) fn login(self) -> Option<Login> {
+        match self {
+            Self::PlaymarkKey => Some(Login::Key),
+            Self::PlaymarkRs256 => Some(Login::Rs256),
+            Self::PlaymarkEs256 => Some(Login::Es256),
+            _ => None,
         }
     }
 }
@@ -79,6 +98,7 @@ pub(crate) enum Durability {
 /// A running design. Its HTTP servers end before its stores.
 pub(crate) struct Design {
     pub(crate) durability: Durability,
+    pub(crate) login: Option<Login>,
     /// Playmark's nodes, or the HTTP servers in front of the stores. With replicas, a second one reads
     /// from the last replica.
     pub(crate) frontends: Vec<Server>,
@@ -89,22 +109,24 @@ pub(crate) struct Design {
     home: TempDir,
 }
 
-/// This program, which also runs the HTTP servers, and Playmark.
+/// This program, which also runs the HTTP servers, Playmark, and the issuer of logins.
 pub(crate) struct Programs {
     pub(crate) own: PathBuf,
     pub(crate) playmark: PathBuf,
+    pub(crate) issuer: Issuer,
 }
 
 impl Design {
     /// Starts a design with empty stores, and waits until it serves.
     pub(crate) async fn start(kind: Kind, programs: &Programs) -> Result<Self> {
         let durability = match kind {
-            Kind::NoStore => Durability::NotStored,
+            Kind::Bare | Kind::NoStore => Durability::NotStored,
             Kind::PlaymarkSynced | Kind::RedisSynced | Kind::PostgresSynced => Durability::PowerCut,
             _ => Durability::Buffered,
         };
         let mut design = Self {
             durability,
+            login: kind.login(),
             frontends: Vec::new(),
             stores: Vec::new(),
             admin_addresses: Vec::new(),
@@ -118,7 +140,7 @@ impl Design {
     }
 
     pub(crate) fn is_playmark(&self) -> bool {
-        !self.admin_addresses.is_empty()
+        self.login.is_some() || !self.admin_addresses.is_empty()
     }
 
     pub(crate) fn tokens(&self) -> Tokens {
@@ -157,8 +179,13 @@ impl Design {
 
     async fn start_servers(&mut self, kind: Kind, programs: &Programs) -> Result<()> {
         match kind {
+            Kind::Bare => self.add_frontend(programs, "bare", ""),
             Kind::NoStore => self.add_frontend(programs, "nothing", ""),
-            Kind::Playmark | Kind::PlaymarkSynced => self.add_node(programs, FIRST_NODE, &[]),
+            Kind::Playmark
+            | Kind::PlaymarkSynced
+            | Kind::PlaymarkKey
+            | Kind::PlaymarkRs256
+            | Kind::PlaymarkEs256 => self.add_node(programs, FIRST_NODE, &[]),
             Kind::PlaymarkThree => self.start_cluster(programs, 1),
             Kind::PlaymarkSix => self.start_cluster(programs, 2),
             Kind::Redis => self.start_redis(programs, "redis", "everysec", 0),
@@ -283,19 +310,28 @@ impl Design {
         let dir = self.dir(name)?;
         let address = free_address()?;
         let admin_address = free_address()?;
+        let auth = if self.login.is_some() { programs.issuer.write_files(&dir)? } else { String::new() };
         let mut command = Command::new(&programs.playmark);
         command.args(["serve", "--http-listen", &address, "--admin-listen", &admin_address]);
-        command.arg("--config").arg(write_config(&dir)?).arg("--data-dir").arg(dir.join("data")).args(args);
+        command
+            .arg("--config")
+            .arg(write_config(&dir, &auth)?)
+            .arg("--data-dir")
+            .arg(dir.join("data"))
+            .args(args);
         self.frontends.push(Server::start(command, "http listens on", address)?);
-        self.admin_addresses.push(admin_address);
+        // With logins, the figures of a node would need a credential, too.
+        if self.login.is_none() {
+            self.admin_addresses.push(admin_address);
+        }
         Ok(())
     }
 }
 
 /// The defaults, but the page of the players may send requests.
-fn write_config(dir: &Path) -> Result<PathBuf> {
+fn write_config(dir: &Path, auth: &str) -> Result<PathBuf> {
     let file = dir.join("playmark.toml");
-    fs::write(&file, format!("[http]\ncors_origins = [\"{PAGE_ORIGIN}\"]\n"))?;
+    fs::write(&file, format!("[http]\ncors_origins = [\"{PAGE_ORIGIN}\"]\n{auth}"))?;
     Ok(file)
 }
 

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::{
     client::Connection,
     designs::{Design, Durability},
+    logins::Issuer,
     workload::{CONNECTIONS, Session, batch_request, shuffle},
 };
 
@@ -54,8 +55,13 @@ pub(crate) struct Sent {
 }
 
 /// Opens the sessions, and stores a first position of each.
-pub(crate) async fn open_sessions(design: &Design, count: usize) -> Result<Vec<Session>> {
+pub(crate) async fn open_sessions(design: &Design, issuer: &Issuer, count: usize) -> Result<Vec<Session>> {
     let mut sessions: Vec<_> = (0..count).map(Session::new).collect();
+    if let Some(login) = design.login {
+        for session in &mut sessions {
+            session.authorization = issuer.header(login, &session.profile);
+        }
+    }
     let shares = share_out(design, &mut sessions, CONNECTIONS);
     try_join_all(shares.into_iter().map(async |(address, sessions)| {
         let mut connection = Connection::open(address).await?;

@@ -14,6 +14,7 @@ mod designs;
 mod failures;
 mod frontends;
 mod load;
+mod logins;
 mod page;
 mod plot;
 mod process;
@@ -66,7 +67,8 @@ const ALL_TRAFFIC: &[Traffic] =
     &[Traffic::Single, Traffic::Ten, Traffic::Batch, Traffic::Steady, Traffic::Resume];
 
 /// The designs whose costs are measured, with their traffic.
-const COSTS: [(Kind, &[Traffic]); 13] = [
+const COSTS: [(Kind, &[Traffic]); 17] = [
+    (Kind::Bare, &[Traffic::Single]),
     (Kind::NoStore, ALL_TRAFFIC),
     (Kind::Playmark, ALL_TRAFFIC),
     (Kind::Redis, ALL_TRAFFIC),
@@ -80,6 +82,9 @@ const COSTS: [(Kind, &[Traffic]); 13] = [
     (Kind::PlaymarkSynced, &[Traffic::Single]),
     (Kind::RedisSynced, &[Traffic::Single]),
     (Kind::PostgresSynced, &[Traffic::Single]),
+    (Kind::PlaymarkKey, &[Traffic::Resume]),
+    (Kind::PlaymarkRs256, &[Traffic::Resume]),
+    (Kind::PlaymarkEs256, &[Traffic::Resume]),
 ];
 
 /// The designs that fail, with the server that does.
@@ -106,7 +111,11 @@ fn main() -> Result<()> {
 }
 
 fn compare(flags: &Flags) -> Result<()> {
-    let programs = Programs { own: std::env::current_exe()?, playmark: flags.playmark.clone() };
+    let programs = Programs {
+        own: std::env::current_exe()?,
+        playmark: flags.playmark.clone(),
+        issuer: logins::Issuer::new()?,
+    };
     // One thread for all players, so that they take little from the servers.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut figures = Figures::default();

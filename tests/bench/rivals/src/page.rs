@@ -16,28 +16,41 @@ use crate::{
 const TABLES_START: &str = "<!-- tests/bench/rivals/run --write begins -->\n";
 const TABLES_END: &str = "<!-- tests/bench/rivals/run --write ends -->\n";
 
-/// Designs that promise about the same. Each is compared with the Redis among them.
+/// Designs that promise about the same. Each is compared with one of them, which is Redis if it is there.
 struct Group {
     heading: &'static str,
-    redis: Kind,
+    reference: Kind,
     kinds: &'static [Kind],
 }
 
-const GROUPS: [Group; 3] = [
+const GROUPS: [Group; 4] = [
     Group {
         heading: "One server",
-        redis: Kind::Redis,
-        kinds: &[Kind::NoStore, Kind::Playmark, Kind::Redis, Kind::RedisOneCall, Kind::Postgres, Kind::Queue],
+        reference: Kind::Redis,
+        kinds: &[
+            Kind::Bare,
+            Kind::NoStore,
+            Kind::Playmark,
+            Kind::Redis,
+            Kind::RedisOneCall,
+            Kind::Postgres,
+            Kind::Queue,
+        ],
     },
     Group {
         heading: "Three servers",
-        redis: Kind::RedisReplicas,
+        reference: Kind::RedisReplicas,
         kinds: &[Kind::PlaymarkThree, Kind::RedisReplicas, Kind::PostgresStandbys],
     },
     Group {
         heading: "One server that syncs before it answers",
-        redis: Kind::RedisSynced,
+        reference: Kind::RedisSynced,
         kinds: &[Kind::PlaymarkSynced, Kind::RedisSynced, Kind::PostgresSynced],
+    },
+    Group {
+        heading: "One node that checks logins",
+        reference: Kind::PlaymarkKey,
+        kinds: &[Kind::PlaymarkKey, Kind::PlaymarkRs256, Kind::PlaymarkEs256],
     },
 ];
 
@@ -79,7 +92,9 @@ impl Figures {
                     self.median(kind, Traffic::Single, |cost| cost.cpu_s * 1e6).map(|us| (kind.name(), us)),
                 );
             }
-            groups.push((group.heading, bars));
+            if !bars.is_empty() {
+                groups.push((group.heading, bars));
+            }
         }
         Ok(fs::write("docs/evidence/comparison.svg", plot::draw(&groups))?)
     }
@@ -101,23 +116,23 @@ impl Figures {
         let mut rows = Vec::new();
         for &kind in group.kinds.iter().filter(|kind| self.rounds.contains_key(kind)) {
             let mut row = vec![kind.name().to_owned()];
-            row.extend(columns.iter().map(|&(traffic, _)| self.cpu_cell(kind, group.redis, traffic)));
+            row.extend(columns.iter().map(|&(traffic, _)| self.cpu_cell(kind, group.reference, traffic)));
             rows.push(row);
         }
         table(group.heading, &head, &rows)
     }
 
-    /// The median CPU time, and its ratio to that of Redis in the same rounds: median, least and greatest.
-    fn cpu_cell(&self, kind: Kind, redis: Kind, traffic: Traffic) -> String {
+    /// The median CPU time, and its ratio to that of the reference in the same rounds: median, least and greatest.
+    fn cpu_cell(&self, kind: Kind, reference: Kind, traffic: Traffic) -> String {
         let Some(cpu_s) = self.median(kind, traffic, |cost| cost.cpu_s) else { return "–".to_owned() };
-        let pairs = self.costs(kind, traffic).into_iter().zip(self.costs(redis, traffic));
-        let mut ratios: Vec<_> = pairs.map(|(own, redis)| own.cpu_s / redis.cpu_s).collect();
+        let pairs = self.costs(kind, traffic).into_iter().zip(self.costs(reference, traffic));
+        let mut ratios: Vec<_> = pairs.map(|(own, reference)| own.cpu_s / reference.cpu_s).collect();
         ratios.sort_by(f64::total_cmp);
-        if kind == redis || ratios.is_empty() {
+        if kind == reference || ratios.is_empty() {
             return micros(cpu_s);
         }
         let [least, median, greatest] = [0, ratios.len() / 2, ratios.len() - 1].map(|index| ratios[index]);
-        format!("{}: {median:.1} × ({least:.1}–{greatest:.1})", micros(cpu_s))
+        format!("{}: {median:.2} × ({least:.1}–{greatest:.1})", micros(cpu_s))
     }
 
     fn latencies(&self) -> String {

@@ -44,6 +44,8 @@ pub(crate) struct Session {
     pub(crate) content: String,
     /// Empty until the session is open.
     pub(crate) token: String,
+    /// The line of the head with its login, or empty.
+    pub(crate) authorization: String,
     /// When the token was requested.
     opened_at: Instant,
     /// The position of the last heartbeat.
@@ -65,6 +67,7 @@ impl Session {
             profile,
             content: format!("tt{:07}", low % TITLES),
             token: String::new(),
+            authorization: String::new(),
             opened_at: Instant::now(),
             position_ms: 0,
             // Past the first 90 s, so that each position counts.
@@ -78,7 +81,7 @@ impl Session {
         self.opened_at = Instant::now();
         let Self { profile, content, .. } = self;
         let body = format!(r#"{{"profile":"{profile}","content":"{content}","device":"Chrome on Linux"}}"#);
-        post("/v1/sessions", "application/json", &body)
+        post("/v1/sessions", "application/json", &self.authorization, &body)
     }
 
     /// The SDK's request with the last `samples` samples. It takes one each second, and sends them at the
@@ -89,7 +92,7 @@ impl Session {
             self.write_sample(&mut body, age * SAMPLE_INTERVAL_MS, event);
             body.push(if age == 0 { ']' } else { ',' });
         }
-        post("/v1/heartbeats", "text/plain", &body)
+        post("/v1/heartbeats", "text/plain", "", &body)
     }
 
     /// When it took its last sample.
@@ -99,9 +102,9 @@ impl Session {
 
     /// The request for its resume point.
     pub(crate) fn resume_request(&self) -> String {
-        let Self { profile, content, .. } = self;
+        let Self { profile, content, authorization, .. } = self;
         let path = format!("/v1/profiles/{profile}/resume-points/{content}");
-        format!("GET {path} HTTP/1.1\r\n{BROWSER_HEADERS}Origin: {PAGE_ORIGIN}\r\n\r\n")
+        format!("GET {path} HTTP/1.1\r\n{BROWSER_HEADERS}{authorization}Origin: {PAGE_ORIGIN}\r\n\r\n")
     }
 
     /// Appends a sample with the members of `toHeartbeat` in `src/sdk/js/sample.js`.
@@ -134,7 +137,7 @@ pub(crate) fn batch_request(sessions: &mut [Session]) -> (String, usize) {
         body.push('\n');
         count += 1;
     }
-    (post("/v1/heartbeats", "application/x-ndjson", &body), count)
+    (post("/v1/heartbeats", "application/x-ndjson", "", &body), count)
 }
 
 /// Puts sessions into a random order (Fisher and Yates).
@@ -147,10 +150,10 @@ pub(crate) fn shuffle(sessions: &mut [Session], seed: u64) {
     }
 }
 
-fn post(path: &str, content_type: &str, body: &str) -> String {
+fn post(path: &str, content_type: &str, authorization: &str, body: &str) -> String {
     let length = body.len();
     format!(
-        "POST {path} HTTP/1.1\r\n{BROWSER_HEADERS}Origin: {PAGE_ORIGIN}\r\nContent-Type: {content_type}\r\n\
+        "POST {path} HTTP/1.1\r\n{BROWSER_HEADERS}{authorization}Origin: {PAGE_ORIGIN}\r\nContent-Type: {content_type}\r\n\
          Content-Length: {length}\r\n\r\n{body}"
     )
 }

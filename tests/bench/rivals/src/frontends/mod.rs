@@ -7,21 +7,26 @@
 //! They do less than Playmark: they verify no signature, add no CORS headers, count nothing, and keep
 //! one position for a title instead of one for each session.
 
+mod bare;
 mod nothing;
 mod postgres;
 mod queue;
 mod redis;
 
+use std::net::SocketAddr;
+
 use anyhow::{Context, Result, bail};
 use axum::{
     Router,
-    body::Bytes,
-    extract::{Path, State},
+    body::to_bytes,
+    extract::{Path, Request, State},
     http::StatusCode,
-    routing::{get, post},
+    response::{IntoResponse, Response},
+    routing::get,
 };
-use playmark::server::{CONNECTIONS_MAX, Connections, Workers, serve};
+use playmark::server::{BODY_BYTES_MAX, CONNECTIONS_MAX, Connections, Respond, Workers, serve};
 use serde::Deserialize;
+use tower_service::Service;
 
 pub(crate) use self::queue::work;
 use self::{
@@ -65,6 +70,7 @@ pub(crate) fn open(backend: &str, store: &str, listen: &str) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     runtime.block_on(async {
         match backend {
+            "bare" => bare::serve(listen),
             "nothing" => serve_with(nothing::Nothing, listen).await,
             "redis" => serve_with(Redis::new(store, Setup::Pipelined)?, listen).await,
             "redis-one-call" => serve_with(Redis::new(store, Setup::OneCall)?, listen).await,
@@ -82,15 +88,34 @@ async fn serve_with<K: Backend>(backend: K, listen: &str) -> Result<()> {
     println!("http listens on {}", listener.local_addr()?);
     let router = Router::new()
         .route("/readyz", get(async || "ready"))
-        .route("/v1/heartbeats", post(post_heartbeats::<K>))
         .route("/v1/profiles/{profile}/resume-points/{content}", get(get_resume_point::<K>))
-        .with_state(backend);
+        .with_state(backend.clone());
     let connections = Connections::new(CONNECTIONS_MAX, Vec::new());
-    serve(listener, router, None, connections, Workers::start()?, std::future::pending()).await;
+    serve(listener, Routes { backend, router }, None, connections, Workers::start()?, std::future::pending())
+        .await;
     Ok(())
 }
 
-async fn post_heartbeats<K: Backend>(State(backend): State<K>, body: Bytes) -> StatusCode {
+struct Routes<K> {
+    backend: K,
+    router: Router,
+}
+
+impl<K: Backend> Respond for Routes<K> {
+    async fn respond(&self, request: Request, _: SocketAddr) -> Response {
+        // As in Playmark, heartbeats do not pass the router.
+        if request.uri().path() == "/v1/heartbeats" {
+            return post_heartbeats(&self.backend, request).await.into_response();
+        }
+        let Ok(response) = self.router.clone().call(request).await;
+        response
+    }
+}
+
+async fn post_heartbeats(backend: &impl Backend, request: Request) -> StatusCode {
+    let Ok(body) = to_bytes(request.into_body(), BODY_BYTES_MAX).await else {
+        return StatusCode::BAD_REQUEST;
+    };
     let Some(positions) = parse_positions(&body) else { return StatusCode::BAD_REQUEST };
     match backend.put(positions).await {
         Ok(()) => StatusCode::NO_CONTENT,

@@ -14,6 +14,7 @@ use anyhow::Context;
 mod meter;
 mod page;
 mod paths;
+mod request;
 
 use meter::{Cost, Meter};
 use paths::PATHS;

@@ -29,7 +29,12 @@ pub(crate) struct Path {
     pub(crate) run: fn(&mut Meter),
 }
 
-pub(crate) const PATHS: [Path; 7] = [
+pub(crate) const PATHS: [Path; 8] = [
+    Path {
+        name: "request",
+        description: "the SDK's request with one heartbeat, from the socket to the response, with a commit of its own",
+        run: crate::request::sdk_request,
+    },
     Path {
         name: "heartbeat",
         description: "a heartbeat, from its JSON to a committed register",
