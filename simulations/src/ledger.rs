@@ -1,11 +1,8 @@
 //! Records every write that any node has committed.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
-use playmark_core::crdt::{Dot, Key, Origin, Stamp, TitleId, Version, VersionVector};
+use playmark_core::crdt::{Dot, Key, Origin, RegisterValue, Stamp, TitleId, Version, VersionVector};
 
 /// The ledger of a world. Replicas do not see it.
 #[derive(Default, Debug)]
@@ -36,7 +33,7 @@ pub(crate) struct WriteRecord {
     pub(crate) version: Version,
     pub(crate) key: Key,
     pub(crate) stamp: Stamp,
-    pub(crate) value: Arc<[u8]>,
+    pub(crate) value: RegisterValue,
 }
 
 impl Ledger {

@@ -2,10 +2,10 @@
 //!
 //! The replica is compared with it and shares no code with it.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use playmark_core::{
-    crdt::{Dot, Key, Register, Slot, Stamp, TitleId, WallTime},
+    crdt::{Dot, Key, Register, RegisterValue, Slot, Stamp, TitleId, WallTime},
     playback::slot::{COMPLETIONS_MAX, SESSIONS_MAX, SlotKind, TOMBSTONE},
 };
 
@@ -68,7 +68,7 @@ pub(crate) struct Reference {
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct ExpectedRegister {
     stamp: Stamp,
-    value: Arc<[u8]>,
+    value: RegisterValue,
     dot: Dot,
 }
 
@@ -77,7 +77,7 @@ impl Reference {
         Self { is_mixed, ..Self::default() }
     }
 
-    pub(crate) fn add(&mut self, key: &Key, stamp: Stamp, value: &Arc<[u8]>, dot: Dot) {
+    pub(crate) fn add(&mut self, key: &Key, stamp: Stamp, value: &RegisterValue, dot: Dot) {
         let dot = self.comparable_dot(dot);
         let new = ExpectedRegister { stamp, value: value.clone(), dot };
         let slots = self.titles.entry(key.title.clone()).or_default();

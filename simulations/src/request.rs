@@ -1,9 +1,7 @@
 //! Requests of clients, and the responses of nodes.
 
-use std::sync::Arc;
-
 use playmark_core::{
-    crdt::{Key, Stamp, TitleId},
+    crdt::{Key, RegisterValue, Stamp, TitleId},
     driver::DurabilityLevel,
     playback::{Claims, Heartbeat, SessionId},
 };
@@ -27,7 +25,7 @@ pub(crate) struct WriteRequest {
     pub(crate) number: u64,
     pub(crate) key: Key,
     pub(crate) stamp: Stamp,
-    pub(crate) value: Arc<[u8]>,
+    pub(crate) value: RegisterValue,
     /// The failure that the acknowledgement must cover.
     pub(crate) durability: DurabilityLevel,
 }

@@ -18,10 +18,10 @@
 //!
 //! Lines that start with `#` are comments. Origins have names: `b2` is the second incarnation of b.
 
-use std::{collections::BTreeMap, fmt::Write, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt::Write, time::Duration};
 
 use playmark_core::{
-    crdt::{Origin, ReplicaId, Stamp, TitleId, WallTime},
+    crdt::{Origin, RegisterValue, ReplicaId, Stamp, TitleId, WallTime},
     driver::DurabilityLevel,
     playback::{SessionId, slot},
     replica::{GcOptions, Linger, Message, SOLO_TIMEOUT, StartMode, wire},
@@ -230,7 +230,7 @@ impl ScriptRunner {
             number: 0,
             key,
             stamp,
-            value: Arc::from(value),
+            value: RegisterValue::from(value),
             durability: DurabilityLevel::Process,
         };
         self.enqueue(index, Input::Request(Request::Write(write)));

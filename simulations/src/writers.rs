@@ -3,10 +3,8 @@
 //! They write to few keys often, so that registers are overwritten. They also write to many keys
 //! once, so that a greater write does not hide a lost one.
 
-use std::sync::Arc;
-
 use playmark_core::{
-    crdt::{Key, Slot, Stamp, TitleId, VALUE_BYTES_MAX, WallTime},
+    crdt::{Key, RegisterValue, Slot, Stamp, TitleId, VALUE_BYTES_MAX, WallTime},
     driver::DurabilityLevel,
     playback::slot::TOMBSTONE,
 };
@@ -80,7 +78,7 @@ impl Writers {
             writer: key.slot.id,
         };
         let value = if key.slot.kind == TOMBSTONE.kind {
-            Arc::from([].as_slice())
+            RegisterValue::from([].as_slice())
         } else {
             draw_value(rng, load.value_bytes_max)
         };
@@ -122,7 +120,7 @@ impl Writers {
     }
 }
 
-fn draw_value(rng: &mut ChaCha8Rng, bytes_max: usize) -> Arc<[u8]> {
+fn draw_value(rng: &mut ChaCha8Rng, bytes_max: usize) -> RegisterValue {
     let bytes = rng.random_range(1..=bytes_max.min(VALUE_BYTES_MAX));
     let mut value = vec![0; bytes];
     rng.fill(&mut value[..]);

@@ -296,14 +296,15 @@ impl Handle {
         title: &TitleId,
         profile_state: &ProfileState,
     ) -> Result<TitleState, ReadError> {
-        let stored = self.read(|store| store.shared_title(title))?;
+        let stored = self.read(|store| store.shared_title(title))?.unwrap_or_default();
         let registers = if title.is_profile_entry() { stored } else { profile_state.without_erased(stored) };
         Ok(TitleState { registers, profile: profile_state.clone() })
     }
 
     /// Reads the registers that apply to all titles of a profile: tombstones and settings.
     pub fn profile_state(&self, profile: &ProfileId) -> Result<ProfileState, ReadError> {
-        Ok(ProfileState::new(&self.read(|store| store.shared_title(&profile.profile_entry()))?))
+        let registers = self.read(|store| store.shared_title(&profile.profile_entry()))?;
+        Ok(ProfileState::new(registers.as_deref().unwrap_or_default()))
     }
 
     /// Reads registers of a shard from disk, on a blocking thread: those of the titles after `after`, until

@@ -1,9 +1,7 @@
 //! Writing only the greatest write of each key has the same result as writing all of them.
 
-use std::sync::Arc;
-
 use playmark_core::{
-    crdt::{Key, Now, Slot, Stamp, Version, WallTime, WriteResult},
+    crdt::{Key, Now, RegisterValue, Slot, Stamp, Version, WallTime, WriteResult},
     playback::{
         SessionId, Write, coalesce,
         slot::{self, TOMBSTONE},
@@ -30,7 +28,7 @@ fn any_write(slot: impl Strategy<Value = Slot>) -> impl Strategy<Value = Write> 
         // Tombstones have low stamps, because they would delete everything otherwise.
         let ms = if slot == TOMBSTONE { ms / 4 } else { ms };
         let stamp = Stamp { time: WallTime::from_ms(ms), counter, writer: slot.id };
-        Write { key: title().key(slot), stamp, value: Arc::from(value) }
+        Write { key: title().key(slot), stamp, value: RegisterValue::from(value) }
     })
 }
 
@@ -63,12 +61,12 @@ fn run_turn_both_ways(before: &[Write], turn: &[Write]) -> [(Replica<MemoryStore
     })
 }
 
-fn registers_without_dots(replica: &Replica<MemoryStore>) -> Vec<(Slot, Stamp, Arc<[u8]>)> {
+fn registers_without_dots(replica: &Replica<MemoryStore>) -> Vec<(Slot, Stamp, RegisterValue)> {
     let registers = replica.store().title(&title()).expect("memory can be read");
     registers.into_iter().map(|(slot, register)| (slot, register.stamp, register.value)).collect()
 }
 
-fn stored_value(replica: &Replica<MemoryStore>, key: &Key) -> Option<(Stamp, Arc<[u8]>)> {
+fn stored_value(replica: &Replica<MemoryStore>, key: &Key) -> Option<(Stamp, RegisterValue)> {
     let register = replica.store().register(key).expect("memory can be read");
     register.map(|register| (register.stamp, register.value))
 }

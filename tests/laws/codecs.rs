@@ -1,10 +1,9 @@
 //! Encoded values decode to the same value, and no input makes a decoder panic.
 
-use std::sync::Arc;
-
 use playmark_core::{
     crdt::{
-        Dot, Key, Register, TitleId, VALUE_BYTES_MAX, VersionVector, WallTime, decode, encode, encode_named,
+        Dot, Key, Register, RegisterValue, TitleId, VALUE_BYTES_MAX, VersionVector, WallTime, decode, encode,
+        encode_named,
     },
     playback::{
         Claims, Completion, DEVICE_CHARS_MAX, Device, Event, Heartbeat, PlayerState, Policy, Rights,
@@ -28,7 +27,7 @@ proptest! {
     #[test]
     fn register_is_decoded_unchanged(stamp in any_stamp(), value in vec(any::<u8>(), 0..512)) {
         let key = title().key(WATCHED);
-        let register = Register::new(&key, stamp, Dot::default(), Arc::from(value));
+        let register = Register::new(&key, stamp, Dot::default(), RegisterValue::from(value));
         let bytes = encode(1, &(&key, &register));
         prop_assert_eq!(decode::<(Key, Register)>(1, &bytes), Ok((key.clone(), register.clone())));
         prop_assert!(register.has_valid_checksum(&key));

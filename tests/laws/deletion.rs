@@ -1,9 +1,9 @@
 //! Deletions of a series or a span cover late reports at every node.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use playmark_core::{
-    crdt::{Origin, Register, Slot, Stamp, TitleId, WallTime},
+    crdt::{Origin, Register, RegisterValue, Slot, Stamp, TitleId, WallTime},
     playback::{
         CommandContext, Deletion, DeletionScope, Deletions, Sample, Series, SessionId, Settings, TitleState,
         Write, close_generation,
@@ -169,7 +169,7 @@ fn remaining(deletions: &Deletions, registers: &[(Slot, Register)]) -> Vec<Slot>
 
 #[test]
 fn deletion_covers_marks_but_nothing_later() {
-    let marked = register(WATCHED, stamp_ms(90, 7), Arc::default());
+    let marked = register(WATCHED, stamp_ms(90, 7), RegisterValue::default());
     let later = played(2, 101, &at(900_000));
     let deleted = deletions(DeletionScope::Series(series(0)));
     assert_eq!(remaining(&deleted, &[of_series(0), marked.clone(), later.clone()]), [session(id(2))]);

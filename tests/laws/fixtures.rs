@@ -1,9 +1,7 @@
 //! Registers of a title with known times and values, and the options of a replica.
 
-use std::sync::Arc;
-
 use playmark_core::{
-    crdt::{Dot, Origin, Register, ReplicaId, Slot, Stamp, WallTime},
+    crdt::{Dot, Origin, Register, RegisterValue, ReplicaId, Slot, Stamp, WallTime},
     playback::{
         Completion, Event, ProfileState, Sample, SessionId, TitleState, Write, retain,
         slot::{TOMBSTONE, completed, session, start},
@@ -29,13 +27,13 @@ pub(crate) fn stamp_ms(ms: u64, n: u8) -> Stamp {
     stamp(WallTime::from_ms(ms), n)
 }
 
-pub(crate) fn register(slot: Slot, stamp: Stamp, value: Arc<[u8]>) -> (Slot, Register) {
+pub(crate) fn register(slot: Slot, stamp: Stamp, value: RegisterValue) -> (Slot, Register) {
     (slot, Register::new(&title().key(slot), stamp, Dot::default(), value))
 }
 
 /// The register of a write.
 pub(crate) fn written(write: &Write) -> (Slot, Register) {
-    register(write.key.slot, write.stamp, Arc::clone(&write.value))
+    register(write.key.slot, write.stamp, write.value.clone())
 }
 
 /// The register of session `n`.

@@ -2,10 +2,10 @@
 //!
 //! Their domains are small on purpose: laws break if stamps, values, dots or IDs are equal.
 
-use std::sync::Arc;
-
 use playmark_core::{
-    crdt::{Dot, Key, Origin, Register, Slot, Stamp, TitleId, Version, VersionVector, WallTime},
+    crdt::{
+        Dot, Key, Origin, Register, RegisterValue, Slot, Stamp, TitleId, Version, VersionVector, WallTime,
+    },
     playback::{
         Claims, Device, Event, Rights, Sample, Series, SessionId,
         slot::{DISMISSED, TOMBSTONE, WATCHED, completed, session, start},
@@ -43,7 +43,7 @@ fn colliding_dot() -> impl Strategy<Value = Dot> {
 /// A register of this key. Equal stamps, values and dots are common.
 pub(crate) fn colliding_register(key: Key) -> impl Strategy<Value = Register> {
     (colliding_stamp(), colliding_dot(), vec(0..2_u8, 0..2))
-        .prop_map(move |(stamp, dot, value)| Register::new(&key, stamp, dot, Arc::from(value)))
+        .prop_map(move |(stamp, dot, value)| Register::new(&key, stamp, dot, RegisterValue::from(value)))
 }
 
 pub(crate) fn colliding_vector() -> impl Strategy<Value = VersionVector> {
@@ -74,7 +74,7 @@ pub(crate) fn write_of_many_sessions() -> impl Strategy<Value = (Slot, Register)
         // Tombstones have low stamps, because they would delete everything otherwise.
         let ms = if slot.kind == TOMBSTONE.kind { ms / 4 } else { ms };
         let stamp = Stamp { time: WallTime::from_ms(ms), counter, writer: [writer; 16] };
-        (slot, Register::new(&title().key(slot), stamp, dot, Arc::default()))
+        (slot, Register::new(&title().key(slot), stamp, dot, RegisterValue::default()))
     })
 }
 

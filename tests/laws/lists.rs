@@ -1,9 +1,7 @@
 //! The continue-watching row, the history and the ends of a profile.
 
-use std::sync::Arc;
-
 use playmark_core::{
-    crdt::{ContentId, Register, Slot, WallTime},
+    crdt::{ContentId, Register, RegisterValue, Slot, WallTime},
     playback::{
         ContinueWatchingItem, EndItem, Grouping, HistoryItem, Page, PageBuilder, PageCursor, RowEntry,
         RowStatus, Sample, Series, TitleFilter, Watched, continue_watching,
@@ -13,12 +11,12 @@ use playmark_core::{
 
 use crate::fixtures::{at, ended, played, register, stamp_ms, started, title_state};
 
-fn mark(slot: Slot, ms: u64, value: Arc<[u8]>) -> (Slot, Register) {
+fn mark(slot: Slot, ms: u64, value: RegisterValue) -> (Slot, Register) {
     register(slot, stamp_ms(ms, 9), value)
 }
 
 fn dismissed_at(ms: u64) -> (Slot, Register) {
-    mark(DISMISSED, ms, Arc::default())
+    mark(DISMISSED, ms, RegisterValue::default())
 }
 
 fn series(key: &str) -> Option<Series> {
@@ -101,7 +99,8 @@ fn next_episode_is_offered_after_the_end_of_one() {
     check_series(&[finished("e3", 100, "e4"), entry("e4", &[dismissed_at(150)])], &[]);
     check_series(&[finished("e3", 100, "e4"), entry("e4", &[dismissed_at(50)])], &[("e4", 0)]);
     // Marked as watched long after it was played, or without being played.
-    let marks = [mark(WATCHED, 200, Watched::new(true).encode()), mark(NEXT, 200, Arc::from(*b"e4"))];
+    let marks =
+        [mark(WATCHED, 200, Watched::new(true).encode()), mark(NEXT, 200, RegisterValue::from(*b"e4"))];
     let marked = [&[played(1, 50, &at(92_000))], &marks[..]].concat();
     check_series(&[entry("e3", &marked), entry("e4", &[dismissed_at(150)])], &[("e4", 0)]);
     check_series(&[entry("e3", &marks)], &[("e4", 0)]);
@@ -157,7 +156,7 @@ fn history_has_each_title_with_its_latest_activity_or_command() {
     assert_eq!((title.latest.time.as_ms(), title.point.watched), (200, false));
     let marked = mark(WATCHED, 10, Watched::new(true).encode());
     assert!(history_item(std::slice::from_ref(&marked)).expect("it was marked").point.position.is_none());
-    assert_eq!(history_item(&[marked, mark(TOMBSTONE, 20, Arc::default())]), None);
+    assert_eq!(history_item(&[marked, mark(TOMBSTONE, 20, RegisterValue::default())]), None);
 }
 
 #[test]

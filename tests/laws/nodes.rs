@@ -1,9 +1,7 @@
 //! Three nodes in memory, with the real admission, replica and reader.
 
-use std::sync::Arc;
-
 use playmark_core::{
-    crdt::{ContentId, Monotonic, Now, ProfileId, Register, Slot, Stamp, TitleId, WallTime},
+    crdt::{ContentId, Monotonic, Now, ProfileId, Register, RegisterValue, Slot, Stamp, TitleId, WallTime},
     playback::{
         Accepted, Claims, Heartbeat, HeartbeatReply, OfflineCommand, Policy, ProfileState, RejectReason,
         ResumePoint, Sender, TitleState, Write, accept, fill_defaults, reply,
@@ -151,7 +149,7 @@ impl Node {
     }
 
     /// The registers without their dots, which depend on the node that wrote them.
-    pub(crate) fn registers_without_dots(&self) -> Vec<(Slot, Stamp, Arc<[u8]>)> {
+    pub(crate) fn registers_without_dots(&self) -> Vec<(Slot, Stamp, RegisterValue)> {
         self.registers().into_iter().map(|(slot, register)| (slot, register.stamp, register.value)).collect()
     }
 

@@ -1,9 +1,7 @@
 //! The registers that commands write, and those that a title retains.
 
-use std::sync::Arc;
-
 use playmark_core::{
-    crdt::{Origin, Register, Slot, Stamp, WallTime},
+    crdt::{Origin, Register, RegisterValue, Slot, Stamp, WallTime},
     playback::{
         Bookmark, CommandContext, Policy, ProfileState, SessionId, Settings, TitleState, Watched, Write,
         retain,
@@ -38,7 +36,7 @@ fn command_stamp_is_the_wall_time_above_all_stamps_that_the_node_knows() {
         (TitleState::default(), 0),
         (title_state(&[played_at(0, 2)]), 1),
         (title_state(&[played_at(2_000, 2)]), 2_001),
-        (title_state(&[register(TOMBSTONE, tombstone, Arc::default())]), 2_001),
+        (title_state(&[register(TOMBSTONE, tombstone, RegisterValue::default())]), 2_001),
         (TitleState { profile: erased_profile(tombstone), ..TitleState::default() }, 2_001),
     ] {
         let stamp = stamp(NOW.plus_ms(ahead_ms), 9);
@@ -58,7 +56,7 @@ fn profile_tombstone_has_the_wall_time_above_the_previous_one() {
     let settings = register(SETTINGS, stamp(NOW.plus_ms(9_000), 1), Settings::default().encode());
     let alone = title_state(std::slice::from_ref(&settings));
     assert_eq!(command(&alone, |context| context.erase_profile()).stamp.time, NOW);
-    let previous = register(TOMBSTONE, stamp(NOW.plus_ms(2_000), 1), Arc::default());
+    let previous = register(TOMBSTONE, stamp(NOW.plus_ms(2_000), 1), RegisterValue::default());
     command(&title_state(&[previous, settings]), |context| {
         assert_eq!(context.erase_profile().stamp.time, NOW.plus_ms(2_001));
         let again = context.change_settings(&Settings::default());

@@ -1,9 +1,7 @@
 //! Which stored position wins, whether a title is watched, and why.
 
-use std::sync::Arc;
-
 use playmark_core::{
-    crdt::{Register, Slot, Stamp, WallTime},
+    crdt::{Register, RegisterValue, Slot, Stamp, WallTime},
     playback::{
         ProfileState, ResumePoint, Sample, TitleState, Verdict, Watched, explain,
         slot::{NEXT, TOMBSTONE, WATCHED, session},
@@ -38,9 +36,9 @@ fn each_session_is_explained() {
         played(2, 600, &of(7_200_000, 100_000)),
         played(3, 500, &at(200_000)),
         (playmark_core::playback::slot::clip(id(4)), played(4, 700, &of(150_000, 150_000)).1),
-        register(session(id(5)), stamp_ms(950, 5), Arc::from(*b"\x02later")),
+        register(session(id(5)), stamp_ms(950, 5), RegisterValue::from(*b"\x02later")),
         played(6, 100, &at(200_000)),
-        register(TOMBSTONE, stamp_ms(150, 9), Arc::default()),
+        register(TOMBSTONE, stamp_ms(150, 9), RegisterValue::default()),
     ];
     let title = title_state(&registers);
     let expected = [
@@ -74,7 +72,7 @@ fn end_by_the_length_alone_still_resumes_there_for_two_days() {
     assert!(point.completed && point.watched);
     assert_eq!((point.resume_position_ms(until), point.resume_position_ms(until.plus_ms(1))), (960_000, 0));
     // A certain end, a next title, and the last second.
-    let next = register(NEXT, stamp_ms(1, 1), Arc::from(*b"film 2"));
+    let next = register(NEXT, stamp_ms(1, 1), RegisterValue::from(*b"film 2"));
     for registers in [
         vec![position.clone(), ended(1, 100, true, 1_000_000)],
         vec![position, ended(1, 100, false, 1_000_000), next],

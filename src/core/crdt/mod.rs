@@ -19,6 +19,7 @@ mod key;
 mod register;
 mod text;
 mod time;
+mod value;
 mod vector;
 
 pub use clock::{DRIFT_BOUND, HybridClock, Version};
@@ -31,4 +32,5 @@ pub use key::{
 pub use register::{Dot, MergeResult, Register, Stamp, VALUE_BYTES_MAX, WriteResult};
 pub(crate) use text::{INLINE_BYTES_MAX, Text};
 pub use time::{Monotonic, Now, WallTime};
+pub use value::RegisterValue;
 pub use vector::{Span, VersionVector};

@@ -1,6 +1,6 @@
 //! The last-writer-wins register and its merge function.
 
-use std::{fmt, sync::Arc};
+use std::fmt;
 
 use arrayvec::ArrayVec;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
@@ -8,7 +8,8 @@ use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::crdt::{
-    CONTENT_BYTES_MAX, Key, Origin, PROFILE_BYTES_MAX, Version, WallTime, key::GENERATION_BYTES_MAX,
+    CONTENT_BYTES_MAX, Key, Origin, PROFILE_BYTES_MAX, RegisterValue, Version, WallTime,
+    key::GENERATION_BYTES_MAX,
 };
 
 /// Maximum length of a value in bytes. A heartbeat takes about 80, plus at most 256 for the device
@@ -81,7 +82,7 @@ pub struct Register {
     /// The write that stored this value.
     pub dot: Dot,
     /// Opaque value of at most [`VALUE_BYTES_MAX`] bytes.
-    pub value: Arc<[u8]>,
+    pub value: RegisterValue,
     /// Checksum of key, stamp and value.
     pub checksum: u64,
 }
@@ -115,7 +116,7 @@ pub enum WriteResult {
 
 impl Register {
     /// Creates a register for `key` and computes its checksum.
-    pub fn new(key: &Key, stamp: Stamp, dot: Dot, value: Arc<[u8]>) -> Self {
+    pub fn new(key: &Key, stamp: Stamp, dot: Dot, value: RegisterValue) -> Self {
         let checksum = compute_checksum(key, &stamp, &value);
         Self { stamp, dot, value, checksum }
     }

@@ -18,7 +18,7 @@ pub use host::{DriverPhase, Host, PeerEvent};
 pub use request::{DurabilityLevel, WriteOutcome, WriteRequest, WriteResponse};
 pub use waiters::{REPLICATION_TIMEOUT, WAITERS_MAX};
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use crate::{
     crdt::{Monotonic, Now, ReplicaId, VersionVector, WriteResult},
@@ -179,7 +179,7 @@ impl<S: Store, R> Driver<S, R> {
         now: Now,
         host: &mut impl Host<Reply = R>,
     ) -> Result<WriteResult, StoreError> {
-        match self.replica.write(&write.key, write.stamp, Arc::clone(&write.value), now) {
+        match self.replica.write(&write.key, write.stamp, write.value.clone(), now) {
             Ok(result) => {
                 host.staged(write, result, &self.replica);
                 // Other writes change few registers, and those of a heartbeat must stay in one commit.

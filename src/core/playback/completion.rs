@@ -3,9 +3,7 @@
 //! Lengths grow while a programme is recorded or streamed live. So the register stores the length at
 //! which the title ended. A later, longer one takes back an end that was not certain.
 
-use std::sync::Arc;
-
-use crate::crdt::DecodeError;
+use crate::crdt::{DecodeError, RegisterValue};
 
 /// How a session reached the end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,9 +22,9 @@ impl Completion {
     ///
     /// `stopped` may have the date of the `ended` before it. The greater value stays, which is the
     /// certain end.
-    pub fn encode(&self) -> Arc<[u8]> {
+    pub fn encode(&self) -> RegisterValue {
         let certain = if self.is_certain { CERTAIN } else { 0 };
-        Arc::new((certain | self.length_ms).to_be_bytes())
+        (certain | self.length_ms).to_be_bytes().into()
     }
 
     /// Decodes a register's value.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::{
-    crdt::{Dot, ProfileId, Register, Slot, Stamp, TitleId, decode, encode_named},
+    crdt::{Dot, ProfileId, Register, RegisterValue, Slot, Stamp, TitleId, decode, encode_named},
     playback::{
         Sample, Series, SlotKind, Watched, Write,
         slot::{TOMBSTONE, WATCHED, is_position},
@@ -146,7 +146,7 @@ impl Deletions {
                     writes.push(Write {
                         key: title.key(TOMBSTONE),
                         stamp: deletion.stamp,
-                        value: Arc::default(),
+                        value: RegisterValue::default(),
                     });
                 }
             }
@@ -161,7 +161,7 @@ impl Deletions {
         }
         let Write { key, stamp, value } = write;
         let mut after: Vec<_> = registers.iter().filter(|(slot, _)| *slot != key.slot).cloned().collect();
-        after.push((key.slot, Register::new(key, *stamp, Dot::default(), Arc::clone(value))));
+        after.push((key.slot, Register::new(key, *stamp, Dot::default(), value.clone())));
         self.deleted(&after).contains(&key.slot)
     }
 

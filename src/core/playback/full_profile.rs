@@ -3,10 +3,8 @@
 //! One tombstone of the profile erases it. A node writes it only if it knows a full quota of later
 //! titles. So nodes that are cut apart never erase one of the latest titles, whatever each has received.
 
-use std::sync::Arc;
-
 use crate::{
-    crdt::{ProfileId, Stamp},
+    crdt::{ProfileId, RegisterValue, Stamp},
     playback::{Write, slot::TOMBSTONE},
 };
 
@@ -16,5 +14,9 @@ use crate::{
 pub fn erase_oldest(profile: &ProfileId, mut titles: Vec<Stamp>, quota: usize) -> Option<Write> {
     titles.sort_unstable();
     let excess = titles.len().checked_sub(quota + 1)?;
-    Some(Write { key: profile.profile_entry().key(TOMBSTONE), stamp: titles[excess], value: Arc::default() })
+    Some(Write {
+        key: profile.profile_entry().key(TOMBSTONE),
+        stamp: titles[excess],
+        value: RegisterValue::default(),
+    })
 }

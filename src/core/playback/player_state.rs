@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::crdt::{DecodeError, decode, encode};
+use crate::crdt::{DecodeError, RegisterValue, decode, encode};
 
 /// Maximum length of the text in bytes.
 pub const STATE_BYTES_MAX: usize = 1_024;
@@ -23,7 +23,7 @@ pub struct PlayerState {
 
 impl PlayerState {
     /// Encodes the register's value.
-    pub fn encode(&self) -> Arc<[u8]> {
+    pub fn encode(&self) -> RegisterValue {
         encode(FORMAT, self).into()
     }
 

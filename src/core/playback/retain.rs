@@ -6,10 +6,8 @@
 //! total order in which merging only raises registers. Values are not read, so registers that this
 //! build cannot decode are pruned like others.
 
-use std::sync::Arc;
-
 use crate::{
-    crdt::{ProfileId, Slot, Stamp, WallTime},
+    crdt::{ProfileId, RegisterValue, Slot, Stamp, WallTime},
     playback::{
         limits::TIME_MS_MAX,
         slot::{COMPLETIONS_MAX, DELETIONS_MAX, SESSIONS_MAX, SlotKind, TOMBSTONE, Write},
@@ -78,5 +76,9 @@ pub fn latest_tombstone(registers: &[(Slot, Stamp)], profile_tombstone: Option<S
 
 /// Erases a generation with its settings, and everything that arrives for it later.
 pub fn close_generation(generation: &ProfileId) -> Write {
-    Write { key: generation.profile_entry().key(TOMBSTONE), stamp: GENERATION_CLOSED, value: Arc::default() }
+    Write {
+        key: generation.profile_entry().key(TOMBSTONE),
+        stamp: GENERATION_CLOSED,
+        value: RegisterValue::default(),
+    }
 }

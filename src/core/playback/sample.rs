@@ -1,11 +1,11 @@
 //! The value of a session's register: the position that a player reported.
 
-use std::{fmt, sync::Arc};
+use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
 
 use crate::{
-    crdt::{DecodeError, IdError, Text, decode, encode_named},
+    crdt::{DecodeError, IdError, RegisterValue, Text, decode, encode_named},
     playback::{Event, Series},
 };
 
@@ -96,7 +96,7 @@ impl Sample {
     }
 
     /// Encodes the register's value.
-    pub fn encode(&self) -> Arc<[u8]> {
+    pub fn encode(&self) -> RegisterValue {
         encode_named(FORMAT, self).into()
     }
 

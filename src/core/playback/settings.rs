@@ -3,12 +3,10 @@
 //! Settings apply when a node accepts a heartbeat, never in a merge. So replicas converge even if one has
 //! not received the settings yet.
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    crdt::{DecodeError, decode, encode_named},
+    crdt::{DecodeError, RegisterValue, decode, encode_named},
     playback::Policy,
 };
 
@@ -31,7 +29,7 @@ pub struct Settings {
 
 impl Settings {
     /// Encodes the register's value.
-    pub fn encode(&self) -> Arc<[u8]> {
+    pub fn encode(&self) -> RegisterValue {
         encode_named(FORMAT, self).into()
     }
 

@@ -1,12 +1,12 @@
 //! Slots of a title, writes to them, and the sessions that own them.
 
-use std::{fmt, sync::Arc};
+use std::fmt;
 
 use sha2::{Digest, Sha256};
 use strum::{FromRepr, IntoStaticStr};
 use uuid::Uuid;
 
-use crate::crdt::{IdError, Key, Slot, Stamp, TitleId, WallTime};
+use crate::crdt::{IdError, Key, RegisterValue, Slot, Stamp, TitleId, WallTime};
 
 /// Maximum sessions per title. Enough for a household's devices, and to undo a mistake.
 pub const SESSIONS_MAX: usize = 8;
@@ -140,7 +140,7 @@ pub struct Write {
     /// When the viewer acted. The highest stamp wins.
     pub stamp: Stamp,
     /// Encoded value. Its type depends on the slot.
-    pub value: Arc<[u8]>,
+    pub value: RegisterValue,
 }
 
 /// Id of a session: one load of one source on one page or screen.

@@ -1,11 +1,9 @@
 //! The value of the slot `watched`: the viewer's mark, and what was known when she set it.
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    crdt::{DecodeError, decode, encode_named},
+    crdt::{DecodeError, RegisterValue, decode, encode_named},
     playback::Series,
 };
 
@@ -38,7 +36,7 @@ impl Watched {
     }
 
     /// Encodes the register's value.
-    pub fn encode(&self) -> Arc<[u8]> {
+    pub fn encode(&self) -> RegisterValue {
         encode_named(FORMAT, self).into()
     }
 

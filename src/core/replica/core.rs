@@ -1,6 +1,6 @@
 //! The core of a replica: its store, its clock, and the changes staged for the next commit.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use super::{
     options::ReplicaOptions,
@@ -9,8 +9,8 @@ use super::{
 };
 use crate::{
     crdt::{
-        Dot, HybridClock, Key, Now, Origin, Register, Span, Stamp, TitleId, VALUE_BYTES_MAX, Version,
-        VersionVector, WallTime, WriteResult,
+        Dot, HybridClock, Key, Now, Origin, Register, RegisterValue, Span, Stamp, TitleId, VALUE_BYTES_MAX,
+        Version, VersionVector, WallTime, WriteResult,
     },
     store::{Batch, CommitMode, Store, StoreError},
 };
@@ -134,7 +134,7 @@ impl<S: Store + ?Sized> Core<S> {
         &mut self,
         key: &Key,
         stamp: Stamp,
-        value: Arc<[u8]>,
+        value: RegisterValue,
         now: Now,
     ) -> Result<WriteResult, StageError> {
         if !self.is_running() {

@@ -1,6 +1,6 @@
 //! The replica: dispatches to its core and components.
 
-use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt, time::Duration};
 
 use super::{
     anti_entropy::{AntiEntropy, AntiEntropyStats},
@@ -19,8 +19,8 @@ use super::{
 };
 use crate::{
     crdt::{
-        Dot, Key, Monotonic, Now, Origin, Region, ReplicaId, Stamp, Version, VersionVector, WallTime,
-        WriteResult,
+        Dot, Key, Monotonic, Now, Origin, Region, RegisterValue, ReplicaId, Stamp, Version, VersionVector,
+        WallTime, WriteResult,
     },
     store::{CommitMode, Store, StoreError},
 };
@@ -230,7 +230,7 @@ impl<S: Store> Replica<S> {
         &mut self,
         key: &Key,
         stamp: Stamp,
-        value: Arc<[u8]>,
+        value: RegisterValue,
         now: Now,
     ) -> Result<WriteResult, StageError> {
         self.core.write(key, stamp, value, now)

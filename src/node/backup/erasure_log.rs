@@ -30,8 +30,8 @@ use tokio::{
 
 use crate::{
     crdt::{
-        ContentId, Key, Monotonic, Now, ProfileId, Register, Span, Stamp, TitleId, VersionVector, WallTime,
-        decode, encode,
+        ContentId, Key, Monotonic, Now, ProfileId, Register, RegisterValue, Span, Stamp, TitleId,
+        VersionVector, WallTime, decode, encode,
     },
     playback::{Deletion, DeletionScope, Write, slot::TOMBSTONE},
     store::Read,
@@ -152,7 +152,7 @@ impl LogRecord {
             Some(content) => TitleId { profile, content },
             None => profile.profile_entry(),
         };
-        Some(Write { key: title.key(TOMBSTONE), stamp, value: Arc::default() })
+        Some(Write { key: title.key(TOMBSTONE), stamp, value: RegisterValue::default() })
     }
 }
 
@@ -381,7 +381,7 @@ mod tests {
             None => profile.profile_entry(),
         };
         let stamp = Stamp { time: WallTime::from_ms(time), counter: 2, writer: [7; 16] };
-        Write { key: title.key(TOMBSTONE), stamp, value: Arc::default() }
+        Write { key: title.key(TOMBSTONE), stamp, value: RegisterValue::default() }
     }
 
     fn series_deletion(profile: &str) -> Write {
@@ -391,7 +391,7 @@ mod tests {
     }
 
     fn register(write: &Write, dot: Dot) -> Register {
-        Register::new(&write.key, write.stamp, dot, Arc::clone(&write.value))
+        Register::new(&write.key, write.stamp, dot, write.value.clone())
     }
 
     fn read(file: &Path) -> io::Result<Vec<Write>> {

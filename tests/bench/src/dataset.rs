@@ -3,13 +3,12 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    sync::Arc,
     thread::sleep,
     time::{Duration, Instant},
 };
 
 use playmark::{
-    crdt::{Dot, Origin, Register, Stamp, TitleId, Version, WallTime},
+    crdt::{Dot, Origin, Register, RegisterValue, Stamp, TitleId, Version, WallTime},
     playback::{Heartbeat, Policy, Sender, SessionId, TitleState, accept, slot},
     rocks::{RocksOptions, RocksStore},
     store::{Batch, CommitMode, Store},
@@ -62,14 +61,14 @@ pub fn fill(store: &Path, profiles: u64) -> u64 {
     written
 }
 
-fn put(batch: &mut Batch, profile: u64, number: u64, session: u64, written: u64, values: &[Arc<[u8]>]) {
+fn put(batch: &mut Batch, profile: u64, number: u64, session: u64, written: u64, values: &[RegisterValue]) {
     let title = title(profile, number);
     let id = u128::from(xxhash_rust::xxh3::xxh3_64(&written.to_be_bytes())) << 64 | u128::from(written);
     let key = title.key(slot::session(SessionId::from_random(id)));
     let stamp = Stamp { time: WallTime::from_ms(START_MS + written), counter: 9, writer: key.slot.id };
     let version = Version::from_u64(written);
     let dot = Dot { origin: ORIGIN, version };
-    let value = Arc::clone(&values[usize::try_from(session).expect("it is small")]);
+    let value = values[usize::try_from(session).expect("it is small")].clone();
     batch.changes.push((Dot { origin: ORIGIN, version }, Some(key.clone())));
     batch.vector.advance(ORIGIN, version);
     batch.registers.insert(key.clone(), Some(Register::new(&key, stamp, dot, value)));
@@ -81,7 +80,7 @@ fn title(profile: u64, number: u64) -> TitleId {
 }
 
 /// The stored value of a session.
-fn value(session: u64) -> Arc<[u8]> {
+fn value(session: u64) -> RegisterValue {
     let heartbeat = format!(
         r#"{{"profile":"p","content":"c","seq":9,"position_ms":{},"duration_ms":7200000,"event":"stopped",
         "played_ms":60000,"device":"TV","series":"shows/7"}}"#,

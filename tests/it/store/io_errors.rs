@@ -16,7 +16,7 @@ use std::{
 
 use playmark::{
     rocks::{RocksOptions, RocksStore},
-    store::{CommitMode, Read, Store, StoreError},
+    store::{CommitMode, Store, StoreError},
 };
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 

@@ -4,10 +4,8 @@
 //! [`TitleState::next_time`]. So a command beats everything that the viewer had seen, through any node
 //! and with any clock. A repeated command is a new, later command.
 
-use std::sync::Arc;
-
 use crate::{
-    crdt::{ContentId, Origin, Slot, Stamp, TitleId, WallTime},
+    crdt::{ContentId, Origin, RegisterValue, Slot, Stamp, TitleId, WallTime},
     playback::{
         Deletion, DeletionScope, Device, Policy, Sample, Series, SessionId, Settings, TitleState, Watched,
         Write,
@@ -63,12 +61,12 @@ impl CommandContext<'_> {
 
     /// Removes the title from the continue-watching row until it is played again.
     pub fn dismiss(&self) -> Write {
-        self.write(slot::DISMISSED, Arc::default())
+        self.write(slot::DISMISSED, RegisterValue::default())
     }
 
     /// Erases the title permanently. Later sessions start afresh.
     pub fn erase_title(&self) -> Write {
-        self.write(slot::TOMBSTONE, Arc::default())
+        self.write(slot::TOMBSTONE, RegisterValue::default())
     }
 
     /// Changes the settings of a profile, whose own entry is `title`.
@@ -85,7 +83,7 @@ impl CommandContext<'_> {
         let mut stamp = self.stamp();
         let previous = self.state.tombstone().map(|previous| previous.time.plus_ms(1));
         stamp.time = previous.unwrap_or_default().max(self.now);
-        Write { key: self.title.key(slot::TOMBSTONE), stamp, value: Arc::default() }
+        Write { key: self.title.key(slot::TOMBSTONE), stamp, value: RegisterValue::default() }
     }
 
     /// Deletes a part of a profile, whose own entry is `title`.
@@ -150,7 +148,7 @@ impl CommandContext<'_> {
         writes
     }
 
-    fn write(&self, slot: Slot, value: Arc<[u8]>) -> Write {
+    fn write(&self, slot: Slot, value: RegisterValue) -> Write {
         Write { key: self.title.key(slot), stamp: self.stamp(), value }
     }
 

@@ -3,13 +3,11 @@
 //! Every read is a function of a title's registers. So a copy of the registers answers as the original does,
 //! under any rule. Rows with positions could not promise that: the rules would judge them a second time.
 
-use std::sync::Arc;
-
 use serde::Deserialize;
 use utoipa::ToSchema;
 
 use crate::{
-    crdt::{Slot, Stamp, WallTime},
+    crdt::{RegisterValue, Slot, Stamp, WallTime},
     playback::{
         Completion, Imported, InvalidRequest, PlayerState, Sample, SessionId, Settings, SlotKind, Watched,
         members::{Content, Count, Device, Event, Length, Percent, Playhead, Rate, Series, Session, State},
@@ -69,7 +67,7 @@ impl RawRegister {
         })
     }
 
-    fn encode(self, kind: SlotKind) -> Result<Arc<[u8]>, InvalidRequest> {
+    fn encode(self, kind: SlotKind) -> Result<RegisterValue, InvalidRequest> {
         let value = match kind {
             SlotKind::Start | SlotKind::Session | SlotKind::Clip => Sample {
                 position_ms: require(self.position_ms, "position_ms")?.0,
@@ -103,7 +101,7 @@ impl RawRegister {
                 completed_percent: self.completed_percent.map(Into::into),
             }
             .encode(),
-            SlotKind::Dismissed => Arc::default(),
+            SlotKind::Dismissed => RegisterValue::default(),
             // No node can know that it would erase nothing: a region that is cut off may have older reports.
             SlotKind::Tombstone => {
                 let fix = "is a tombstone, and an import never erases: leave it out";

@@ -9,7 +9,7 @@ use serde::Deserialize;
 use utoipa::ToSchema;
 
 use crate::{
-    crdt::{ContentId, Slot, Stamp, TitleId, WallTime},
+    crdt::{ContentId, RegisterValue, Slot, Stamp, TitleId, WallTime},
     playback::{
         COUNTS_FROM_MS, Completion, Event, InvalidRequest, PlayerState, Request, SPAN_MS_MAX, Sample,
         SessionId, Watched, Write,
@@ -54,7 +54,7 @@ pub enum Imported {
         /// The stamp that it had.
         stamp: Stamp,
         /// Its encoded value.
-        value: Arc<[u8]>,
+        value: RegisterValue,
     },
 }
 
@@ -162,7 +162,7 @@ impl ImportRow {
         match &self.imported {
             Imported::Progress(progress) => progress.to_writes(&self.title, self.stamp(), completed_percent),
             Imported::Register { slot, stamp, value } => {
-                vec![Write { key: self.title.key(*slot), stamp: *stamp, value: Arc::clone(value) }]
+                vec![Write { key: self.title.key(*slot), stamp: *stamp, value: value.clone() }]
             }
         }
     }
@@ -242,7 +242,7 @@ impl Progress {
         if self.dismissed {
             // After the position, which would otherwise bring the title back.
             let stamp = Stamp { counter: 1, ..stamp };
-            writes.push(Write { key: title.key(slot::DISMISSED), stamp, value: Arc::default() });
+            writes.push(Write { key: title.key(slot::DISMISSED), stamp, value: RegisterValue::default() });
         }
         // Without a position, the mark names the series. The other details need a position, which is then 0.
         let is_series_in_mark = !self.has_position && self.mark.is_some() && sample.series.is_some();

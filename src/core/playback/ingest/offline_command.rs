@@ -5,10 +5,8 @@
 //! elapsed time and its session. Every node and every retry of the
 //! request write the same registers. The command beats what its viewer had seen, and loses to later activity.
 
-use std::sync::Arc;
-
 use crate::{
-    crdt::{ContentId, Stamp, WallTime},
+    crdt::{ContentId, RegisterValue, Stamp, WallTime},
     playback::{
         Claims, RejectReason, Watched, Write,
         ingest::accept::{check_claims, check_time},
@@ -81,7 +79,7 @@ impl OfflineCommand {
                 }
                 (slot::WATCHED, mark.encode())
             }
-            CommandKind::Dismissed => (slot::DISMISSED, Arc::default()),
+            CommandKind::Dismissed => (slot::DISMISSED, RegisterValue::default()),
         };
         writes.push(Write { key: claims.title.key(slot), stamp, value });
         Ok(writes)

@@ -121,7 +121,7 @@ impl TitleState {
     pub fn apply(&mut self, writes: &[Write]) {
         let mut registers = self.registers.to_vec();
         for write in writes {
-            let new = Register::new(&write.key, write.stamp, Dot::default(), Arc::clone(&write.value));
+            let new = Register::new(&write.key, write.stamp, Dot::default(), write.value.clone());
             match registers.binary_search_by_key(&write.key.slot, |(slot, _)| *slot) {
                 Ok(index) => drop(registers[index].1.merge(&new)),
                 Err(index) => registers.insert(index, (write.key.slot, new)),

@@ -8,6 +8,7 @@
 //! There is a digest for each [shard](crate::crdt::SHARDS) and for each of its 64 *leaves*: 8 MiB
 //! if every shard has registers. So a comparison reads only the leaves that differ.
 
+use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
@@ -24,12 +25,16 @@ pub(super) const SHARDS_PER_GROUP: u16 = 64;
 /// The leaf of its shard that contains a key.
 pub(super) fn leaf_index(key: &Key) -> usize {
     let Key { title, slot } = key;
-    let mut bytes = Vec::with_capacity(128);
-    bytes.extend(title.profile.as_str().as_bytes());
-    bytes.push(0);
-    bytes.extend(title.content.as_str().as_bytes());
-    bytes.extend([0, slot.kind]);
-    bytes.extend(slot.id);
+    let mut bytes = SmallVec::<[u8; 128]>::new();
+    for part in [
+        title.profile.as_str().as_bytes(),
+        &[0],
+        title.content.as_str().as_bytes(),
+        &[0, slot.kind],
+        &slot.id,
+    ] {
+        bytes.extend_from_slice(part);
+    }
     usize::try_from(xxh3_64(&bytes) % u64::from(LEAVES_PER_SHARD)).expect("a remainder is small")
 }
 
