@@ -133,19 +133,39 @@ install_tools() {
   install_packages ${missing[@]+"${missing[@]}"}
 }
 
+# prepare_conda NAME PACKAGE…: installs programs of conda-forge into a folder of the cache, once, and adds them to
+# PATH. A package may have a version: `rclone=1.73`.
+prepare_conda() {
+  local name=$1 home=$PLAYMARK_CACHE/conda/$1
+  shift
+  mkdir -p "$PLAYMARK_CACHE/conda"
+  (
+    # Clones share the cache, and may need the same programs at the same time.
+    flock 9
+    [ "$(cat "$home/stamp" 2>/dev/null)" != "$*" ] || exit 0
+    command -v micromamba >/dev/null || fail "missing: micromamba, to install these packages of conda-forge: $*"
+    say "installing $* into $home …"
+    rm -rf "$home"
+    micromamba create --yes --quiet --prefix "$home" --channel conda-forge "$@" >&2 || exit
+    # Last, so that an interrupted installation never looks complete.
+    printf '%s\n' "$*" >"$home/stamp"
+  ) 9>"$home.lock" || fail "cannot install the programs for $name"
+  export PATH=$home/bin:$PATH
+}
+
 # prepare_rust_tool NAME VERSION: installs a program from crates.io into the cache, and adds it to PATH.
 # conda-forge has it compiled. Without micromamba, compiling it takes minutes, once.
 prepare_rust_tool() {
   local name=$1 version=$2 home=$PLAYMARK_CACHE/$1/$2
+  if command -v micromamba >/dev/null; then
+    prepare_conda "$name" "$name=$version"
+    return
+  fi
   export PATH=$home/bin:$PATH
   # Not a program elsewhere on PATH, which may have another version.
   [ ! -x "$home/bin/$name" ] || return 0
   say "installing $name $version into $home …"
-  if command -v micromamba >/dev/null; then
-    micromamba create --yes --quiet --prefix "$home" --channel conda-forge "$name=$version" >&2
-  else
-    cargo install --locked --root "$home" --version "$version" "$name"
-  fi
+  cargo install --locked --root "$home" --version "$version" "$name"
 }
 
 # Installs cargo-deny, which checks dependencies.
