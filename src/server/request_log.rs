@@ -25,6 +25,9 @@ use crate::{
 /// The header that load balancers use for the id of a request.
 pub(super) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
+/// The header that tracing libraries add to a request.
+const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
+
 /// Maximum length of an id. Others are replaced.
 const ID_BYTES_MAX: usize = 128;
 
@@ -44,7 +47,7 @@ pub(super) struct LoggedRequest {
 }
 
 impl LoggedRequest {
-    /// Uses the id of the request if it has a valid one, or creates one.
+    /// Uses the id of the request if it has a valid one, or else that of its trace, or creates one.
     pub(super) fn new(request: &Request, client: Option<ClientNetwork>) -> Self {
         let method = request.method().clone();
         let uri = request.uri().clone();
@@ -104,9 +107,17 @@ fn request_id(headers: &HeaderMap) -> HeaderValue {
     {
         return id.clone();
     }
+    let id = trace_id(headers).unwrap_or_else(rand::random);
     let mut digits = [0; 32];
-    HEXLOWER.encode_mut(&rand::random::<[u8; 16]>(), &mut digits);
+    HEXLOWER.encode_mut(&id.to_be_bytes(), &mut digits);
     HeaderValue::from_bytes(&digits).expect("digits are valid")
+}
+
+/// The trace of a `traceparent` header (W3C Trace Context): `VERSION-TRACE-PARENT-FLAGS`.
+fn trace_id(headers: &HeaderMap) -> Option<u128> {
+    let digits = headers.get(TRACEPARENT)?.to_str().ok()?.split('-').nth(1)?;
+    // The standard reserves zero for "no trace".
+    u128::from_str_radix(digits, 16).ok().filter(|&id| id != 0 && digits.len() == 32)
 }
 
 #[cfg(test)]

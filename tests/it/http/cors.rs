@@ -44,7 +44,7 @@ async fn allowed_origin_passes_preflight_and_reads_exposed_headers() {
     for method in ["get", "post", "put", "delete"] {
         assert!(lowercase(headers, "access-control-allow-methods").contains(method), "{method}");
     }
-    for name in ["authorization", "content-type", "if-none-match", "last-event-id"] {
+    for name in ["authorization", "content-type", "if-none-match", "last-event-id", "traceparent"] {
         assert!(lowercase(headers, "access-control-allow-headers").contains(name), "{name}");
     }
     assert!(headers.contains_key(header::ACCESS_CONTROL_MAX_AGE));
