@@ -46,6 +46,13 @@ const SECRET_BYTES: usize = 32;
 /// Number of random bytes that distinguish CAs of clusters with the same name.
 const CA_ID_BYTES: usize = 4;
 
+/// An Ed25519 key is this number of random bytes (RFC 8032, 5.1.5).
+const ED25519_KEY_BYTES: usize = 32;
+
+/// The DER before these bytes in a key file (RFC 8410, 7).
+const ED25519_PKCS8_PREFIX: [u8; 16] =
+    [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
+
 const CA_CERTIFICATE: &str = "ca.crt";
 const CA_KEY: &str = "ca.key";
 const SECRET: &str = "cluster.secret";
@@ -85,7 +92,7 @@ pub fn make_ca(cluster: &str, out: &Path, now: WallTime) -> Result<CaFiles, Cert
         CaFiles { certificate: out.join(CA_CERTIFICATE), key: out.join(CA_KEY), secret: out.join(SECRET) };
     check_none_exist(&[&files.certificate, &files.key, &files.secret])?;
 
-    let key = KeyPair::generate_for(&PKCS_ED25519)?;
+    let key = generate_key()?;
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, cluster);
     // Without it, only a bad signature would distinguish CAs with the same cluster name.
@@ -129,7 +136,7 @@ pub fn make_node(
     let key_path = ca.join(CA_KEY);
     let key = KeyPair::from_pem(&read(&key_path)?).map_err(|error| invalid_ca(&key_path, &error))?;
     let issuer = Issuer::from_ca_cert_pem(&ca_pem, key).map_err(|error| invalid_ca(&ca_path, &error))?;
-    let key = KeyPair::generate_for(&PKCS_ED25519)?;
+    let key = generate_key()?;
     let mut params = CertificateParams::new(vec![files.name.to_string()])?;
     params.distinguished_name.push(DnType::CommonName, files.name.to_string());
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
@@ -154,6 +161,12 @@ pub fn make_secret(path: &Path) -> Result<(), CertsError> {
     write_new(path, &(random_hex(SECRET_BYTES) + "\n"), PRIVATE)
 }
 
+/// Creates a key in version 1 of PKCS #8. `ring` would write version 2, which OpenSSL 3.0 cannot read.
+fn generate_key() -> Result<KeyPair, rcgen::Error> {
+    let der = [&ED25519_PKCS8_PREFIX[..], &random_bytes(ED25519_KEY_BYTES)].concat();
+    KeyPair::from_pkcs8_der_and_sign_algo(&der.into(), &PKCS_ED25519)
+}
+
 fn set_validity(params: &mut CertificateParams, now: WallTime, validity: Duration) {
     let now = SystemTime::UNIX_EPOCH + Duration::from_millis(now.as_ms());
     params.not_before = (now - CLOCK_ALLOWANCE).into();
@@ -175,12 +188,16 @@ fn invalid_ca(path: &Path, error: &(impl ToString + ?Sized)) -> CertsError {
     CertsError::InvalidCa(PemError::new(path, error))
 }
 
+fn random_hex(bytes: usize) -> String {
+    HEXLOWER.encode(&random_bytes(bytes))
+}
+
 /// # Panics
 /// If the system has no randomness, because secrets could then be guessed.
-fn random_hex(bytes: usize) -> String {
+fn random_bytes(bytes: usize) -> Vec<u8> {
     let mut random = vec![0_u8; bytes];
     OsRng.try_fill_bytes(&mut random).expect("the system gives random bytes");
-    HEXLOWER.encode(&random)
+    random
 }
 
 fn check_none_exist(paths: &[&Path]) -> Result<(), CertsError> {
