@@ -34,8 +34,10 @@ use playmark::{
 use client::{Address, Credentials, OneNode, encode_path};
 use flags::ServeFlags;
 use haproxy::HaproxyFlags;
+use machines::MachinesFlags;
 use migration::{CompareFlags, ImportFlags};
 use output::{print, print_line, print_note};
+use status::Format;
 use support::SupportFlags;
 
 /// Stores the watch positions of video viewers.
@@ -68,8 +70,14 @@ enum Command {
     Problems,
     /// Print the reference of all configuration keys, as Markdown.
     Reference,
-    /// Show the status of a node.
-    Status(OneNode),
+    /// Show the status of a node. Fails if the node rejects requests.
+    Status {
+        /// Print it as JSON, as `GET /v1/admin/status` returns it.
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        node: OneNode,
+    },
     /// Print the status, metrics and configuration of a node, without secrets.
     SupportBundle(SupportFlags),
     /// Print a configuration of HAProxy for the nodes of a region.
@@ -211,7 +219,7 @@ pub(crate) fn run() -> ExitCode {
         Command::Openapi => print(playmark::routes::openapi_json()).map_err(Failure::Runtime),
         Command::Problems => print(playmark::server::problems()).map_err(Failure::Runtime),
         Command::Reference => print(playmark::config::reference()).map_err(Failure::Runtime),
-        Command::Status(node) => status::run(&node),
+        Command::Status { json, node } => status::run(&node, if json { Format::Json } else { Format::Text }),
         Command::SupportBundle(flags) => support::run(&flags),
         Command::Haproxy(flags) => haproxy::run(&flags),
         Command::Backup(node) => backup::create(&node),

@@ -1,4 +1,4 @@
-//! `playmark status`: prints the status of a node as text.
+//! `playmark status`: prints the status of a node.
 
 use std::fmt::Write;
 
@@ -7,6 +7,8 @@ use playmark::{
     admin::{OriginStatus, PeerStatusView, StatusView},
     node::Readiness,
 };
+use serde::Deserialize;
+use serde_json::Value;
 
 use super::{Failure, client::OneNode, output::print};
 
@@ -16,9 +18,21 @@ const CERTIFICATE_WARNING_MS: u64 = 30 * 86_400_000;
 /// Delay of garbage collection from which it is reported: two steps of the GC horizon.
 const GC_BEHIND_MS: u64 = 2 * 86_400_000;
 
-pub(super) fn run(node: &OneNode) -> Result<(), Failure> {
-    let status: StatusView = node.connect()?.get("/v1/admin/status")?;
-    print(format_status(&status))?;
+/// The form in which the status is printed.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Format {
+    Text,
+    Json,
+}
+
+pub(super) fn run(node: &OneNode, format: Format) -> Result<(), Failure> {
+    // Keeps the members that a newer node has added.
+    let json: Value = node.connect()?.get("/v1/admin/status")?;
+    let status = StatusView::deserialize(&json)?;
+    match format {
+        Format::Text => print(format_status(&status))?,
+        Format::Json => print(format_args!("{json:#}\n"))?,
+    }
     match rejection(&status) {
         Some(reason) => Err(anyhow!(reason).into()),
         None => Ok(()),

@@ -14,23 +14,34 @@ use serde_json::Value;
 use super::{
     Failure,
     client::{Client, OneNode},
-    output::print,
+    output::{print, print_note},
 };
 
 #[derive(Args, Debug)]
 pub(super) struct SupportFlags {
     #[command(flatten)]
     node: OneNode,
-    /// Configuration file to include. It names the files with secrets, which are not included.
-    #[arg(long)]
+    /// Configuration file to include. It names the files with secrets, which are not included. Default:
+    /// /etc/playmark/playmark.toml, if you may read it.
+    #[arg(long, env = "PLAYMARK_CONFIG")]
     config: Option<PathBuf>,
 }
+
+/// The configuration that the systemd unit names.
+const INSTALLED_CONFIG: &str = "/etc/playmark/playmark.toml";
 
 /// Files of Linux that describe the machine.
 const MACHINE_FILES: [&str; 4] = ["/proc/version", "/proc/loadavg", "/proc/meminfo", "/proc/pressure/io"];
 
 pub(super) fn run(flags: &SupportFlags) -> Result<(), Failure> {
-    Ok(print(collect(&flags.node.connect()?, flags.config.as_deref())?)?)
+    let installed = Some(Path::new(INSTALLED_CONFIG)).filter(|file| fs::File::open(file).is_ok());
+    let config = flags.config.as_deref().or(installed);
+    if config.is_none() {
+        print_note(
+            "The bundle has no configuration: run this as root on the node's machine, or add --config.",
+        );
+    }
+    Ok(print(collect(&flags.node.connect()?, config)?)?)
 }
 
 fn collect(node: &Client, config: Option<&Path>) -> anyhow::Result<String> {

@@ -34,6 +34,27 @@ async fn every_response_has_a_request_id() {
 }
 
 #[tokio::test]
+async fn request_of_a_trace_has_its_id() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    for (trace, is_used) in
+        [("0af7651916cd43dd8448eb211c80319c", true), (&"0".repeat(32), false), ("0af765", false)]
+    {
+        let traceparent = format!("00-{trace}-b7ad6b7169203331-01");
+        let response = node.get_with_header("/healthz", "traceparent", &traceparent).await;
+        let id = response.headers()["x-request-id"].to_str().expect("it is text");
+        assert_eq!(id.ends_with(trace), is_used, "{id} for {traceparent}");
+    }
+}
+
+#[tokio::test]
+async fn status_can_be_json() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    let output = node.run_command(&["status", "--json"]).await.expect_success();
+    let status: serde_json::Value = serde_json::from_str(&output).expect("it is only JSON");
+    assert_eq!(status["readiness"], "caught-up");
+}
+
+#[tokio::test]
 async fn support_bundle_has_no_secret() {
     let home = TempDir::new().expect("a directory can be made");
     let key = playmark(["keys", "new", "--name", "operator", "--scope", "admin"]).await;
