@@ -1,33 +1,61 @@
 //! `playmark keys new`: creates an API key and shows it once.
 
-use anyhow::anyhow;
+use std::{fs::OpenOptions, io::Write, os::unix::fs::OpenOptionsExt, path::Path};
+
+use anyhow::{Context, anyhow};
 use playmark::{
     node::identity,
-    server::auth::{NewKey, Profiles},
+    server::auth::{NewKey, Profiles, Scope},
 };
+use toml::Value;
 
 use super::{
     Failure, KeysCommand,
-    output::{print_line, print_note},
+    output::{print, print_line, print_note},
 };
 
+/// A new key, with its entry for `auth.keys_file`.
+pub(super) struct CreatedKey {
+    key: String,
+    pub(super) entry: String,
+}
+
+impl CreatedKey {
+    pub(super) fn new(name: &str, scopes: &[Scope], profiles: &[String]) -> Self {
+        let mut bits = [0; 32];
+        bits[..16].copy_from_slice(&identity::random().to_be_bytes());
+        bits[16..].copy_from_slice(&identity::random().to_be_bytes());
+        let NewKey { key, sha256 } = NewKey::from_random(bits);
+        let scopes: Vec<_> = scopes.iter().map(|scope| scope.as_str()).collect();
+        let entry = format!(
+            "[[key]]\nname = {}\nsha256 = {}\nscopes = {}\nprofiles = {}\n",
+            Value::from(name),
+            Value::from(sha256),
+            Value::from(scopes),
+            Value::from(profiles.to_vec())
+        );
+        Self { key, entry }
+    }
+
+    /// Writes the key to a new file that only its owner can read.
+    pub(super) fn save(&self, path: &Path) -> anyhow::Result<()> {
+        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+        file.and_then(|mut file| writeln!(file, "{}", self.key)).with_context(|| path.display().to_string())
+    }
+}
+
 pub(super) fn run(command: KeysCommand) -> Result<(), Failure> {
-    let KeysCommand::New { name, scope, profile } = command;
+    let KeysCommand::New { name, scope, profile, out } = command;
     if let Err(error) = Profiles::parse(profile.iter().map(String::as_str)) {
         return Err(Failure::Usage(anyhow!("--profile: {error}")));
     }
-    let mut bits = [0; 32];
-    bits[..16].copy_from_slice(&identity::random().to_be_bytes());
-    bits[16..].copy_from_slice(&identity::random().to_be_bytes());
-    let NewKey { key, sha256 } = NewKey::from_random(bits);
-    let scopes: Vec<_> = scope.iter().map(|scope| scope.as_str()).collect();
-    print_note("The key, which is not shown again:");
-    print_line(key)?;
-    print_note("Add these lines to the file `auth.keys_file`. Running nodes reload it:\n");
-    print_line("[[key]]")?;
-    print_line(format_args!("name = {}", toml::Value::from(name)))?;
-    print_line(format_args!("sha256 = {}", toml::Value::from(sha256)))?;
-    print_line(format_args!("scopes = {}", toml::Value::from(scopes)))?;
-    print_line(format_args!("profiles = {}", toml::Value::from(profile)))?;
-    Ok(())
+    let created = CreatedKey::new(&name, &scope, &profile);
+    if let Some(path) = out {
+        created.save(&path).map_err(Failure::Usage)?;
+    } else {
+        print_note("The key, which is not shown again:");
+        print_line(&created.key)?;
+        print_note("Add these lines to the file `auth.keys_file`. Running nodes reload it:\n");
+    }
+    Ok(print(created.entry)?)
 }

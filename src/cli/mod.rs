@@ -139,7 +139,7 @@ enum Command {
 
 #[derive(Subcommand, Debug)]
 enum KeysCommand {
-    /// Create a key and print it, with its entry for the key file. The key is not stored.
+    /// Create a key and print it, with its entry for the key file. Nodes store only its hash.
     New {
         /// Name of the key's owner. Its requests are counted under this name.
         #[arg(long)]
@@ -150,6 +150,9 @@ enum KeysCommand {
         /// Profile that the key may access, or "*" for all. Repeatable.
         #[arg(long)]
         profile: Vec<String>,
+        /// Write the key to this new file, which only you can read, and print only its entry.
+        #[arg(long)]
+        out: Option<PathBuf>,
     },
 }
 
