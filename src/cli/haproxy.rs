@@ -11,10 +11,14 @@ use super::{Failure, output::print};
 pub(super) struct HaproxyFlags {
     /// Address for players. Add TLS here if HAProxy has the certificate.
     #[arg(long, default_value = ":80")]
-    bind: String,
+    pub(super) bind: String,
     /// `http.listen` of a node, HOST:PORT. Repeat it for each node of the region.
     #[arg(long, required = true, value_parser = parse_node)]
-    node: Vec<String>,
+    pub(super) node: Vec<String>,
+    /// `http.listen` of a node of another region, for the time in which no `--node` is ready. Repeatable: the
+    /// first that is ready gets the requests.
+    #[arg(long, value_parser = parse_node)]
+    pub(super) fallback: Vec<String>,
 }
 
 /// Everything but the nodes. Nodes send a byte to event streams at least every 15 s.
@@ -42,38 +46,48 @@ defaults
 frontend playmark
     bind {bind}
     # Nodes with a full disk or a wrong clock still answer reads.
-    use_backend playmark_reads if METH_GET
-    use_backend playmark_reads if { path_end :batchGet }
+    acl read method GET HEAD
+    acl read path_end :batchGet
+    # A node that may lack recent writes gets reads only if no other is left. It marks them as stale.
+    use_backend playmark_stale if read { nbsrv(playmark_reads) eq 0 }
+    use_backend playmark_reads if read
     default_backend playmark
 
 backend playmark
     option httpchk GET /readyz
-{nodes}
+    default-server inter 2s
+{servers}
 backend playmark_reads
-    # A node that may lack recent writes gets reads only if no other is left. It marks them as stale.
     option httpchk GET /readyz/reads?fresh=true
-    option allbackups
-{readers}
-# Only checks, for the backups above.
+    # One failed check is enough, because the node stays available below.
+    default-server inter 1s fall 1
+{servers}
 backend playmark_stale
     option httpchk GET /readyz/reads
-{nodes}";
+    default-server inter 2s
+{servers}";
+
+/// Makes a node that refuses a connection count as down at once. HAProxy uses a backup only then, so the
+/// repeated request would otherwise go to the same node again.
+const FAIL_FAST: &str = " observe layer4 error-limit 1 on-error mark-down";
 
 fn parse_node(text: &str) -> Result<String, &'static str> {
     if is_address(text) { Ok(text.to_owned()) } else { Err("expected HOST:PORT") }
 }
 
-pub(super) fn run(HaproxyFlags { bind, node }: &HaproxyFlags) -> Result<(), Failure> {
-    let mut nodes = String::new();
-    let mut readers = String::new();
+pub(super) fn run(flags: &HaproxyFlags) -> Result<(), Failure> {
+    Ok(print(configuration(flags))?)
+}
+
+/// The text of `haproxy.cfg`.
+pub(super) fn configuration(HaproxyFlags { bind, node, fallback }: &HaproxyFlags) -> String {
+    let options = if fallback.is_empty() { "" } else { FAIL_FAST };
+    let mut servers = String::new();
     for address in node {
-        let _ = writeln!(nodes, "    server {address} {address} check inter 2s");
-        // One failed check is enough, because the node stays available as a backup.
-        let _ = writeln!(readers, "    server {address} {address} check inter 1s fall 1");
-        let _ =
-            writeln!(readers, "    server {address}-stale {address} track playmark_stale/{address} backup");
+        let _ = writeln!(servers, "    server {address} {address} check{options}");
     }
-    Ok(print(
-        CONFIGURATION.replace("{bind}", bind).replace("{nodes}", &nodes).replace("{readers}", &readers),
-    )?)
+    for address in fallback {
+        let _ = writeln!(servers, "    server {address} {address} check backup{options}");
+    }
+    CONFIGURATION.replace("{bind}", bind).replace("{servers}", &servers)
 }

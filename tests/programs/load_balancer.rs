@@ -1,7 +1,9 @@
-//! Operations behind HAProxy. They must cost players neither a request nor a position.
+//! Operations behind HAProxy and nginx. They must cost players neither a request nor a position.
 
 use std::{
+    fmt::Write,
     fs,
+    net::SocketAddr,
     path::{Path, PathBuf},
     process::Stdio,
     sync::{
@@ -137,12 +139,15 @@ async fn play(
     (content, u64::from(seq) * 1_000, errors)
 }
 
+/// An address for a proxy, which cannot report which free port it has chosen.
+fn free_address() -> SocketAddr {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+    listener.local_addr().expect("it is bound")
+}
+
 /// A proxy for these nodes, configured by `playmark haproxy`, and a client for it.
 async fn start_haproxy(home: &Path, nodes: &[&str]) -> (Child, HttpClient) {
-    // HAProxy cannot report which free port it has chosen.
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let address = listener.local_addr().expect("it is bound");
-    drop(listener);
+    let address = free_address();
     let mut args = vec!["haproxy".to_owned(), "--bind".to_owned(), address.to_string()];
     for node in nodes {
         args.extend(["--node".to_owned(), (*node).to_owned()]);
@@ -152,6 +157,31 @@ async fn start_haproxy(home: &Path, nodes: &[&str]) -> (Child, HttpClient) {
     let mut command = Command::new("haproxy");
     command.arg("-db").arg("-f").arg(file).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
     let process = command.spawn().expect("HAProxy is installed");
+    let client = HttpClient::new(address);
+    wait_for(async || client.try_get("/healthz").await.filter(|response| response.status() == 200)).await;
+    (process, client)
+}
+
+/// Starts nginx with the lines of the documentation, and returns a client for it.
+async fn start_nginx(home: &Path, nodes: [&str; 3]) -> (Child, HttpClient) {
+    let page = fs::read_to_string("docs/operations/load-balancers.md").expect("the page exists");
+    let (_, recipe) = page.split_once("```nginx\n").expect("the page configures nginx");
+    let (recipe, _) = recipe.split_once("```").expect("a block ends");
+    let address = free_address();
+    let mut recipe = recipe.replace("listen 80;", &format!("listen {address};"));
+    for (index, node) in nodes.into_iter().enumerate() {
+        recipe = recipe.replace(&format!("10.0.0.{}:7080", index + 1), node);
+    }
+    // One process that needs no root, with its files in the folder of the test.
+    let mut text =
+        "daemon off; master_process off; pid nginx.pid; events {} http { access_log off;".to_owned();
+    for kind in ["client_body", "fastcgi", "proxy", "scgi", "uwsgi"] {
+        let _ = writeln!(text, "{kind}_temp_path {kind};");
+    }
+    fs::write(home.join("nginx.conf"), format!("{text}{recipe}}}")).expect("a file can be written");
+    let mut command = Command::new("nginx");
+    command.arg("-p").arg(home).args(["-c", "nginx.conf", "-e", "nginx.log"]).kill_on_drop(true);
+    let process = command.spawn().expect("nginx is installed");
     let client = HttpClient::new(address);
     wait_for(async || client.try_get("/healthz").await.filter(|response| response.status() == 200)).await;
     (process, client)
@@ -282,6 +312,41 @@ async fn stale_node_gets_reads_only_if_no_other_is_left_and_marks_all_of_them() 
     let mut events = proxy.get("/v1/profiles/ada/events").await;
     let first = with_timeout(events.chunk()).await.expect("it is open").expect("a piece");
     assert!(String::from_utf8_lossy(&first).contains("event: stale"), "{first:?}");
+}
+
+#[tokio::test]
+async fn full_disk_and_killed_node_cost_no_request_behind_nginx() {
+    let authority = Authority::create().await;
+    let eu = Member::start(authority.prepare_node("eu", &[]).await).await;
+    let peers = [("eu", eu.serve.replication_address())];
+    let reserve = authority.certs_dir().join("disk.toml");
+    fs::write(&reserve, "disk_reserve_mb = 64").expect("a file can be written");
+    let us_store = authority.home_dir("us").join("data/store");
+    let small_disk = us_store.to_str().expect("temporary directories have plain names");
+    let mount = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c", MOUNT_256_MB, small_disk];
+    let serve = authority.prepare_node("us", &peers).await.with_flag("--config", reserve).run_under(&mount);
+    let us = Member::start(serve).await;
+    let ap = Member::start(authority.prepare_node("ap", &peers).await).await;
+    let (_nginx, proxy) =
+        start_nginx(&authority.home_dir("eu"), [&eu.address, &us.address, &ap.address]).await;
+    let players = Players::start(&proxy).await;
+    for node in [&eu, &us, &ap] {
+        node.wait_until_used().await;
+    }
+
+    let ballast = PathBuf::from(format!("/proc/{}/root{small_disk}/ballast", us.node.pid()));
+    fs::write(&ballast, vec![0; BALLAST_BYTES]).expect("there is room for it");
+    wait_until(async || us.node.status().await["disk_full"] == true).await;
+    players.wait_for_heartbeats(2).await;
+    ap.node.kill().await;
+    players.wait_for_heartbeats(2).await;
+    for (content, position) in players.stop().await {
+        eu.node.wait_until_position(&content, position).await;
+    }
+
+    // A buffer of nginx would hold the first event back.
+    let mut events = proxy.get("/v1/profiles/ada/events").await;
+    assert!(with_timeout(events.chunk()).await.expect("it is open").is_some());
 }
 
 /// Passes all checks, but ends each other connection after a request has arrived, as a killed node does.
