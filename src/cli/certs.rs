@@ -30,7 +30,7 @@ pub(super) fn run(command: CertsCommand) -> Result<(), Failure> {
     Ok(())
 }
 
-fn to_failure(error: CertsError) -> Failure {
+pub(super) fn to_failure(error: CertsError) -> Failure {
     match error {
         CertsError::Name(_) | CertsError::Exists { .. } | CertsError::InvalidCa { .. } => {
             Failure::usage(error)

@@ -10,6 +10,7 @@ mod files;
 mod flags;
 mod haproxy;
 mod keys;
+mod machines;
 mod migration;
 mod output;
 mod progress;
@@ -58,6 +59,8 @@ enum Command {
         #[arg(long)]
         config: PathBuf,
     },
+    /// Write a complete folder for each machine of a cluster, from a description of its regions.
+    Machines(MachinesFlags),
     /// Create the certificates of a cluster.
     #[command(subcommand)]
     Certs(CertsCommand),
@@ -217,6 +220,7 @@ pub(crate) fn run() -> ExitCode {
     let result = match Cli::parse().command {
         Command::Serve(flags) => serve::run(&flags),
         Command::Check { config } => check::run(&config),
+        Command::Machines(flags) => machines::run(&flags),
         Command::Certs(command) => certs::run(command),
         Command::Keys(command) => keys::run(command),
         Command::Openapi => print(playmark::routes::openapi_json()).map_err(Failure::Runtime),

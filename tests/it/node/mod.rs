@@ -9,6 +9,7 @@ mod inline_writes;
 mod kills;
 mod kubernetes;
 mod machine;
+mod machine_folders;
 mod memory;
 mod package;
 mod request_log;

@@ -1,0 +1,47 @@
+//! The folder with the secrets of a cluster, which stays with its operator.
+
+use std::{
+    fs::{self, DirBuilder},
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+};
+
+use anyhow::Context;
+use playmark::{node::Clock, server::auth::Scope, transport::certs};
+
+use crate::cli::{Failure, certs::to_failure, keys::CreatedKey};
+
+/// Name of the folder, beside those of the machines.
+pub(super) const FOLDER: &str = "authority";
+
+/// A folder with the files of `playmark certs ca`, `keys.toml`, `admin.key` and `prometheus.key`.
+pub(super) struct Authority {
+    pub(super) path: PathBuf,
+}
+
+impl Authority {
+    /// Opens the folder, and creates the CA and the keys if it lacks them.
+    pub(super) fn open(path: &Path, cluster: &str) -> Result<Self, Failure> {
+        create_private_folder(path)?;
+        if !path.join("ca.crt").exists() {
+            certs::make_ca(cluster, path, Clock::wall()).map_err(to_failure)?;
+        }
+        // Only once, because the operator may add and revoke keys in this file.
+        let keys_file = path.join("keys.toml");
+        if !keys_file.exists() {
+            let mut entries = String::new();
+            for (name, scope) in [("admin", Scope::Admin), ("prometheus", Scope::Metrics)] {
+                let key = CreatedKey::new(name, &[scope], &[]);
+                key.save(&path.join(format!("{name}.key"))).map_err(Failure::Usage)?;
+                entries += &key.entry;
+            }
+            fs::write(&keys_file, entries).with_context(|| keys_file.display().to_string())?;
+        }
+        Ok(Self { path: path.to_owned() })
+    }
+}
+
+/// Creates a folder that only its owner can enter, unless it exists.
+pub(super) fn create_private_folder(path: &Path) -> anyhow::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(path).with_context(|| path.display().to_string())
+}

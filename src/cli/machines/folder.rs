@@ -1,0 +1,246 @@
+//! The folder of one machine: what its node, HAProxy, Prometheus and rclone need, and a script that installs it.
+
+use std::{
+    fs::{self, OpenOptions},
+    io::{ErrorKind, Write},
+    net::SocketAddr,
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, anyhow, bail, ensure};
+use playmark::{config::Config, node::Clock, transport::certs};
+use toml::{Table, Value};
+
+use super::{
+    authority::{Authority, create_private_folder},
+    description::{Description, LoadBalancer, Machine, Upload},
+};
+use crate::cli::{
+    Failure,
+    certs::to_failure,
+    haproxy::{self, HaproxyFlags},
+};
+
+const PLAYERS_PORT: u16 = 7080;
+const ADMIN_PORT: u16 = 7081;
+const REPLICATION_PORT: u16 = 7090;
+const PROMETHEUS_PORT: u16 = 9090;
+
+/// The node's limit for `replication.join`. One address that answers is enough.
+const JOIN_MAX: usize = 16;
+
+/// The folder into which `install` copies the files of the node.
+const INSTALLED: &str = "/etc/playmark";
+
+/// On the disk of the data, so that a backup consists of hard links, and the sandbox allows it.
+const BACKUPS: &str = "/var/lib/playmark/backups";
+
+/// The keys of `[node]` that name a file. The folder gets a copy, under the name of the key.
+const FILE_KEYS: [&str; 5] =
+    ["auth.jwks_ca_file", "auth.jwks_file", "auth.jwt_secret_file", "http.certificate", "http.key"];
+
+/// All names at the top of a folder.
+const PARTS: [&str; 5] = ["haproxy", "install", "playmark", "prometheus", "upload"];
+
+pub(super) struct Folder<'a> {
+    pub(super) path: PathBuf,
+    pub(super) machine: &'a Machine,
+    pub(super) description: &'a Description,
+}
+
+impl Folder<'_> {
+    /// Writes all files, in place of those of an earlier run.
+    pub(super) fn write(&self, authority: &Authority) -> Result<(), Failure> {
+        self.clear().map_err(Failure::Usage)?;
+        let name = &self.machine.name;
+        let node = self.path.join("playmark");
+        let files = certs::make_node(&authority.path, name.name(), name.region(), &node, Clock::wall())
+            .map_err(to_failure)?;
+        // The CA determines the cluster in the certificate.
+        if files.name.to_string() != name.to_string() {
+            let path = authority.path.display();
+            return Err(Failure::Usage(anyhow!(
+                "cluster: {path} is of another cluster, that of {}",
+                files.name
+            )));
+        }
+        self.write_parts(authority).map_err(Failure::Usage)
+    }
+
+    /// Leaves an empty folder. A folder that this command has not written stays as it is.
+    fn clear(&self) -> anyhow::Result<()> {
+        let path = self.path.display();
+        match fs::read_dir(&self.path) {
+            Ok(entries) => {
+                for entry in entries {
+                    let name = entry?.file_name();
+                    let is_ours = PARTS.iter().any(|part| name == *part);
+                    ensure!(is_ours, "{path} has {}, which would be lost: move it away", name.display());
+                }
+                fs::remove_dir_all(&self.path).with_context(|| path.to_string())?;
+            }
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => bail!("{path}: {error}"),
+        }
+        create_private_folder(&self.path)
+    }
+
+    fn write_parts(&self, authority: &Authority) -> anyhow::Result<()> {
+        self.write_node(authority)?;
+        self.write_prometheus(authority)?;
+        if let Some(load_balancer) = &self.description.load_balancer {
+            self.write_haproxy(load_balancer)?;
+        }
+        if let Some(upload) = &self.description.upload {
+            self.write_upload(upload)?;
+        }
+        // Last, so that a folder with an error cannot be installed.
+        self.write_with_mode("install", include_str!("install.sh").as_bytes(), 0o700)
+    }
+
+    fn write_node(&self, authority: &Authority) -> anyhow::Result<()> {
+        for name in ["ca.crt", "cluster.secret", "keys.toml"] {
+            self.write_file(&format!("playmark/{name}"), read(&authority.path.join(name))?)?;
+        }
+        let mut shared = self.description.node.clone();
+        for key in FILE_KEYS {
+            if let Some(Value::String(file)) = find(&mut shared, key) {
+                self.write_file(&format!("playmark/{key}"), self.read_input(Path::new(file))?)?;
+            }
+        }
+        // A configuration is valid only if its files exist. Here, they are still in this folder.
+        let here = self.node_configuration(&self.path.join("playmark"))?;
+        Config::from_toml(&here.to_string()).context("[node]")?;
+        let installed = self.node_configuration(Path::new(INSTALLED))?;
+        let text =
+            format!("# Written by `playmark machines`. Change the description instead.\n\n{installed}");
+        self.write_file("playmark/playmark.toml", text)
+    }
+
+    /// The configuration of the node, if its files are in this folder.
+    fn node_configuration(&self, folder: &Path) -> anyhow::Result<Table> {
+        let Machine { name, .. } = self.machine;
+        let machines = &self.description.machines;
+        let file = |name: &str| Value::from(folder.join(name).display().to_string());
+        let others = machines.iter().filter(|other| other.name != *name);
+        let join: Vec<_> = others.take(JOIN_MAX).map(|other| socket(other, REPLICATION_PORT)).collect();
+
+        let mut table = self.description.node.clone();
+        for key in FILE_KEYS {
+            if let Some(value) = find(&mut table, key) {
+                *value = file(key);
+            }
+        }
+        for (key, value) in [
+            ("name", name.name().into()),
+            ("region", name.region().to_string().into()),
+            ("cluster", name.cluster().into()),
+            ("http.listen", socket(self.machine, PLAYERS_PORT).into()),
+            ("admin.listen", socket(self.machine, ADMIN_PORT).into()),
+            ("auth.keys_file", file("keys.toml")),
+            ("tokens.secret_file", file("cluster.secret")),
+            ("backup.dir", BACKUPS.into()),
+            ("replication.listen", socket(self.machine, REPLICATION_PORT).into()),
+            ("replication.join", join.into()),
+            ("replication.ca", file("ca.crt")),
+            ("replication.certificate", file(&format!("{}.crt", name.name()))),
+            ("replication.key", file(&format!("{}.key", name.name()))),
+        ] {
+            ensure!(find(&mut table, key).is_none(), "node.{key}: this command sets it: remove it");
+            set_default(&mut table, key, value)?;
+        }
+        // On all nodes, it would start as many clusters.
+        ensure!(!table.contains_key("init_cluster"), "node.init_cluster: run `playmark init` instead");
+        // Prometheus would need the name and the CA of the certificate.
+        ensure!(find(&mut table, "admin.tls").is_none(), "node.admin.tls: Prometheus expects plain HTTP");
+        set_default(&mut table, "backup.interval_h", 24.into())?;
+        if self.description.load_balancer.is_some() {
+            let has_tls = find(&mut table, "http.certificate").is_some();
+            ensure!(!has_tls, "node.http.certificate: contradicts [load_balancer]: remove one of them");
+            let proxies: Vec<_> = machines.iter().map(|machine| machine.address.to_string()).collect();
+            set_default(&mut table, "http.trusted_proxies", proxies.into())?;
+        }
+        Ok(table)
+    }
+
+    /// Each machine watches all nodes, so that the loss of any machine is noticed.
+    fn write_prometheus(&self, authority: &Authority) -> anyhow::Result<()> {
+        let machines = self.description.machines.iter();
+        let targets: Vec<_> = machines.map(|machine| socket(machine, ADMIN_PORT)).collect();
+        let text = include_str!("prometheus.yml").replace("{targets}", &serde_json::to_string(&targets)?);
+        self.write_file("prometheus/prometheus.yml", text)?;
+        self.write_file("prometheus/alerts.yaml", include_str!("../../../cluster/deploy/alerts.yaml"))?;
+        self.write_file("prometheus/playmark.key", read(&authority.path.join("prometheus.key"))?)?;
+        let listen = socket(self.machine, PROMETHEUS_PORT);
+        self.write_file(
+            "prometheus/playmark.conf",
+            include_str!("prometheus.conf").replace("{listen}", &listen),
+        )
+    }
+
+    fn write_haproxy(&self, LoadBalancer { certificate, key }: &LoadBalancer) -> anyhow::Result<()> {
+        let bind = ":443 ssl crt /etc/haproxy/playmark.pem alpn h2,http/1.1".to_owned();
+        let mut flags = HaproxyFlags { bind, node: Vec::new(), fallback: Vec::new() };
+        for other in &self.description.machines {
+            let is_near = other.name.region() == self.machine.name.region();
+            let list = if is_near { &mut flags.node } else { &mut flags.fallback };
+            list.push(socket(other, PLAYERS_PORT));
+        }
+        // HAProxy starts as root, to read the key and to open the port.
+        let text = haproxy::configuration(&flags).replacen("global\n", "global\n    user haproxy\n", 1);
+        self.write_file("haproxy/haproxy.cfg", text)?;
+        let pem = [self.read_input(certificate)?, self.read_input(key)?].join(&b'\n');
+        self.write_file("haproxy/playmark.pem", pem)
+    }
+
+    fn write_upload(&self, Upload { rclone_config, to }: &Upload) -> anyhow::Result<()> {
+        let target = format!("{}/{}", to.trim_end_matches('/'), self.machine.name.name());
+        let service = include_str!("upload.service").replace("{from}", BACKUPS).replace("{to}", &target);
+        self.write_file("upload/playmark-upload.service", service)?;
+        self.write_file("upload/playmark-upload.timer", include_str!("upload.timer"))?;
+        self.write_file("upload/rclone.conf", self.read_input(rclone_config)?)
+    }
+
+    /// Reads a file that the description names.
+    fn read_input(&self, file: &Path) -> anyhow::Result<Vec<u8>> {
+        read(&self.description.folder.join(file))
+    }
+
+    fn write_file(&self, name: &str, content: impl AsRef<[u8]>) -> anyhow::Result<()> {
+        self.write_with_mode(name, content.as_ref(), 0o600)
+    }
+
+    fn write_with_mode(&self, name: &str, content: &[u8], mode: u32) -> anyhow::Result<()> {
+        let path = self.path.join(name);
+        create_private_folder(path.parent().expect("it is in the folder"))?;
+        let file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&path);
+        file.and_then(|mut file| file.write_all(content)).with_context(|| path.display().to_string())
+    }
+}
+
+fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
+    fs::read(file).with_context(|| file.display().to_string())
+}
+
+fn socket(machine: &Machine, port: u16) -> String {
+    SocketAddr::new(machine.address, port).to_string()
+}
+
+/// The value of a key such as `http.listen`.
+fn find<'a>(table: &'a mut Table, key: &str) -> Option<&'a mut Value> {
+    match key.split_once('.') {
+        Some((section, rest)) => find(table.get_mut(section)?.as_table_mut()?, rest),
+        None => table.get_mut(key),
+    }
+}
+
+/// Sets a key such as `http.listen`, unless it has a value.
+fn set_default(table: &mut Table, key: &str, value: Value) -> anyhow::Result<()> {
+    let Some((section, rest)) = key.split_once('.') else {
+        table.entry(key).or_insert(value);
+        return Ok(());
+    };
+    let inner = table.entry(section).or_insert_with(|| Table::new().into()).as_table_mut();
+    set_default(inner.with_context(|| format!("node.{section}: must be a section"))?, rest, value)
+}

@@ -1,0 +1,49 @@
+#!/bin/sh
+# Installs the files of this folder on a machine with Debian, and restarts their services. Run it as root, on one
+# machine at a time. It skips Prometheus if that is not installed.
+#
+# Written by `playmark machines`.
+set -eu
+cd "$(dirname "$0")"
+
+# need PROGRAM: fails unless the package of this name is installed.
+need() {
+  command -v "$1" >/dev/null || { echo "$1 is missing: install its package, and run this again" >&2; exit 2; }
+}
+
+is_installed() { cmp -s "$1" "/etc/$1"; }
+
+need playmark
+[ ! -d haproxy ] || need haproxy
+[ ! -d upload ] || need rclone
+
+install -d /etc/playmark
+install -m 640 -g playmark playmark/* /etc/playmark/
+# The restart would stop a node that runs, and not start it again.
+(cd / && runuser -u playmark -- playmark check --config /etc/playmark/playmark.toml)
+systemctl enable --quiet playmark
+systemctl restart playmark
+
+# A reload closes the idle connections of players, so it needs a reason.
+if [ -d haproxy ] && ! { is_installed haproxy/haproxy.cfg && is_installed haproxy/playmark.pem; }; then
+  install -m 600 haproxy/playmark.pem haproxy/haproxy.cfg /etc/haproxy/
+  haproxy -q -c -f /etc/haproxy/haproxy.cfg
+  systemctl enable --quiet haproxy
+  systemctl reload-or-restart haproxy
+fi
+
+if command -v prometheus >/dev/null; then
+  install -m 644 prometheus/prometheus.yml prometheus/alerts.yaml /etc/prometheus/
+  install -m 640 -g prometheus prometheus/playmark.key /etc/prometheus/
+  install -D -m 644 -t /etc/systemd/system/prometheus.service.d prometheus/playmark.conf
+  systemctl daemon-reload
+  systemctl enable --quiet prometheus
+  systemctl restart prometheus
+fi
+
+if [ -d upload ]; then
+  install -m 640 -g playmark upload/rclone.conf /etc/playmark/
+  install -m 644 upload/playmark-upload.* /etc/systemd/system/
+  systemctl daemon-reload
+  systemctl enable --quiet --now playmark-upload.timer
+fi

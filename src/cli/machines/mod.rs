@@ -1,0 +1,40 @@
+//! `playmark machines`: writes a complete folder for each machine of a cluster.
+//!
+//! The output has one folder with state, `authority`: the CA, the token secret and the keys. The command
+//! creates its files once. It derives the folders of the machines from these and the description, and writes
+//! them again on each run. So the same command adds a machine, changes a setting and renews certificates.
+
+mod authority;
+mod description;
+mod folder;
+
+use std::path::PathBuf;
+
+use anyhow::Context;
+use clap::Args;
+
+use self::{authority::Authority, description::Description, folder::Folder};
+use super::{Failure, output::print_line};
+
+#[derive(Args, Debug)]
+pub(super) struct MachinesFlags {
+    /// TOML file that describes the cluster. docs/operations/tutorial.md has an example.
+    description: PathBuf,
+    /// Directory for the folders. A second run keeps the CA and the keys, and renews the certificates.
+    #[arg(long)]
+    out: PathBuf,
+}
+
+pub(super) fn run(MachinesFlags { description: file, out }: &MachinesFlags) -> Result<(), Failure> {
+    let description =
+        Description::read(file).with_context(|| file.display().to_string()).map_err(Failure::Usage)?;
+    let authority = Authority::open(&out.join(authority::FOLDER), &description.cluster)?;
+    for machine in &description.machines {
+        let folder = Folder { path: out.join(machine.name.name()), machine, description: &description };
+        folder.write(&authority)?;
+        let path = folder.path.display();
+        print_line(format_args!("{path}: copy it to {}, and run its `install` as root", machine.address))?;
+    }
+    print_line(format_args!("{}: keep it secret, and copy it to no machine", authority.path.display()))?;
+    Ok(())
+}
