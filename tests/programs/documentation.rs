@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use tokio::{net::UdpSocket, process::Command};
 
 use crate::{
-    harness::{Node, ServeCommand, playmark},
+    harness::{Node, ServeCommand, playmark, playmark_in},
     wait::with_timeout,
 };
 
@@ -137,10 +137,16 @@ async fn operators_can_create_check_back_up_and_restore_a_cluster() {
     let init = found.expect("a block initialises the cluster");
     paste(home.path(), &blocks[..init], &[]).await;
 
+    // The page has created this node's certificate with OpenSSL.
+    let own_ca = configuration_of(home.path(), "eu").replace("eu-1", "eu-2");
+    let own_ca = own_ca.replace("[replication]\n", "[replication]\nadvertise = \"none\"\n");
+    fs::write(home.path().join("eu-2.toml"), own_ca).expect("a file can be written");
+    playmark_in(home.path(), ["check", "--config", "eu-2.toml"]).await.expect_success();
+
     let idle_socket = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
     let serve_eu = configure_node(home.path(), "eu", idle_socket.local_addr().expect("it is bound"));
     let eu = serve_eu.start().await;
-    let command = format!("playmark init --force --http {} --key-file admin.key", eu.admin_address);
+    let command = format!("playmark init --force --http {}", eu.admin_address);
     paste(home.path(), &blocks[init..=init], &[("playmark init", command)]).await;
     let us = configure_node(home.path(), "us", serve_eu.replication_address()).start().await;
     let ap = configure_node(home.path(), "ap", serve_eu.replication_address()).start().await;
@@ -233,20 +239,25 @@ async fn paste_page(home: &Path, page: &str, blocks: &[Block], replacements: &[(
     assert!(!output.contains(PROBLEMS), "the node rejected a part of a request of {page}:\n{output}");
 }
 
-/// Configures a node as the page does for `eu`, but for another region, on free ports, and with
-/// authentication and backups.
-fn configure_node(home: &Path, region: &str, join: SocketAddr) -> ServeCommand {
+/// The page's configuration for `eu`, but for another region, and with the files of the test.
+fn configuration_of(home: &Path, region: &str) -> String {
     let page = read(CLUSTER);
     let (_, configuration) = page.split_once("```toml\nname = ").expect("it configures a node");
     let (configuration, _) = configuration.split_once("```").expect("a block ends");
     let replacements = [
         ("eu-1", format!("{region}-1")),
         ("\"eu\"", format!("\"{region}\"")),
-        ("\"certs/", format!("\"{}/certs/", home.display())),
+        ("/etc/playmark/keys.toml", format!("{}/keys.toml", home.display())),
+        ("/etc/playmark/", format!("{}/certs/", home.display())),
         // Without this line, the node advertises the port that it got.
         ("advertise = \"eu.example.net:7090\"\n", String::new()),
     ];
-    let configuration = replace_all(format!("name = {configuration}"), &replacements);
+    replace_all(format!("name = {configuration}"), &replacements)
+}
+
+/// Configures a node as the page does, but on free ports, and with backups.
+fn configure_node(home: &Path, region: &str, join: SocketAddr) -> ServeCommand {
+    let configuration = configuration_of(home, region);
     let node_home = home.join(region);
     let file = node_home.join("playmark.toml");
     fs::create_dir(&node_home).expect("it is the only node of its region");
@@ -256,7 +267,6 @@ fn configure_node(home: &Path, region: &str, join: SocketAddr) -> ServeCommand {
         .with_flag("--http-listen", "127.0.0.1:0")
         .with_flag("--replication-listen", "127.0.0.1:0")
         .with_flag("--replication-join", join.to_string())
-        .with_flag("--auth-keys-file", home.join("keys.toml"))
         .with_flag("--backup-dir", home.join("backups"))
 }
 
