@@ -5,28 +5,23 @@
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { createHash, generateKeyPairSync, randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
-import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 
-const [binary, packages] = process.argv.slice(2);
-const { default: Provider } = await import(createRequire(`${packages}/`).resolve("oidc-provider"));
+import { SERVICE_SECRET, createProvider, logIn, requestToken } from "./provider.mjs";
+
+const [binary] = process.argv.slice(2);
 
 const PLAYMARK = "https://playmark.example";
 const SHOP = "https://shop.example";
-const REDIRECT = "https://tv.example/callback";
-const SERVICE_SECRET = randomBytes(16).toString("hex");
 
 // Long enough for a busy machine. Only a failing test waits this long.
 const TIMEOUT_MS = 60_000;
-// A login takes six requests: two forms, and the redirects between them.
-const REDIRECTS_MAX = 12;
 
 setTimeout(() => assert.fail("the test did not end in time"), TIMEOUT_MS).unref();
 const issuer = await startProvider();
@@ -37,7 +32,7 @@ audience = "${PLAYMARK}"
 profiles_claim = ["profiles", "sub"]
 `);
 
-const ada = await logIn("ada", PLAYMARK, "openid play read write");
+const ada = await logIn(issuer, "ada", PLAYMARK, "openid play read write");
 const title = { profile: "ada", content: "metropolis" };
 const session = await expect(201, "POST", `${node.http}/v1/sessions`, ada.access_token, title);
 const heartbeat = { token: session.token, seq: 1, elapsed_ms: 1, position_ms: 2_467_000, played_ms: 60_000 };
@@ -46,16 +41,16 @@ const resumePoint = `${node.http}/v1/profiles/ada/resume-points/metropolis`;
 assert.equal((await expect(200, "GET", resumePoint, ada.access_token)).position_ms, 2_467_000);
 
 // Each rejection names the claim and the setting.
-const eve = await logIn("eve", PLAYMARK, "openid play read write");
+const eve = await logIn(issuer, "eve", PLAYMARK, "openid play read write");
 assert.match((await expect(403, "GET", resumePoint, eve.access_token)).detail, /`sub`.*auth\.profiles_claim/);
 const events = await expect(403, "GET", `${node.http}/v1/profiles/ada/events`, ada.access_token);
 assert.match(events.detail, /"events".*`scope`.*auth\.scope_claim/);
 assert.match((await expect(401, "GET", resumePoint, ada.id_token)).detail, /`aud`.*auth\.audience/);
-const clerk = await logIn("ada", SHOP, "openid read admin");
+const clerk = await logIn(issuer, "ada", SHOP, "openid read admin");
 await expect(401, "GET", resumePoint, clerk.access_token);
 await expect(401, "GET", `${node.admin}/v1/admin/status`, clerk.access_token);
 
-const service = await requestToken({
+const service = await requestToken(issuer, {
   grant_type: "client_credentials",
   client_id: "backend",
   client_secret: SERVICE_SECRET,
@@ -79,28 +74,7 @@ async function startProvider() {
   const server = createServer().listen(0, "127.0.0.1");
   await once(server, "listening");
   const url = `http://127.0.0.1:${server.address().port}`;
-  const { privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048 });
-  const provider = new Provider(url, {
-    jwks: { keys: [privateKey.export({ format: "jwk" })] },
-    clients: [
-      { client_id: "tv", token_endpoint_auth_method: "none", redirect_uris: [REDIRECT] },
-      {
-        client_id: "backend",
-        client_secret: SERVICE_SECRET,
-        token_endpoint_auth_method: "client_secret_post",
-        grant_types: ["client_credentials"],
-        response_types: [],
-      },
-    ],
-    features: {
-      clientCredentials: { enabled: true },
-      resourceIndicators: {
-        getResourceServerInfo: () => ({ scope: "play read write events metrics admin", accessTokenFormat: "jwt" }),
-      },
-    },
-    extraTokenClaims: (_, token) => (token.clientId === "backend" ? { profiles: ["*"] } : undefined),
-  });
-  server.on("request", provider.callback());
+  server.on("request", createProvider(url).callback());
   return url;
 }
 
@@ -121,41 +95,6 @@ async function startNode(configuration) {
     if (node.http) return node;
   }
   assert.fail("the node did not start");
-}
-
-// Does what a browser and an app do for a login, and returns the tokens.
-async function logIn(user, resource, scope) {
-  const verifier = randomBytes(32).toString("base64url");
-  const common = { client_id: "tv", redirect_uri: REDIRECT, resource };
-  const query = new URLSearchParams({
-    ...common,
-    response_type: "code",
-    scope,
-    code_challenge: createHash("sha256").update(verifier).digest("base64url"),
-    code_challenge_method: "S256",
-  });
-  const cookies = new Map();
-  const forms = [{ prompt: "login", login: user, password: "any" }, { prompt: "consent" }];
-  let url = new URL(`/auth?${query}`, issuer);
-  for (let count = 0; !url.href.startsWith(REDIRECT); count += 1) {
-    assert.ok(count < REDIRECTS_MAX, "the login does not end");
-    const form = url.pathname.startsWith("/interaction/") ? new URLSearchParams(forms.shift()) : undefined;
-    const headers = { cookie: [...cookies.values()].join("; ") };
-    const response = await fetch(url, { method: form ? "POST" : "GET", body: form, headers, redirect: "manual" });
-    for (const cookie of response.headers.getSetCookie()) cookies.set(cookie.split("=")[0], cookie.split(";")[0]);
-    assert.equal(response.status, 303, await response.text());
-    url = new URL(response.headers.get("location"), url);
-  }
-  const code = url.searchParams.get("code");
-  assert.ok(code, url.href);
-  return requestToken({ ...common, grant_type: "authorization_code", code, code_verifier: verifier });
-}
-
-async function requestToken(parameters) {
-  const response = await fetch(`${issuer}/token`, { method: "POST", body: new URLSearchParams(parameters) });
-  const tokens = await response.json();
-  assert.equal(response.status, 200, JSON.stringify(tokens));
-  return tokens;
 }
 
 // Sends a request to the node, checks the status, and returns the body if it is JSON.
