@@ -11,17 +11,53 @@ images=$PLAYMARK_CACHE/images
 storage=(--storage-driver vfs --root "$images/store" --runroot "$images/run")
 container=playmark-test-$$
 work=$(mktemp -d)
+# Processes that the test has started in the background.
+helpers=()
 trap clean_up EXIT
 
 clean_up() {
-  local status=$?
-  if [ $status != 0 ]; then engine logs --tail 30 "$container" >&2 || true; fi
-  engine rm --force --time 0 "$container" >/dev/null 2>&1 || true
-  engine volume rm --force "$container" >/dev/null 2>&1 || true
+  local status=$? name
+  # The names of all containers and volumes of a test begin with $container.
+  for name in $(engine ps --all --format '{{.Names}}' | grep -E "^$container([-_]|$)"); do
+    if [ $status != 0 ]; then explain "$name" >&2 || true; fi
+    engine rm --force --volumes --time 0 "$name" >/dev/null 2>&1 || true
+  done
+  for name in $(engine volume ls --quiet | grep -E "^$container([-_]|$)"); do
+    engine volume rm --force "$name" >/dev/null 2>&1 || true
+  done
+  for name in "${helpers[@]}"; do { kill -KILL "$name"; wait "$name"; } 2>/dev/null || true; done
   rm -rf "$work"
 }
 
-engine() { podman "${storage[@]}" --runtime runc --cgroup-manager cgroupfs "$@"; }
+# explain CONTAINER: prints what may explain a failure.
+explain() {
+  echo "== $1"
+  engine exec "$1" journalctl --no-pager --lines 20 --unit 'playmark*' --unit haproxy 2>/dev/null || engine logs --tail 30 "$1"
+}
+
+# wait_until COMMAND…: repeats a command until it succeeds. Only a failing test reaches the limit.
+wait_until() {
+  local deadline=$((SECONDS + 300))
+  until "$@" >"$work/attempt" 2>&1; do
+    [ $SECONDS -lt $deadline ] || { cat "$work/attempt" >&2; fail "never succeeded: $*"; }
+    sleep 0.2
+  done
+}
+
+# new_network NAME: creates a network namespace with only loopback, at $work/NAME.net. It has no route to this
+# machine, so a test can use the ports and addresses of the documentation. It ends with the test.
+new_network() {
+  local ready
+  exec {ready}< <(exec unshare --net sh -c 'ip link set lo up && echo $$ && exec sleep infinity')
+  read -r -u "$ready" "helpers[${#helpers[@]}]"
+  ln -s "/proc/${helpers[-1]}/ns/net" "$work/$1.net"
+}
+
+# on NAME COMMAND…: runs a program of this machine in a namespace of new_network.
+on() { nsenter --net="$work/$1.net" "${@:2}"; }
+
+podman=(podman "${storage[@]}" --runtime runc --cgroup-manager cgroupfs)
+engine() { "${podman[@]}" "$@"; }
 
 # build_image NAME FOLDER OPTION…: builds an image from the Containerfile in the options or folder.
 build_image() {
@@ -29,6 +65,26 @@ build_image() {
     { cat "$work/build.log" >&2; fail "cannot build the image $1"; }
   # The image of the last run.
   engine image prune --force >/dev/null
+}
+
+# build_playmark_image NAME: builds the image of cluster/deploy/Containerfile. The binary replaces its first stage,
+# which compiles a release.
+build_playmark_image() {
+  mkdir -p "$work/build/usr/local/bin"
+  strip -o "$work/build/usr/local/bin/playmark" "$playmark"
+  build_image "$1" "$playmark_root" --file "$playmark_root/cluster/deploy/Containerfile" --build-context build="$work/build"
+}
+
+# build_package VERSION FILE: packs the binary as cluster/deploy/release does, but without compression.
+build_package() {
+  if [ ! -d "$work/files" ]; then
+    mkdir "$work/files"
+    strip -o "$work/files/playmark" "$playmark"
+    cp "$playmark_root"/cluster/deploy/{playmark.service,playmark.toml,alerts.yaml,dashboard.json} "$work/files"
+    : >"$work/files/THIRD-PARTY-NOTICES"
+    (cd "$playmark_root" && cp --parents -t "$work/files" README.md docs/*.md docs/operations/*.md)
+  fi
+  DPKG_DEB_COMPRESSOR_LEVEL=0 SOURCE_DATE_EPOCH=0 "$playmark_root/cluster/deploy/deb" "$work/files" "$1" "$2"
 }
 
 # run_container OPTION…: runs a container with loopback as its only network, and with low limits.
