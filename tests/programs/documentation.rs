@@ -33,6 +33,9 @@ const OPERATIONS: &[&str] = &[
 /// The page that configures and initialises a cluster.
 const CLUSTER: &str = "docs/operations/cluster.md";
 
+/// The page that needs three machines. `tests/run tutorial` runs all of it.
+const TUTORIAL: &str = "docs/operations/tutorial.md";
+
 /// The tests skip a block that contains one of these.
 const NOT_RUN: &[&str] = &[
     // `tests/run unit` runs it.
@@ -53,8 +56,8 @@ const NOT_RUN: &[&str] = &[
     "mpv ",
     // Needs Node.js. `tests/run browser` builds the package.
     "npm install",
-    // Needs a container engine.
-    "podman ",
+    // Needs a container engine. `tests/run deploy compose` runs such commands with Podman.
+    "docker ",
     // Need the stores that they export. `tests/run migration` runs these blocks.
     "aws s3 ",
     "cqlsh ",
@@ -113,7 +116,7 @@ trap 'echo "$0:$LINENO: $BASH_COMMAND" >&2' DEBUG
 
 #[tokio::test]
 async fn commands_work_as_pasted() {
-    for page in pages().iter().filter(|page| !OPERATIONS.contains(&page.as_str())) {
+    for page in pages().iter().filter(|page| !OPERATIONS.contains(&page.as_str()) && *page != TUTORIAL) {
         let blocks = blocks(page);
         if !blocks.is_empty() {
             let (home, node) = Node::start_in_temp_dir().await;
