@@ -18,12 +18,15 @@ use crate::harness::{LOW_LATENCY, TIMEOUT};
 /// Packs the programs of this build, and unpacks them in a folder.
 async fn unpack_release(home: &Path) -> PathBuf {
     let programs = Path::new(env!("CARGO_BIN_EXE_cluster")).parent().expect("a program is in a folder");
-    let archive = home.join("release.tar.gz");
-    let packed = Command::new("deploy/release").arg("--pack").arg(programs).arg(&archive).status().await;
-    assert!(packed.expect("bash is installed").success());
-    let unpacked = Command::new("tar").arg("-xzf").arg(&archive).arg("-C").arg(home).status().await;
-    assert!(unpacked.expect("tar is installed").success());
-    fs::remove_file(&archive).expect("it was just written");
+    let packages = home.join("packages");
+    let mut pack = Command::new("deploy/release");
+    // The test does not use the Debian package, whose compression takes longest.
+    pack.arg("--pack").arg(programs).arg(&packages).env("DPKG_DEB_COMPRESSOR_LEVEL", "0");
+    assert!(pack.status().await.expect("bash is installed").success());
+    let mut unpack = Command::new("sh");
+    unpack.args(["-c", "tar -xzf packages/*.tar.gz"]).current_dir(home);
+    assert!(unpack.status().await.expect("every system has a shell").success());
+    fs::remove_dir_all(&packages).expect("it was just written");
     let mut entries = fs::read_dir(home).expect("it was just written").flatten();
     entries.next().expect("a tarball has one folder").path()
 }
