@@ -7,6 +7,8 @@ on:
   push:
     branches: [main]
   pull_request:
+  # A release runs the tests too.
+  workflow_call:
 
 permissions:
   contents: read
@@ -23,9 +25,11 @@ jobs:
       image: rust:1.95-bookworm
       options: --privileged
     # Without a cache, the job also compiles RocksDB, all dependencies and the previous build.
-    timeout-minutes: 90
+    timeout-minutes: 120
     env:
       PLAYMARK_CACHE: /var/cache/playmark
+      # The clone belongs to the runner's user, and the job runs as root.
+      GIT_CONFIG_PARAMETERS: "'safe.directory=*'"
     steps:
       - uses: actions/checkout@v4
         with:
@@ -33,13 +37,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
 
-      - name: Prepare git and Rust
-        run: |
-          # The clone belongs to the runner's user, and the job runs as root.
-          git config --global --add safe.directory "$GITHUB_WORKSPACE"
-          rustup component add clippy rustfmt
-
-      # The step `s3` needs it, and cargo-deny and mdBook then come compiled.
+      # Several steps need it, and cargo-deny and mdBook then come compiled.
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

@@ -168,8 +168,14 @@ prepare_rust_tool() {
   cargo install --locked --root "$home" --version "$version" "$name"
 }
 
+# prepare_component COMMAND COMPONENT: adds a component to a minimal toolchain, if cargo lacks its command.
+prepare_component() { cargo "$1" --version >/dev/null 2>&1 || rustup component add "$2"; }
+
 # Installs cargo-deny, which checks dependencies.
 prepare_cargo_deny() { prepare_rust_tool cargo-deny 0.19.0; }
+
+# Installs Helm, which packs and installs the chart.
+prepare_helm() { prepare_conda helm kubernetes-helm=4.2; }
 
 # Installs mdBook, which builds the documentation.
 prepare_mdbook() { prepare_rust_tool mdbook 0.5.2; }
