@@ -344,7 +344,7 @@ async fn full_disk_and_killed_node_cost_no_request_behind_nginx() {
         eu.node.wait_until_position(&content, position).await;
     }
 
-    // A buffer of nginx would hold the first event back.
+    // The node tells nginx not to buffer a stream, which would hold the first event back.
     let mut events = proxy.get("/v1/profiles/ada/events").await;
     assert!(with_timeout(events.chunk()).await.expect("it is open").is_some());
 }
