@@ -14,7 +14,10 @@ use crate::server::request_log::REQUEST_ID;
 /// What a preflight response allows. Browsers cache it for two hours at most.
 const PREFLIGHT_HEADERS: [(HeaderName, &str); 3] = [
     (header::ACCESS_CONTROL_ALLOW_METHODS, "GET,POST,PUT,DELETE"),
-    (header::ACCESS_CONTROL_ALLOW_HEADERS, "authorization,content-type,if-none-match,last-event-id,traceparent"),
+    (
+        header::ACCESS_CONTROL_ALLOW_HEADERS,
+        "authorization,content-type,if-none-match,last-event-id,traceparent",
+    ),
     (header::ACCESS_CONTROL_MAX_AGE, "7200"),
 ];
 
