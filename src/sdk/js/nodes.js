@@ -60,7 +60,7 @@ export class Nodes {
    */
   async request(path, { createBody, headers, member }) {
     await this.#measured;
-    let response = { status: 0, body: { detail: "all nodes sent Retry-After" } };
+    let response = { status: 0, body: { detail: "all nodes sent Retry-After" }, isUnsent: true };
     const nodes = this.#byPreference().filter((node) => node.blockedUntil <= monotonicNow());
     const last = nodes[nodes.length - 1];
     for (const node of nodes) {

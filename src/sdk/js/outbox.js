@@ -417,8 +417,10 @@ export class Outbox {
   }
 
   /** Emits a temporary failure, and schedules a retry. */
-  #handleUnreachable(loop, { status, body, wait_ms }) {
+  #handleUnreachable(loop, { status, body, wait_ms, isUnsent }) {
     this.#context.emit("problem", { kind: "unreachable", status, detail: body?.detail });
+    // Each seek during a `Retry-After` ends here. As failures, a few would raise the delay to a minute.
+    if (isUnsent) loop.backoff.reset();
     loop.retry(wait_ms);
   }
 }
