@@ -4,7 +4,6 @@
 
 mod curl;
 mod documentation;
-mod example_player;
 mod fault_injection;
 mod firewall;
 mod full_disk;

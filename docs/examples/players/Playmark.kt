@@ -1,0 +1,516 @@
+// A Playmark client for Android. Copy this file: it needs only java.net and Android's org.json.
+//
+//     val playmark = Playmark(
+//         listOf("https://eu.example", "https://us.example"), profile = "ada", device = "TV",
+//         file = File(context.filesDir, "playmark-ada.json"),
+//         credential = { login.accessToken() }, monotonicMs = SystemClock::elapsedRealtime,
+//     )
+//     val session = playmark.session("metropolis")
+//     player.setMediaItem(item, withContext(Dispatchers.IO) { session.open() })
+//     session.report(Event.PLAYING, player.currentPosition, player.duration) // every second
+//
+// `report` never waits for the network or the disk, so the main thread may call it. Samples stay in the
+// file until a node has them. docs/guides/players.md explains each step, under the headings that the
+// comments name.
+
+package playmark
+
+import java.io.File
+import java.io.IOException
+import java.net.HttpURLConnection
+import java.net.URI
+import java.net.URLEncoder
+import java.util.UUID
+import java.util.concurrent.Executors
+import java.util.concurrent.ScheduledFuture
+import java.util.concurrent.TimeUnit
+import java.util.logging.Logger
+import kotlin.random.Random
+import org.json.JSONArray
+import org.json.JSONException
+import org.json.JSONObject
+
+private const val TIMEOUT_MS = 4_000 // then the next node gets the request
+private const val BACKOFF_MIN_MS = 1_000L
+private const val BACKOFF_MAX_MS = 60_000L
+private const val STEP_MAX_MS = 5_000 // a longer step between two samples is a jump, not playing time
+private const val PLAYED_MIN_MS = 3_000 // a shorter viewing leaves no position, as at the nodes
+private const val POSITION_MIN_MS = 1_000 // a player that stops before this has lost its position
+private const val TIMELINES_MAX = 32 // in the queue. One request can get tokens for all
+private const val SAMPLES_MAX = 16 // of a timeline. One request can carry all
+private const val POSITIONS_MAX = 100 // titles that resume without a network
+
+private val log = Logger.getLogger("playmark")
+
+// Two threads, so that a node that hangs does not keep samples from the disk.
+private val sender = Executors.newSingleThreadScheduledExecutor(::daemonThread)
+private val writer = Executors.newSingleThreadExecutor(::daemonThread)
+
+/** What the player was doing. [SEEKED] and [RESTARTED] are only for what the viewer has chosen. */
+enum class Event { PLAYING, PAUSED, SEEKED, RESTARTED, ENDED, STOPPED, FAILED }
+
+/** A card of the row "continue watching". */
+data class Title(val content: String, val resumePositionMs: Long, val durationMs: Long?, val series: String?)
+
+/**
+ * Connects one profile to the nodes. Create one for each profile, with its own [file]. The constructor reads it.
+ *
+ * @param servers the URLs of nodes, the nearest first
+ * @param credential returns the viewer's current bearer token. It may block and throw
+ * @param monotonicMs a clock that is never set, and counts while the device sleeps
+ * @param wallMs the milliseconds since 1970, which may be wrong
+ */
+class Playmark(
+    servers: List<String>,
+    private val profile: String,
+    private val device: String,
+    file: File,
+    credential: () -> String,
+    private val monotonicMs: () -> Long,
+    private val wallMs: () -> Long = System::currentTimeMillis,
+) {
+    private val nodes = Nodes(servers, credential, monotonicMs)
+    private val store = Store(file)
+    private val lock = Any() // for the store, the sessions and the timer. Never held during a request
+    private val flushing = Any()
+    private var timer: ScheduledFuture<*>? = null
+    @Volatile private var isClosed = false
+    private val profilePath = "/v1/profiles/${encode(profile)}"
+
+    init {
+        sendNow() // what an earlier run has left
+    }
+
+    /** Creates the session for one load of a title. [next] is the episode that follows it. */
+    fun session(content: String, series: String? = null, next: String? = null, creditsMs: Long? = null) =
+        Session(content, series, next, creditsMs)
+
+    /** Returns the titles for the home screen, the latest first, or null if no node answers. Blocks. */
+    fun continueWatching(): List<Title>? {
+        val reply = read("$profilePath/continue-watching?group=series", "titles") ?: return null
+        return reply.body.objects("titles").map {
+            Title(it.getString("content"), it.getLong("resume_position_ms"), it.long("duration_ms"), it.text("series"))
+        }
+    }
+
+    /** Sends the queue in the background, without further delay. Call it when the network returns. */
+    fun sendNow() = schedule(0)
+
+    /** Sends the queue, and returns whether the nodes answered. Blocks, so it suits a `Worker`. */
+    fun flush(): Boolean = synchronized(flushing) {
+        try {
+            // Samples that have a token go first, so that they never wait for the credential.
+            sendSamples()
+            requestTokens()
+            sendSamples()
+            true
+        } catch (_: Unavailable) {
+            schedule(nodes.nextRetryMs())
+            false
+        }
+    }
+
+    /** Tries once more to send the queue, and ends the retries. Blocks. Call it at a logout. */
+    fun close() {
+        isClosed = true
+        flush()
+    }
+
+    /** One load of one title. */
+    inner class Session internal constructor(
+        private val content: String,
+        private val series: String?,
+        private val next: String?,
+        private val creditsMs: Long?,
+    ) {
+        // Until a node opens the session, it is an offline one.
+        private var timeline = newTimeline(content, UUID.randomUUID().toString(), null, monotonicMs())
+        private var seq = 0
+        private var lastPositionMs: Long? = null
+        private var elapsedMs = 0L // when the position last changed
+        private var playedMs = 0L
+        private var deliberate = false
+        private var knownPoint: ResumePoint? = null // the one that this player has seen
+
+        /** Returns the position at which to start. Blocks, and also works without a network. */
+        fun open(): Long {
+            val reply = read("/v1/sessions", "token") {
+                JSONObject().put("profile", profile).put("content", content).put("device", device)
+            }
+            synchronized(lock) {
+                if (reply != null) {
+                    val opened = reply.body
+                    knownPoint = opened.optJSONObject("resume")?.let(::ResumePoint)
+                    store.serverTimeMs = opened.getLong("anchor_ms")
+                    store.remember(content, knownPoint?.resumePositionMs ?: 0)
+                    store.save()
+                    timeline = newTimeline(content, opened.getString("session"), opened.text("token"), reply.sentMs)
+                }
+                return store.positions[content] ?: 0
+            }
+        }
+
+        /** Returns where to seek, if another device has played during a pause. Blocks. */
+        fun unpause(): Long? {
+            val reply = read("$profilePath/resume-points/${encode(content)}", "resume_position_ms") ?: return null
+            val point = ResumePoint(reply.body)
+            synchronized(lock) {
+                if (point.positionMs == null || point.session == timeline.session || point == knownPoint) return null
+                knownPoint = point
+                return point.resumePositionMs
+            }
+        }
+
+        /**
+         * Takes a sample. Call it every second while the title plays, and on each other event. A [durationMs]
+         * below 1, such as Media3's `C.TIME_UNSET`, means that the length is unknown.
+         */
+        fun report(event: Event, positionMs: Long, durationMs: Long = 0): Unit = synchronized(lock) {
+            val stepMs = positionMs - (lastPositionMs ?: positionMs)
+            val isChoice = event == Event.SEEKED || event == Event.RESTARTED
+            when {
+                isChoice -> deliberate = true
+                stepMs in 1..STEP_MAX_MS -> playedMs += stepMs
+            }
+
+            // Only activity gets a new time. Otherwise a paused television would win over the phone.
+            if (isChoice || positionMs != lastPositionMs) {
+                timeline = timeline.successor ?: timeline
+                elapsedMs = checkNotNull(timeline.elapsedMs(monotonicMs()))
+            } else if (event == Event.PLAYING) {
+                return // the player is stalled
+            }
+            lastPositionMs = positionMs
+
+            val sample = Sample(
+                ++seq, elapsedMs, event, positionMs, durationMs.takeIf { it > 0 }, playedMs, deliberate,
+                series, next, creditsMs,
+            )
+            store.add(timeline, sample)
+            when {
+                event != Event.PLAYING -> sendNow()
+                timer == null -> schedule(nodes.intervalMs)
+            }
+        }
+    }
+
+    /** Asks a node, after it has got the queue. Without that, its answer would be out of date. */
+    private fun read(path: String, member: String, body: (() -> Any)? = null): Reply? =
+        try {
+            if (flush()) nodes.request(path, member, body = body) else null
+        } catch (_: Unavailable) {
+            null
+        }
+
+    private fun newTimeline(content: String, session: String, token: String?, startMs: Long) =
+        Timeline(content, session, token, wallMs() - (monotonicMs() - startMs), store.serverTimeMs, startMs)
+
+    private fun schedule(delayMs: Long): Unit = synchronized(lock) {
+        timer?.cancel(false)
+        if (!isClosed) timer = sender.schedule(::onTimer, delayMs, TimeUnit.MILLISECONDS)
+    }
+
+    private fun onTimer() {
+        synchronized(lock) {
+            // It may have been replaced just as it fired.
+            if (timer?.let { it.getDelay(TimeUnit.NANOSECONDS) <= 0 } == true) timer = null
+        }
+        flush()
+    }
+
+    private fun sendSamples() {
+        val batches = synchronized(lock) {
+            store.timelines.filter { it.token != null }.associateWith { it.samples.toList() }
+        }
+        for ((timeline, samples) in batches) send(timeline, samples)
+    }
+
+    /** Sends samples of a timeline, and acts on their results. See "Results". */
+    private fun send(timeline: Timeline, samples: List<Sample>) {
+        val reply = nodes.request("/v1/heartbeats", "results", needsCredential = false) {
+            val sentElapsedMs = timeline.elapsedMs(monotonicMs())
+            JSONArray(samples.map { it.toJson().put("token", timeline.token).put("sent_elapsed_ms", sentElapsedMs) })
+        }
+        synchronized(lock) {
+            if (reply == null) return store.remove(timeline, samples)
+            val done = mutableListOf<Sample>()
+            for ((sample, result) in samples.zip(reply.body.objects("results"))) {
+                val problem = result.optJSONObject("problem")
+                (problem ?: result.optJSONObject("ignored"))?.let { log.warning("a node objects to a sample: $it") }
+                val status = problem?.optInt("status")
+                if (status == 401) { // the token has expired. The sample waits for another one
+                    timeline.token = null
+                    continue
+                }
+                done += sample
+                // The node has renewed the token, or the viewer has erased what she played so far.
+                val token = result.text("token")
+                if (token != null || status == 410) {
+                    timeline.successor = newTimeline(timeline.content, timeline.session, token, reply.sentMs)
+                }
+            }
+            store.remove(timeline, done)
+        }
+    }
+
+    /** Gets tokens for the timelines that have none. See "Offline". */
+    private fun requestTokens() {
+        val timelines = synchronized(lock) { store.timelines.filter { it.token == null } }
+        if (timelines.isEmpty()) return
+        val reply = nodes.request("/v1/sync", "sessions") {
+            val sessions = synchronized(lock) { timelines.map(::describe) }
+            JSONObject().put("profile", profile).put("sessions", JSONArray(sessions))
+        }
+        val tokens = reply?.body?.objects("sessions").orEmpty().map { it.text("token") }
+        synchronized(lock) {
+            if (reply != null) store.serverTimeMs = reply.body.getLong("now_ms")
+            for ((index, timeline) in timelines.withIndex()) {
+                timeline.token = tokens.getOrNull(index)
+                // No node will ever accept these samples.
+                if (timeline.token == null) store.remove(timeline, timeline.samples.toList())
+            }
+            store.save()
+        }
+    }
+
+    private fun describe(timeline: Timeline): JSONObject {
+        // Only the wall clock reaches back to an earlier run.
+        val startedAgoMs = timeline.elapsedMs(monotonicMs()) ?: (wallMs() - timeline.wallStartMs).coerceAtLeast(0)
+        return JSONObject()
+            .put("content", timeline.content)
+            .put("session", timeline.session)
+            .put("device", device)
+            .put("elapsed_ms", timeline.samples.last().elapsedMs)
+            .put("started_ago_ms", startedAgoMs)
+            .put("last_server_time_ms", timeline.serverTimeMs)
+    }
+}
+
+private data class ResumePoint(val session: String?, val positionMs: Long?, val resumePositionMs: Long) {
+    constructor(json: JSONObject) :
+        this(json.text("session"), json.long("position_ms"), json.getLong("resume_position_ms"))
+}
+
+/** What the player observed at one moment. */
+private data class Sample(
+    val seq: Int,
+    val elapsedMs: Long,
+    val event: Event,
+    val positionMs: Long,
+    val durationMs: Long?,
+    val playedMs: Long,
+    val deliberate: Boolean,
+    val series: String?,
+    val next: String?,
+    val creditsMs: Long?,
+) {
+    constructor(json: JSONObject) : this(
+        seq = json.getInt("seq"),
+        elapsedMs = json.getLong("elapsed_ms"),
+        event = Event.valueOf(json.getString("event").uppercase()),
+        positionMs = json.getLong("position_ms"),
+        durationMs = json.long("duration_ms"),
+        playedMs = json.getLong("played_ms"),
+        deliberate = json.getBoolean("deliberate"),
+        series = json.text("series"),
+        next = json.text("next"),
+        creditsMs = json.long("credits_ms"),
+    )
+
+    fun toJson(): JSONObject = JSONObject()
+        .put("seq", seq)
+        .put("elapsed_ms", elapsedMs)
+        .put("event", event.name.lowercase())
+        .put("position_ms", positionMs)
+        .put("duration_ms", durationMs)
+        .put("played_ms", playedMs)
+        .put("deliberate", deliberate)
+        .put("series", series)
+        .put("next", next)
+        .put("credits_ms", creditsMs)
+}
+
+/** A token, the moment from which its `elapsed_ms` counts, and its unsent samples. */
+private class Timeline(
+    val content: String,
+    val session: String,
+    var token: String?,
+    val wallStartMs: Long,
+    val serverTimeMs: Long?, // the latest time of a node that the device knew at the start
+    private val startMs: Long?, // by the monotonic clock, which means nothing to a later run
+) {
+    val samples = mutableListOf<Sample>()
+    var successor: Timeline? = null // for the samples after the next movement
+
+    constructor(json: JSONObject) : this(
+        content = json.getString("content"),
+        session = json.getString("session"),
+        token = json.text("token"),
+        wallStartMs = json.getLong("wall_start_ms"),
+        serverTimeMs = json.long("server_time_ms"),
+        startMs = null,
+    ) {
+        json.objects("samples").mapTo(samples, ::Sample)
+    }
+
+    fun elapsedMs(nowMs: Long): Long? = startMs?.let { nowMs - it }
+
+    fun toJson(): JSONObject = JSONObject()
+        .put("content", content)
+        .put("session", session)
+        .put("token", token)
+        .put("wall_start_ms", wallStartMs)
+        .put("server_time_ms", serverTimeMs)
+        .put("samples", JSONArray(samples.map(Sample::toJson)))
+}
+
+/** What survives the app: the queue, the latest positions, and the latest time of a node. */
+private class Store(private val file: File) {
+    val timelines = mutableListOf<Timeline>()
+    val positions = LinkedHashMap<String, Long>() // the oldest first
+    @Volatile var serverTimeMs: Long? = null
+
+    init {
+        runCatching {
+            val saved = JSONObject(file.readText())
+            saved.objects("timelines").mapTo(timelines, ::Timeline)
+            for (each in saved.objects("positions")) remember(each.getString("content"), each.getLong("position_ms"))
+            serverTimeMs = saved.long("server_time_ms")
+        }.onFailure { if (file.exists()) log.warning("cannot read the queue: $it") }
+    }
+
+    fun add(timeline: Timeline, sample: Sample) {
+        val samples = timeline.samples
+        // Nodes keep only the latest position, so hours offline need little space.
+        if (sample.event == Event.PLAYING && samples.lastOrNull()?.event == Event.PLAYING) samples -= samples.last()
+        // An end stays if possible, because it makes the title watched.
+        if (samples.size == SAMPLES_MAX) samples -= samples.find { it.event != Event.ENDED } ?: samples[0]
+        samples += sample
+        if (timeline !in timelines) timelines += timeline
+        if (timelines.size > TIMELINES_MAX) timelines.removeAt(0)
+
+        val isViewing = sample.deliberate || sample.playedMs >= PLAYED_MIN_MS
+        when {
+            sample.event == Event.ENDED || sample.event == Event.RESTARTED -> remember(timeline.content, 0)
+            isViewing && sample.positionMs >= POSITION_MIN_MS -> remember(timeline.content, sample.positionMs)
+        }
+        save()
+    }
+
+    fun remove(timeline: Timeline, samples: List<Sample>) {
+        timeline.samples -= samples.toSet()
+        if (timeline.samples.isEmpty()) timelines -= timeline
+        save()
+    }
+
+    fun remember(content: String, positionMs: Long) {
+        positions -= content
+        positions[content] = positionMs
+        if (positions.size > POSITIONS_MAX) positions -= positions.keys.first()
+    }
+
+    fun save() {
+        val titles = positions.map { JSONObject().put("content", it.key).put("position_ms", it.value) }
+        val saved = JSONObject()
+            .put("timelines", JSONArray(timelines.map(Timeline::toJson)))
+            .put("positions", JSONArray(titles))
+            .put("server_time_ms", serverTimeMs)
+        writer.execute {
+            runCatching {
+                // By a rename, so that a kill never leaves half a file.
+                val draft = File("$file.new")
+                draft.writeText(saved.toString())
+                check(draft.renameTo(file)) { "cannot rename $draft" }
+            }.onFailure { log.warning("the queue is only in memory: $it") }
+        }
+    }
+}
+
+/** No node has answered. A retry may succeed. */
+private class Unavailable(cause: Throwable? = null) : Exception(cause)
+
+/** The answer of a node. A token in it counts from [sentMs], by the monotonic clock. */
+private class Reply(val body: JSONObject, val sentMs: Long)
+
+/** Sends each request to the node that answered last, and then to the others. See "Failover". */
+private class Nodes(
+    @Volatile private var servers: List<String>,
+    private val credential: () -> String,
+    private val monotonicMs: () -> Long,
+) {
+    @Volatile var intervalMs = 1_000L // between two heartbeats, as the nodes request
+    @Volatile private var blockedUntilMs = monotonicMs() // by `Retry-After`
+    @Volatile private var backoffMs = BACKOFF_MIN_MS
+
+    /** Returns the delay after a failure. It is random, so that players do not all return at once. */
+    fun nextRetryMs(): Long {
+        val blockedMs = blockedUntilMs - monotonicMs()
+        if (blockedMs > 0) return blockedMs + Random.nextLong(BACKOFF_MIN_MS)
+        val delayMs = Random.nextLong(backoffMs / 2, backoffMs)
+        backoffMs = minOf(2 * backoffMs, BACKOFF_MAX_MS)
+        return delayMs
+    }
+
+    /**
+     * Posts the [body], or gets the path. A node's answer has [member], which a login page lacks.
+     * Returns null if a node refuses the request, so that a retry would fail too.
+     */
+    @Throws(Unavailable::class)
+    fun request(path: String, member: String, needsCredential: Boolean = true, body: (() -> Any)?): Reply? {
+        // The app's login may be offline too.
+        val bearer = if (needsCredential) runCatching(credential).getOrElse { throw Unavailable(it) } else null
+        val order = servers
+        for ((index, server) in order.withIndex()) {
+            val sentMs = monotonicMs()
+            if (sentMs < blockedUntilMs) break // the limit is on the viewer, so it holds at all nodes
+            // A new body for each attempt, because it contains readings of the clock.
+            val (status, answer) = exchange(server + path, bearer, body?.invoke()?.toString())
+            if (status in 200..201 && answer.has(member)) {
+                servers = order.drop(index) + order.take(index)
+                backoffMs = BACKOFF_MIN_MS
+                return Reply(answer, sentMs)
+            }
+            log.warning("$server$path: status $status ${answer.optString("detail")}")
+            val isFromNode = answer.optString("type").startsWith("/problems/")
+            if (isFromNode && status in setOf(410, 413, 422)) return null
+        }
+        throw Unavailable()
+    }
+
+    /** Returns the status and the JSON object of the response. Without them, it returns 0 and `{}`. */
+    private fun exchange(url: String, bearer: String?, body: String?): Pair<Int, JSONObject> =
+        try {
+            with(URI(url).toURL().openConnection() as HttpURLConnection) {
+                connectTimeout = TIMEOUT_MS
+                readTimeout = TIMEOUT_MS
+                instanceFollowRedirects = false // nodes never redirect, but login pages do
+                if (bearer != null) setRequestProperty("Authorization", "Bearer $bearer")
+                if (body != null) {
+                    setRequestProperty("Content-Type", "application/json")
+                    doOutput = true
+                    outputStream.use { it.write(body.toByteArray()) }
+                }
+                if (responseCode == 429) blockedUntilMs = monotonicMs() + 1_000L * getHeaderFieldInt("Retry-After", 1)
+                getHeaderField("Playmark-Heartbeat-Interval-Ms")?.toLongOrNull()?.let { intervalMs = it }
+                val stream = if (responseCode < 400) inputStream else errorStream
+                responseCode to JSONObject(stream?.reader()?.use { it.readText() } ?: "{}")
+            }
+        } catch (_: IOException) {
+            0 to JSONObject()
+        } catch (_: JSONException) {
+            0 to JSONObject()
+        }
+}
+
+private fun daemonThread(task: Runnable) = Thread(task, "playmark").apply { isDaemon = true }
+
+// URLEncoder is made for forms, in which a space is a plus.
+private fun encode(id: String) = URLEncoder.encode(id, "UTF-8").replace("+", "%20")
+
+// `optString` and `optLong` would turn a missing value into "" and 0.
+private fun JSONObject.text(name: String): String? = if (isNull(name)) null else getString(name)
+
+private fun JSONObject.long(name: String): Long? = if (isNull(name)) null else getLong(name)
+
+private fun JSONObject.objects(name: String): List<JSONObject> =
+    getJSONArray(name).run { List(length()) { getJSONObject(it) } }

@@ -1,0 +1,569 @@
+// A Playmark client for iOS 16, tvOS 16 and macOS 13 or later. Copy this file: it needs only Foundation.
+//
+//     let playmark = Playmark(
+//         servers: ["https://eu.example", "https://us.example"], profile: "ada", device: "TV",
+//         file: folder.appending(path: "playmark-ada.json"), credential: { try await login.accessToken() })
+//     let session = playmark.session("metropolis")
+//     await player.seek(to: CMTime(value: session.open(), timescale: 1_000))
+//     session.report(.playing, positionMs: position, durationMs: length)  // every second
+//
+// Everything runs on the main actor, as the player's callbacks do, so samples keep their order. `report`
+// never waits for the network or the disk. Samples stay in the file until a node has them.
+// docs/guides/players.md explains each step, under the headings that the comments name.
+
+import Foundation
+
+#if canImport(FoundationNetworking)
+    import FoundationNetworking
+#endif
+
+/// Connects one profile to the nodes. Create one for each profile, with its own file.
+/// It stops retrying when the app releases it and its sessions.
+@MainActor
+public final class Playmark {
+    /// What the player was doing. `seeked` and `restarted` are only for what the viewer has chosen.
+    public enum Event: String, Codable, Sendable {
+        case playing, paused, seeked, restarted, ended, stopped, failed
+    }
+
+    /// A card of the row "continue watching".
+    public struct Title: Decodable, Sendable {
+        public let content: String
+        public let resumePositionMs: Int64
+        public let durationMs: Int64?
+        public let series: String?
+    }
+
+    private let profile: String
+    private let device: String
+    private let wallClock: () -> Date
+    private let nodes: Nodes
+    private let store: Store
+    private var timer: Task<Void, Never>?
+    private var latestFlush: Task<Bool, Never>?
+
+    /// - Parameters:
+    ///   - servers: The URLs of nodes, the nearest first.
+    ///   - credential: Returns the viewer's current bearer token.
+    ///   - wallClock: The time of day, which may be wrong.
+    public init(
+        servers: [String], profile: String, device: String, file: URL,
+        credential: @escaping @MainActor () async throws -> String,
+        wallClock: @escaping () -> Date = Date.init
+    ) {
+        self.profile = profile
+        self.device = device
+        self.wallClock = wallClock
+        nodes = Nodes(servers: servers, credential: credential)
+        store = Store(file: file)
+        sendNow()  // what an earlier run has left
+    }
+
+    /// Creates the session for one load of a title. `next` is the episode that follows it.
+    public func session(
+        _ content: String, series: String? = nil, next: String? = nil, creditsMs: Int64? = nil
+    ) -> Session {
+        Session(playmark: self, content: content, sample: Sample(series: series, next: next, creditsMs: creditsMs))
+    }
+
+    /// Returns the titles for the home screen, the latest first, or `nil` if no node answers.
+    public func continueWatching() async -> [Title]? {
+        await read(TitleList.self, "\(profilePath)/continue-watching?group=series")?.body.titles
+    }
+
+    /// Sends the queue in the background, without further delay. Call it when the network returns.
+    public func sendNow() {
+        schedule(after: .zero)
+    }
+
+    /// Sends the queue, and returns whether the nodes answered. Call it when the app enters the background.
+    @discardableResult
+    public func flush() async -> Bool {
+        let flush = Task { [latestFlush] in
+            _ = await latestFlush?.value  // one at a time
+            do {
+                // Samples that have a token go first, so that they never wait for the credential.
+                try await sendSamples()
+                try await requestTokens()
+                try await sendSamples()
+                return true
+            } catch {
+                schedule(after: nodes.nextRetry())
+                return false
+            }
+        }
+        latestFlush = flush
+        return await flush.value
+    }
+
+    /// One load of one title.
+    @MainActor
+    public final class Session {
+        private let playmark: Playmark
+        private let content: String
+        private var timeline: Timeline
+        private var sample: Sample  // the latest one
+        private var knownPoint: ResumePoint?  // the one that this player has seen
+
+        fileprivate init(playmark: Playmark, content: String, sample: Sample) {
+            self.playmark = playmark
+            self.content = content
+            self.sample = sample
+            // Until a node opens the session, it is an offline one. Nodes write ids in lower case.
+            timeline = playmark.newTimeline(content, session: UUID().uuidString.lowercased(), token: nil, start: .now)
+        }
+
+        /// Returns the position at which to start, in milliseconds. Also works without a network.
+        public func open() async -> Int64 {
+            let title = ["profile": playmark.profile, "content": content, "device": playmark.device]
+            if let (opened, sent) = await playmark.read(OpenedSession.self, "/v1/sessions", body: { title }) {
+                knownPoint = opened.resume
+                playmark.store.serverTimeMs = opened.anchorMs
+                playmark.store.remember(content, positionMs: opened.resume?.resumePositionMs ?? 0)
+                playmark.store.save()
+                timeline = playmark.newTimeline(content, session: opened.session, token: opened.token, start: sent)
+            }
+            return playmark.store.positionMs(of: content) ?? 0
+        }
+
+        /// Returns where to seek, if another device has played during a pause.
+        public func unpause() async -> Int64? {
+            let path = "\(playmark.profilePath)/resume-points/\(encoded(content))"
+            guard let point = await playmark.read(ResumePoint.self, path)?.body,
+                point.positionMs != nil, point.session != timeline.session, point != knownPoint
+            else { return nil }
+            knownPoint = point
+            return point.resumePositionMs
+        }
+
+        /// Takes a sample. Call it every second while the title plays, and on each other event.
+        public func report(_ event: Event, positionMs: Int64, durationMs: Int64? = nil) {
+            let isFirst = sample.seq == 0
+            let stepMs = positionMs - sample.positionMs
+            let isChoice = event == .seeked || event == .restarted
+            if isChoice {
+                sample.deliberate = true
+            } else if !isFirst, (1...Limit.stepMs).contains(stepMs) {
+                sample.playedMs += stepMs
+            }
+
+            // Only activity gets a new time. Otherwise a paused television would win over the phone.
+            if isFirst || isChoice || stepMs != 0 {
+                timeline = timeline.successor ?? timeline
+                sample.elapsedMs = timeline.elapsedMs ?? 0
+            } else if event == .playing {
+                return  // the player is stalled
+            }
+            sample.seq += 1
+            sample.event = event
+            sample.positionMs = positionMs
+            sample.durationMs = durationMs
+
+            playmark.store.add(sample, to: timeline)
+            if event != .playing {
+                playmark.sendNow()
+            } else if playmark.timer == nil {
+                playmark.schedule(after: playmark.nodes.interval)
+            }
+        }
+    }
+
+    private var profilePath: String { "/v1/profiles/\(encoded(profile))" }
+
+    private var wallMs: Int64 { Int64(wallClock().timeIntervalSince1970 * 1_000) }
+
+    /// Asks a node, after it has got the queue. Without that, its answer would be out of date.
+    private func read<Body: Decodable>(
+        _ type: Body.Type, _ path: String, body: (() -> any Encodable)? = nil
+    ) async -> Reply<Body>? {
+        await flush() ? try? await nodes.request(type, path, body: body) : nil
+    }
+
+    private func newTimeline(
+        _ content: String, session: String, token: String?, start: ContinuousClock.Instant
+    ) -> Timeline {
+        Timeline(
+            content: content, session: session, token: token, start: start,
+            wallStartMs: wallMs - start.millisecondsAgo, serverTimeMs: store.serverTimeMs)
+    }
+
+    private func schedule(after delay: Duration) {
+        timer?.cancel()
+        timer = Task { [weak self] in
+            try? await Task.sleep(for: delay)
+            guard !Task.isCancelled else { return }
+            self?.timer = nil
+            await self?.flush()
+        }
+    }
+
+    private func sendSamples() async throws {
+        for timeline in store.timelines where timeline.token != nil {
+            try await send(timeline.samples, of: timeline)
+        }
+    }
+
+    /// Sends samples of a timeline, and acts on their results. See "Results".
+    private func send(_ samples: [Sample], of timeline: Timeline) async throws {
+        let reply = try await nodes.request(HeartbeatResults.self, "/v1/heartbeats", needsCredential: false) {
+            samples.map { $0.heartbeat(token: timeline.token, sentElapsedMs: timeline.elapsedMs) }
+        }
+        guard let reply else { return store.remove(samples, from: timeline) }
+
+        var done: [Sample] = []
+        for (sample, result) in zip(samples, reply.body.results) {
+            if let mistake = result.problem?.detail ?? result.ignored?.description {
+                log("a node objects to a sample: \(mistake)")
+            }
+            if result.problem?.status == 401 {  // the token has expired. The sample waits for another one
+                timeline.token = nil
+                continue
+            }
+            done.append(sample)
+            // The node has renewed the token, or the viewer has erased what she played so far.
+            if result.token != nil || result.problem?.status == 410 {
+                timeline.successor = newTimeline(
+                    timeline.content, session: timeline.session, token: result.token, start: reply.sent)
+            }
+        }
+        store.remove(done, from: timeline)
+    }
+
+    /// Gets tokens for the timelines that have none. See "Offline".
+    private func requestTokens() async throws {
+        let timelines = store.timelines.filter { $0.token == nil }
+        guard !timelines.isEmpty else { return }
+        let reply = try await nodes.request(SyncResult.self, "/v1/sync") { [self] in
+            SyncRequest(profile: profile, sessions: timelines.map(describe))
+        }
+        store.serverTimeMs = reply?.body.nowMs ?? store.serverTimeMs
+        for (timeline, session) in zip(timelines, reply?.body.sessions ?? []) {
+            timeline.token = session.token
+        }
+        for timeline in timelines where timeline.token == nil {
+            store.remove(timeline.samples, from: timeline)  // no node will ever accept them
+        }
+        store.save()
+    }
+
+    private func describe(_ timeline: Timeline) -> SyncRequest.Session {
+        SyncRequest.Session(
+            content: timeline.content, session: timeline.session, device: device,
+            elapsedMs: timeline.samples.last?.elapsedMs ?? 0,
+            // Only the wall clock reaches back to an earlier run.
+            startedAgoMs: timeline.elapsedMs ?? max(0, wallMs - timeline.wallStartMs),
+            lastServerTimeMs: timeline.serverTimeMs)
+    }
+}
+
+private enum Limit {
+    static let timeout: TimeInterval = 4  // then the next node gets the request
+    static let backoff = Duration.seconds(1)...Duration.seconds(60)
+    static let stepMs: Int64 = 5_000  // a longer step between two samples is a jump, not playing time
+    static let playedMs: Int64 = 3_000  // a shorter viewing leaves no position, as at the nodes
+    static let positionMs: Int64 = 1_000  // a player that stops before this has lost its position
+    static let timelines = 32  // in the queue. One request can get tokens for all
+    static let samples = 16  // of a timeline. One request can carry all
+    static let positions = 100  // titles that resume without a network
+}
+
+// MARK: - The queue
+
+/// What the player observed at one moment.
+private struct Sample: Codable, Equatable {
+    var seq = 0
+    var elapsedMs: Int64 = 0  // when the position last changed
+    var event = Playmark.Event.playing
+    var positionMs: Int64 = 0
+    var durationMs: Int64?
+    var playedMs: Int64 = 0
+    var deliberate = false
+    var series: String?
+    var next: String?
+    var creditsMs: Int64?
+    var token: String?
+    var sentElapsedMs: Int64?
+
+    /// Returns the sample as it is sent now.
+    func heartbeat(token: String?, sentElapsedMs: Int64?) -> Sample {
+        var heartbeat = self
+        heartbeat.token = token
+        heartbeat.sentElapsedMs = sentElapsedMs
+        return heartbeat
+    }
+}
+
+/// A token, the moment from which its `elapsed_ms` counts, and its unsent samples.
+private final class Timeline: Codable {
+    let content: String
+    let session: String
+    var token: String?
+    let wallStartMs: Int64
+    let serverTimeMs: Int64?  // the latest time of a node that the device knew at the start
+    var samples: [Sample] = []
+    var successor: Timeline?  // for the samples after the next movement
+    private var start: ContinuousClock.Instant?
+
+    // Without `start`, because the monotonic clock means nothing to a later run.
+    private enum CodingKeys: CodingKey {
+        case content, session, token, wallStartMs, serverTimeMs, samples
+    }
+
+    init(
+        content: String, session: String, token: String?, start: ContinuousClock.Instant,
+        wallStartMs: Int64, serverTimeMs: Int64?
+    ) {
+        self.content = content
+        self.session = session
+        self.token = token
+        self.start = start
+        self.wallStartMs = wallStartMs
+        self.serverTimeMs = serverTimeMs
+    }
+
+    var elapsedMs: Int64? { start?.millisecondsAgo }
+}
+
+/// What survives the app: the queue, the latest positions, and the latest time of a node.
+@MainActor
+private final class Store {
+    private struct Position: Codable {
+        let content: String
+        let positionMs: Int64
+    }
+
+    private struct Saved: Codable {
+        let timelines: [Timeline]
+        let positions: [Position]
+        let serverTimeMs: Int64?
+    }
+
+    var serverTimeMs: Int64?
+    private(set) var timelines: [Timeline]
+    private var positions: [Position]  // the oldest first
+    private let file: URL
+    private let writer = DispatchQueue(label: "playmark")
+
+    init(file: URL) {
+        let saved = try? JSONDecoder().decode(Saved.self, from: Data(contentsOf: file))
+        self.file = file
+        timelines = saved?.timelines ?? []
+        positions = saved?.positions ?? []
+        serverTimeMs = saved?.serverTimeMs
+    }
+
+    func add(_ sample: Sample, to timeline: Timeline) {
+        if sample.event == .playing, timeline.samples.last?.event == .playing {
+            timeline.samples.removeLast()  // nodes keep only the latest position, so hours offline need little space
+        }
+        if timeline.samples.count == Limit.samples {
+            // An end stays if possible, because it makes the title watched.
+            timeline.samples.remove(at: timeline.samples.firstIndex { $0.event != .ended } ?? 0)
+        }
+        timeline.samples.append(sample)
+        if !timelines.contains(where: { $0 === timeline }) {
+            timelines = (timelines + [timeline]).suffix(Limit.timelines)
+        }
+
+        let isViewing = sample.deliberate || sample.playedMs >= Limit.playedMs
+        if sample.event == .ended || sample.event == .restarted {
+            remember(timeline.content, positionMs: 0)
+        } else if isViewing, sample.positionMs >= Limit.positionMs {
+            remember(timeline.content, positionMs: sample.positionMs)
+        }
+        save()
+    }
+
+    func remove(_ samples: [Sample], from timeline: Timeline) {
+        timeline.samples.removeAll(where: samples.contains)
+        timelines.removeAll { $0.samples.isEmpty }
+        save()
+    }
+
+    func positionMs(of content: String) -> Int64? {
+        positions.last { $0.content == content }?.positionMs
+    }
+
+    func remember(_ content: String, positionMs: Int64) {
+        let others = positions.filter { $0.content != content }
+        positions = (others + [Position(content: content, positionMs: positionMs)]).suffix(Limit.positions)
+    }
+
+    func save() {
+        let saved = Saved(timelines: timelines, positions: positions, serverTimeMs: serverTimeMs)
+        guard let data = try? JSONEncoder().encode(saved) else { return }
+        writer.async { [file] in
+            do {
+                try data.write(to: file, options: .atomic)  // so that a kill never leaves half a file
+            } catch {
+                log("the queue is only in memory: \(error)")
+            }
+        }
+    }
+}
+
+// MARK: - The nodes
+
+/// The answer of a node. A token in it counts from `sent`.
+private typealias Reply<Body> = (body: Body, sent: ContinuousClock.Instant)
+
+/// Sends each request to the node that answered last, and then to the others. See "Failover".
+@MainActor
+private final class Nodes {
+    /// No node has answered. A retry may succeed.
+    struct Unavailable: Error {}
+
+    private(set) var interval = Duration.seconds(1)  // between two heartbeats, as the nodes request
+    private var servers: [String]
+    private let credential: @MainActor () async throws -> String
+    private var blockedUntil = ContinuousClock.now  // by `Retry-After`
+    private var backoff = Limit.backoff.lowerBound
+    private let urlSession = URLSession(configuration: .ephemeral)
+    private let encoder = JSONEncoder()
+    private let decoder = JSONDecoder()
+
+    init(servers: [String], credential: @escaping @MainActor () async throws -> String) {
+        self.servers = servers
+        self.credential = credential
+        encoder.keyEncodingStrategy = .convertToSnakeCase
+        decoder.keyDecodingStrategy = .convertFromSnakeCase
+    }
+
+    /// Returns the delay after a failure. It is random, so that players do not all return at once.
+    func nextRetry() -> Duration {
+        let blocked = blockedUntil - .now
+        if blocked > .zero { return blocked + .seconds(Double.random(in: 0...1)) }
+        defer { backoff = min(backoff * 2, Limit.backoff.upperBound) }
+        return backoff * Double.random(in: 0.5...1)
+    }
+
+    /// Posts the body, or gets the path. A node's answer has the given type, which a login page has not.
+    /// Returns `nil` if a node refuses the request, so that a retry would fail too.
+    func request<Body: Decodable>(
+        _ type: Body.Type, _ path: String, needsCredential: Bool = true, body: (() -> any Encodable)?
+    ) async throws -> Reply<Body>? {
+        let bearer = needsCredential ? try await credential() : nil
+        let order = servers
+        for (index, server) in order.enumerated() {
+            let sent = ContinuousClock.now
+            if sent < blockedUntil { break }  // the limit is on the viewer, so it holds at all nodes
+            // A new body for each attempt, because it contains readings of the clock.
+            let (status, data) = await exchange(server + path, bearer: bearer, body: body?())
+            if status == 200 || status == 201, let answer = try? decoder.decode(type, from: data) {
+                servers = Array(order[index...] + order[..<index])
+                backoff = Limit.backoff.lowerBound
+                return (answer, sent)
+            }
+            let problem = try? decoder.decode(Problem.self, from: data)
+            log("\(server)\(path): status \(status) \(problem?.detail ?? "")")
+            let isFromNode = problem?.type.hasPrefix("/problems/") ?? false
+            if isFromNode, [410, 413, 422].contains(status) { return nil }
+        }
+        throw Unavailable()
+    }
+
+    /// Returns the status and the body of the response. Without one, the status is 0.
+    private func exchange(_ address: String, bearer: String?, body: (any Encodable)?) async -> (Int, Data) {
+        guard let url = URL(string: address) else { return (0, Data()) }
+        var request = URLRequest(url: url, cachePolicy: .reloadIgnoringLocalCacheData)
+        request.timeoutInterval = Limit.timeout
+        request.setValue(bearer.map { "Bearer \($0)" }, forHTTPHeaderField: "Authorization")
+        if let body {
+            request.httpMethod = "POST"
+            request.httpBody = try? encoder.encode(body)
+            request.setValue("application/json", forHTTPHeaderField: "Content-Type")
+        }
+        guard let (data, response) = try? await urlSession.data(for: request),
+            let response = response as? HTTPURLResponse
+        else { return (0, Data()) }
+
+        if response.statusCode == 429 {
+            blockedUntil = .now + .seconds(response.number("Retry-After") ?? 1)
+        }
+        if let intervalMs = response.number("Playmark-Heartbeat-Interval-Ms") {
+            interval = .milliseconds(intervalMs)
+        }
+        return (response.statusCode, data)
+    }
+}
+
+// MARK: - Messages
+
+private struct OpenedSession: Decodable {
+    let session: String
+    let token: String
+    let anchorMs: Int64
+    let resume: ResumePoint?
+}
+
+private struct ResumePoint: Decodable, Equatable {
+    let session: String?
+    let positionMs: Int64?
+    let resumePositionMs: Int64
+}
+
+private struct TitleList: Decodable {
+    let titles: [Playmark.Title]
+}
+
+private struct HeartbeatResults: Decodable {
+    struct Result: Decodable {
+        let token: String?
+        let problem: Problem?
+        let ignored: [String: String]?
+    }
+
+    let results: [Result]
+}
+
+private struct SyncRequest: Encodable {
+    struct Session: Encodable {
+        let content: String
+        let session: String
+        let device: String
+        let elapsedMs: Int64
+        let startedAgoMs: Int64
+        let lastServerTimeMs: Int64?
+    }
+
+    let profile: String
+    let sessions: [Session]
+}
+
+private struct SyncResult: Decodable {
+    struct Session: Decodable {
+        let token: String?
+    }
+
+    let nowMs: Int64
+    let sessions: [Session]
+}
+
+private struct Problem: Decodable {
+    let type: String
+    let status: Int
+    let detail: String?
+}
+
+// MARK: - Helpers
+
+/// Encodes an id for a path. `urlPathAllowed` would leave its slashes.
+private func encoded(_ id: String) -> String {
+    let unreserved = CharacterSet(charactersIn: "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~")
+    return id.addingPercentEncoding(withAllowedCharacters: unreserved) ?? id
+}
+
+private func log(_ message: String) {
+    NSLog("playmark: %@", message)
+}
+
+extension ContinuousClock.Instant {
+    /// This clock is never set, and counts while the device sleeps.
+    fileprivate var millisecondsAgo: Int64 { Int64(duration(to: .now) / .milliseconds(1)) }
+}
+
+extension HTTPURLResponse {
+    fileprivate func number(_ header: String) -> Int? {
+        value(forHTTPHeaderField: header).flatMap { Int($0) }
+    }
+}

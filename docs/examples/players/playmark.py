@@ -1,0 +1,456 @@
+"""A Playmark client for Python 3.10 or later. Copy this file: it needs only the standard library.
+
+    playmark = Playmark(["https://eu.example", "https://us.example"], "ada", "TV",
+                        credential=login.access_token, file=data_folder / "playmark-ada.json")
+    session = playmark.session("metropolis")
+    player.seek(session.open())
+    session.report("playing", player.position_ms, player.duration_ms)  # every second
+
+`report` never waits for the network. Samples stay in the file until a node has them, and a thread
+sends them. docs/guides/players.md explains each step, under the headings that the comments name.
+"""
+
+import json
+import logging
+import random
+import threading
+import time
+import uuid
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from http.client import HTTPException
+from pathlib import Path
+from typing import Literal
+from urllib.error import HTTPError
+from urllib.parse import quote
+from urllib.request import Request, urlopen
+
+Event = Literal["playing", "paused", "seeked", "restarted", "ended", "stopped", "failed"]
+
+TIMEOUT_S = 4  # then the next node gets the request
+BACKOFF_MIN_MS = 1_000
+BACKOFF_MAX_MS = 60_000
+STEP_MAX_MS = 5_000  # a longer step between two samples is a jump, not playing time
+PLAYED_MIN_MS = 3_000  # a shorter viewing leaves no position, as at the nodes
+POSITION_MIN_MS = 1_000  # a player that stops before this has lost its position
+TIMELINES_MAX = 32  # in the queue. One request can get tokens for all
+SAMPLES_MAX = 16  # of a timeline. One request can carry all
+POSITIONS_MAX = 100  # titles that resume without a network
+
+log = logging.getLogger("playmark")
+
+
+def monotonic_ms() -> int:
+    """Reads a clock that is never set. On Linux, it also counts while the device sleeps."""
+    if hasattr(time, "CLOCK_BOOTTIME"):
+        return time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1_000_000
+    return time.monotonic_ns() // 1_000_000
+
+
+class Playmark:
+    """Connects one profile to the nodes. Create one for each profile, with its own file.
+
+    `servers` are the URLs of nodes, the nearest first. `credential` returns the viewer's current
+    bearer token. `wall_clock` returns the seconds since 1970, and may be wrong.
+    """
+
+    def __init__(
+        self,
+        servers: list[str],
+        profile: str,
+        device: str,
+        credential: Callable[[], str],
+        file: Path,
+        wall_clock: Callable[[], float] = time.time,
+    ):
+        self._profile = profile
+        self._device = device
+        self._wall_clock = wall_clock
+        self._nodes = _Nodes(servers, credential)
+        self._store = _Store(file)
+        self._lock = threading.RLock()  # for the store and the timer. Never held during a request
+        self._flushing = threading.Lock()
+        self._timer: threading.Timer | None = None
+        self._is_closed = False
+        self.send_now()  # what an earlier run has left
+
+    def session(
+        self, content: str, series: str | None = None, next: str | None = None, credits_ms: int | None = None
+    ) -> "Session":
+        """Creates the session for one load of a title. `next` is the episode that follows it."""
+        return Session(self, content, {"series": series, "next": next, "credits_ms": credits_ms})
+
+    def continue_watching(self) -> list[dict] | None:
+        """Returns the titles for the home screen, the latest first, or `None` if no node answers."""
+        reply = self._read(f"{self._profile_path}/continue-watching?group=series", "titles")
+        return reply.body["titles"] if reply else None
+
+    def send_now(self) -> None:
+        """Sends the queue in the background, without further delay. Call it when the network returns."""
+        self._schedule(0)
+
+    def flush(self) -> bool:
+        """Sends the queue, and returns whether the nodes answered."""
+        with self._flushing:
+            try:
+                # Samples that have a token go first, so that they never wait for the credential.
+                self._send_samples()
+                self._request_tokens()
+                self._send_samples()
+            except _Unavailable:
+                self._schedule(self._nodes.next_retry_ms())
+                return False
+            return True
+
+    def close(self) -> None:
+        """Tries once more to send the queue, and ends the retries. Call it at a logout, and before an exit."""
+        self._is_closed = True
+        self.flush()
+
+    @property
+    def _profile_path(self) -> str:
+        return f"/v1/profiles/{quote(self._profile, safe='')}"
+
+    def _read(self, path: str, member: str, body: Callable[[], dict] | None = None) -> "_Reply | None":
+        """Asks a node, after it has got the queue. Without that, its answer would be out of date."""
+        if not self.flush():
+            return None
+        try:
+            return self._nodes.request(path, member, body)
+        except (_Unavailable, _Refused):
+            return None
+
+    def _new_timeline(self, content: str, session: str, start_ms: int, token: str | None = None) -> "_Timeline":
+        wall_start_ms = self._wall_ms() - (monotonic_ms() - start_ms)
+        return _Timeline(content, session, token, wall_start_ms, self._store.server_time_ms, start_ms=start_ms)
+
+    def _wall_ms(self) -> int:
+        return round(self._wall_clock() * 1_000)
+
+    def _enqueue(self, timeline: "_Timeline", sample: dict) -> None:
+        with self._lock:
+            self._store.add(timeline, sample)
+            if sample["event"] != "playing":
+                self._schedule(0)
+            elif self._timer is None:
+                self._schedule(self._nodes.interval_ms)
+
+    def _schedule(self, delay_ms: float) -> None:
+        with self._lock:
+            if self._timer:
+                self._timer.cancel()
+            if self._is_closed:
+                return
+            self._timer = threading.Timer(delay_ms / 1_000, self._on_timer)
+            self._timer.daemon = True
+            self._timer.start()
+
+    def _on_timer(self) -> None:
+        with self._lock:
+            if self._timer is not threading.current_thread():
+                return  # it was replaced just as it fired
+            self._timer = None
+        self.flush()
+
+    def _send_samples(self) -> None:
+        with self._lock:
+            batches = [(each, list(each.samples)) for each in self._store.timelines if each.token]
+        for timeline, samples in batches:
+            self._send(timeline, samples)
+
+    def _send(self, timeline: "_Timeline", samples: list[dict]) -> None:
+        """Sends samples of a timeline, and acts on their results. See "Results"."""
+
+        def heartbeats():
+            delivery = {"token": timeline.token, "sent_elapsed_ms": timeline.elapsed_ms}
+            return [sample | delivery for sample in samples]
+
+        try:
+            reply = self._nodes.request("/v1/heartbeats", "results", heartbeats, needs_credential=False)
+        except _Refused:
+            with self._lock:
+                self._store.remove(timeline, samples)
+            return
+
+        with self._lock:
+            done = []
+            for sample, result in zip(samples, reply.body["results"]):
+                if mistake := result.get("problem") or result.get("ignored"):
+                    log.warning("a node objects to a sample of %s: %s", timeline.content, mistake)
+                status = result.get("problem", {}).get("status")
+                if status == 401:  # the token has expired. The sample waits for another one
+                    timeline.token = None
+                    continue
+                done.append(sample)
+                # The node has renewed the token, or the viewer has erased what she played so far.
+                if "token" in result or status == 410:
+                    timeline.successor = self._new_timeline(
+                        timeline.content, timeline.session, reply.sent_ms, result.get("token")
+                    )
+            self._store.remove(timeline, done)
+
+    def _request_tokens(self) -> None:
+        """Gets tokens for the timelines that have none. See "Offline"."""
+        with self._lock:
+            timelines = [each for each in self._store.timelines if not each.token]
+        if not timelines:
+            return
+
+        def describe(timeline):
+            started_ago_ms = timeline.elapsed_ms
+            if started_ago_ms is None:  # only the wall clock reaches back to an earlier run
+                started_ago_ms = max(0, self._wall_ms() - timeline.wall_start_ms)
+            return {
+                "content": timeline.content,
+                "session": timeline.session,
+                "device": self._device,
+                "elapsed_ms": timeline.samples[-1]["elapsed_ms"],
+                "started_ago_ms": started_ago_ms,
+                "last_server_time_ms": timeline.server_time_ms,
+            }
+
+        def body():
+            with self._lock:
+                return {"profile": self._profile, "sessions": [describe(each) for each in timelines]}
+
+        try:
+            reply = self._nodes.request("/v1/sync", "sessions", body)
+            tokens = [session.get("token") for session in reply.body["sessions"]]
+            self._store.server_time_ms = reply.body["now_ms"]
+        except _Refused:
+            tokens = [None] * len(timelines)
+        with self._lock:
+            for timeline, token in zip(timelines, tokens):
+                timeline.token = token
+                if not token:  # no node will ever accept these samples
+                    self._store.remove(timeline, timeline.samples)
+            self._store.save()
+
+
+class Session:
+    """One load of one title. `Playmark.session` creates it. Use it from one thread at a time."""
+
+    def __init__(self, playmark: Playmark, content: str, details: dict):
+        self._playmark = playmark
+        self._content = content
+        self._details = details
+        # Until a node opens the session, it is an offline one.
+        self._timeline = playmark._new_timeline(content, str(uuid.uuid4()), monotonic_ms())
+        self._seq = 0
+        self._position_ms: int | None = None
+        self._elapsed_ms = 0  # when the position last changed
+        self._played_ms = 0
+        self._deliberate = False
+        self._known_point: tuple | None = None  # the resume point that this player has seen
+
+    def open(self) -> int:
+        """Returns the position at which to start. Waits for a node, and also works without one."""
+        playmark = self._playmark
+        title = {"profile": playmark._profile, "content": self._content, "device": playmark._device}
+        reply = playmark._read("/v1/sessions", "token", lambda: title)
+        with playmark._lock:
+            if reply:
+                opened = reply.body
+                point = opened.get("resume") or {}
+                playmark._store.server_time_ms = opened["anchor_ms"]
+                playmark._store.remember(self._content, point.get("resume_position_ms", 0))
+                playmark._store.save()
+                self._known_point = (point.get("session"), point.get("position_ms"))
+                self._timeline = playmark._new_timeline(
+                    self._content, opened["session"], reply.sent_ms, opened["token"]
+                )
+            return playmark._store.positions.get(self._content, 0)
+
+    def unpause(self) -> int | None:
+        """Returns where to seek, if another device has played during a pause. Waits for a node."""
+        path = f"{self._playmark._profile_path}/resume-points/{quote(self._content, safe='')}"
+        reply = self._playmark._read(path, "resume_position_ms")
+        if not reply or reply.body["position_ms"] is None:
+            return None
+        point = (reply.body["session"], reply.body["position_ms"])
+        if reply.body["session"] == self._timeline.session or point == self._known_point:
+            return None
+        self._known_point = point
+        return reply.body["resume_position_ms"]
+
+    def report(self, event: Event, position_ms: int, duration_ms: int | None = None) -> None:
+        """Takes a sample. Call it every second while the title plays, and on each other event."""
+        step_ms = 0 if self._position_ms is None else position_ms - self._position_ms
+        is_choice = event in ("seeked", "restarted")
+        if is_choice:
+            self._deliberate = True
+        elif 0 < step_ms <= STEP_MAX_MS:
+            self._played_ms += step_ms
+
+        # Only activity gets a new time. Otherwise a paused television would win over the phone.
+        if is_choice or position_ms != self._position_ms:
+            self._timeline = self._timeline.successor or self._timeline
+            self._elapsed_ms = self._timeline.elapsed_ms
+        elif event == "playing":
+            return  # the player is stalled
+        self._position_ms = position_ms
+        self._seq += 1
+
+        sample = self._details | {
+            "seq": self._seq,
+            "elapsed_ms": self._elapsed_ms,
+            "event": event,
+            "position_ms": position_ms,
+            "duration_ms": duration_ms,
+            "played_ms": self._played_ms,
+            "deliberate": self._deliberate,
+        }
+        self._playmark._enqueue(self._timeline, sample)
+
+
+@dataclass(eq=False)
+class _Timeline:
+    """A token, the moment from which its `elapsed_ms` counts, and its unsent samples."""
+
+    content: str
+    session: str
+    token: str | None
+    wall_start_ms: int
+    server_time_ms: int | None  # the latest time of a node that the device knew at the start
+    samples: list[dict] = field(default_factory=list)
+    start_ms: int | None = None  # by the monotonic clock, which means nothing to a later run
+    successor: "_Timeline | None" = None  # for the samples after the next movement
+
+    @property
+    def elapsed_ms(self) -> int | None:
+        return None if self.start_ms is None else monotonic_ms() - self.start_ms
+
+
+class _Store:
+    """What survives the app: the queue, the latest positions, and the latest time of a node."""
+
+    def __init__(self, file: Path):
+        self._file = file
+        try:
+            saved = json.loads(file.read_text())
+        except (OSError, ValueError):
+            saved = {}
+        self.timelines = [_Timeline(**timeline) for timeline in saved.get("timelines", [])]
+        self.positions: dict[str, int] = saved.get("positions", {})
+        self.server_time_ms: int | None = saved.get("server_time_ms")
+
+    def add(self, timeline: _Timeline, sample: dict) -> None:
+        samples = timeline.samples
+        if samples and samples[-1]["event"] == sample["event"] == "playing":
+            samples.pop()  # nodes keep only the latest position, so hours offline need little space
+        samples.append(sample)
+        if len(samples) > SAMPLES_MAX:
+            # An end stays if possible, because it makes the title watched.
+            samples.remove(next((each for each in samples[:-1] if each["event"] != "ended"), samples[0]))
+        if timeline not in self.timelines:
+            self.timelines = [*self.timelines, timeline][-TIMELINES_MAX:]
+
+        is_viewing = sample["deliberate"] or sample["played_ms"] >= PLAYED_MIN_MS
+        if sample["event"] in ("ended", "restarted"):
+            self.remember(timeline.content, 0)
+        elif is_viewing and sample["position_ms"] >= POSITION_MIN_MS:
+            self.remember(timeline.content, sample["position_ms"])
+        self.save()
+
+    def remove(self, timeline: _Timeline, samples: list[dict]) -> None:
+        timeline.samples = [each for each in timeline.samples if each not in samples]
+        self.timelines = [each for each in self.timelines if each.samples]
+        self.save()
+
+    def remember(self, content: str, position_ms: int) -> None:
+        self.positions.pop(content, None)  # so that the oldest title is the first
+        self.positions[content] = position_ms
+        if len(self.positions) > POSITIONS_MAX:
+            del self.positions[next(iter(self.positions))]
+
+    def save(self) -> None:
+        timelines = [vars(each) | {"start_ms": None, "successor": None} for each in self.timelines]
+        saved = {"timelines": timelines, "positions": self.positions, "server_time_ms": self.server_time_ms}
+        try:
+            # By a rename, so that a kill never leaves half a file.
+            draft = self._file.with_name(f"{self._file.name}.new")
+            draft.write_text(json.dumps(saved))
+            draft.replace(self._file)
+        except OSError as error:
+            log.warning("the queue is only in memory: %s", error)
+
+
+class _Unavailable(Exception):
+    """No node has answered. A retry may succeed."""
+
+
+class _Refused(Exception):
+    """A node has refused the request. A retry would fail too."""
+
+
+@dataclass
+class _Reply:
+    body: dict
+    sent_ms: int  # by the monotonic clock. A token in the body counts from here
+
+
+class _Nodes:
+    """Sends each request to the node that answered last, and then to the others. See "Failover"."""
+
+    def __init__(self, servers: list[str], credential: Callable[[], str]):
+        self._servers = list(servers)
+        self._credential = credential
+        self._blocked_until_ms = 0  # by `Retry-After`
+        self._backoff_ms = BACKOFF_MIN_MS
+        self.interval_ms = 1_000  # between two heartbeats, as the nodes request
+
+    def next_retry_ms(self) -> float:
+        """Returns the delay after a failure. It is random, so that players do not all return at once."""
+        blocked_ms = self._blocked_until_ms - monotonic_ms()
+        if blocked_ms > 0:
+            return blocked_ms + random.uniform(0, BACKOFF_MIN_MS)
+        delay_ms = self._backoff_ms * random.uniform(0.5, 1)
+        self._backoff_ms = min(2 * self._backoff_ms, BACKOFF_MAX_MS)
+        return delay_ms
+
+    def request(self, path: str, member: str, body: Callable | None, needs_credential: bool = True) -> _Reply:
+        """Posts `body()`, or gets the path. A node's answer has `member`, which a login page lacks."""
+        bearer = None
+        if needs_credential:
+            try:
+                bearer = self._credential()
+            except Exception as error:  # the app's login may be offline too
+                raise _Unavailable from error
+
+        servers = self._servers
+        for index, server in enumerate(servers):
+            if monotonic_ms() < self._blocked_until_ms:
+                break  # the limit is on the viewer, so it holds at all nodes
+            sent_ms = monotonic_ms()
+            # A new body for each attempt, because it contains readings of the clock.
+            data = json.dumps(body()).encode() if body else None
+            request = Request(server + path, data, {"Content-Type": "application/json"})
+            if bearer:  # a login page may redirect to another host, which must not get it
+                request.add_unredirected_header("Authorization", f"Bearer {bearer}")
+            status, answer = self._exchange(request)
+            if status in (200, 201) and member in answer:
+                self._servers = servers[index:] + servers[:index]
+                self._backoff_ms = BACKOFF_MIN_MS
+                return _Reply(answer, sent_ms)
+            log.warning("%s%s: status %s %s", server, path, status, answer.get("detail", ""))
+            is_from_node = str(answer.get("type")).startswith("/problems/")
+            if is_from_node and status in (410, 413, 422):
+                raise _Refused
+        raise _Unavailable
+
+    def _exchange(self, request: Request) -> tuple[int, dict]:
+        """Returns the status and the JSON object of the response. Without them, it returns 0 and `{}`."""
+        try:
+            try:
+                response = urlopen(request, timeout=TIMEOUT_S)
+            except HTTPError as error:
+                response = error
+            with response:
+                if response.status == 429:
+                    seconds = response.headers.get("Retry-After", "")
+                    self._blocked_until_ms = monotonic_ms() + 1_000 * (int(seconds) if seconds.isdigit() else 1)
+                self.interval_ms = int(response.headers.get("Playmark-Heartbeat-Interval-Ms", self.interval_ms))
+                answer = json.load(response)
+                return response.status, answer if isinstance(answer, dict) else {}
+        except (OSError, HTTPException, ValueError):
+            return 0, {}
