@@ -1,0 +1,156 @@
+// The parts of a browser that the SDK uses, for Node.js. The kit starts a client for each story, and thirty
+// browsers would be too heavy. tests/browser runs the SDK in a real one.
+
+import { webcrypto } from "node:crypto";
+import { existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { setImmediate as nextTask, setTimeout as sleep } from "node:timers/promises";
+
+/** Defines the globals of a page. Returns the controls of its clock and its requests. */
+export function installBrowser(folder, clockOffset_ms) {
+  globalThis.window = new EventTarget();
+  globalThis.document = Object.assign(new EventTarget(), { createDocumentFragment: () => new EventTarget() });
+  globalThis.indexedDB = fileDatabase(`${folder}/indexeddb.json`);
+  // Node.js 18 lacks these two.
+  globalThis.crypto ??= webcrypto;
+  globalThis.CustomEvent ??= class extends Event {
+    constructor(name, options) {
+      super(name, options);
+      this.detail = options.detail;
+    }
+  };
+
+  const realNow = Date.now;
+  Date.now = () => realNow() + clockOffset_ms;
+
+  let pending = 0;
+  const realFetch = fetch;
+  globalThis.fetch = async (...request) => {
+    pending += 1;
+    try {
+      const response = await realFetch(...request);
+      await response.clone().arrayBuffer(); // a request is pending until its body has arrived
+      return response;
+    } finally {
+      pending -= 1;
+    }
+  };
+
+  return {
+    setClock(offset_ms) {
+      clockOffset_ms = offset_ms;
+    },
+    async requestsDone() {
+      do await sleep(20);
+      while (pending > 0);
+      await nextTask();
+    },
+  };
+}
+
+/** As much of IndexedDB as the SDK needs, in a file. */
+function fileDatabase(file) {
+  const stores = existsSync(file) ? JSON.parse(readFileSync(file, "utf8")) : { samples: {}, device: {} };
+  const save = () => {
+    writeFileSync(`${file}.new`, JSON.stringify(stores));
+    renameSync(`${file}.new`, file);
+  };
+  const succeed = (result) => {
+    const request = { result };
+    setImmediate(() => request.onsuccess());
+    return request;
+  };
+  const objectStore = (name) => ({
+    get: (key) => succeed(structuredClone(stores[name][key])),
+    getAll: () => succeed(structuredClone(Object.values(stores[name]))),
+    put(value, key) {
+      stores[name][key] = structuredClone(value);
+      save();
+    },
+    delete(key) {
+      delete stores[name][key];
+      save();
+    },
+  });
+  return { open: () => succeed({ transaction: () => ({ objectStore }), close() {} }) };
+}
+
+/** A media element with a file, whose playhead the kit moves. */
+export class Video extends EventTarget {
+  currentSrc = "film.mp4";
+  playbackRate = 1;
+  readyState = 1; // it knows the length, and has no frame yet
+  paused = true;
+  seeking = false;
+  ended = false;
+  #time = 0;
+
+  constructor(duration) {
+    super();
+    this.duration = duration;
+  }
+
+  get currentTime() {
+    return this.#time;
+  }
+
+  /** Seeks. As in a browser, the events follow later. */
+  set currentTime(time) {
+    this.#time = time;
+    this.ended = false;
+    this.seeking = true;
+    queueMicrotask(() => {
+      this.#fire("seeking");
+      this.seeking = false;
+      this.#fire("seeked");
+    });
+  }
+
+  get position_ms() {
+    return Math.round(this.currentTime * 1_000);
+  }
+
+  /** Shows the first frame, and returns its position. */
+  start() {
+    this.readyState = 4;
+    this.#fire("loadeddata");
+    return this.position_ms;
+  }
+
+  play() {
+    if (!this.paused) return;
+    this.paused = false;
+    this.#fire("play");
+  }
+
+  pause() {
+    this.paused = true;
+    this.#fire("pause");
+  }
+
+  advance(position_ms) {
+    this.#time = position_ms / 1_000;
+    this.play();
+    this.#fire("timeupdate");
+  }
+
+  seek(position_ms) {
+    this.currentTime = position_ms / 1_000;
+  }
+
+  end(position_ms) {
+    this.advance(position_ms);
+    this.ended = true;
+    this.pause();
+    this.#fire("ended");
+  }
+
+  unload() {
+    this.#time = 0;
+    this.readyState = 0;
+    this.#fire("emptied");
+  }
+
+  #fire(name) {
+    this.dispatchEvent(new Event(name));
+  }
+}

@@ -1,0 +1,128 @@
+"""Two real nodes in one cluster, which require a credential."""
+
+import base64
+import hmac
+import json
+import os
+import secrets
+import subprocess
+import sys
+import tempfile
+import time
+from http.client import HTTPConnection
+from pathlib import Path
+
+# The shortest that nodes allow. One story waits for it.
+TOKEN_LIFETIME_S = 60
+START_TIMEOUT_S = 120
+
+CONFIGURATION = """
+name = "{region}-1"
+region = "{region}"
+cluster = "kit"
+data_dir = "{region}"
+memory_mb = 256
+init_cluster = {is_first}
+
+[http]
+listen = "127.0.0.1:0"
+
+[auth]
+jwt_secret_file = "jwt.secret"
+audience = "playmark"
+
+[tokens]
+secret_file = "certs/cluster.secret"
+lifetime_s = {lifetime_s}
+
+[replication]
+listen = "127.0.0.1:0"
+join = {join}
+ca = "certs/ca.crt"
+certificate = "certs/{region}-1.crt"
+key = "certs/{region}-1.key"
+"""
+
+
+class Cluster:
+    """Runs the nodes inside a `with` block. `addresses` has the `host:port` of each."""
+
+    def __init__(self, binary):
+        self._binary = os.path.abspath(binary) if os.sep in binary else binary
+        self._temporary = tempfile.TemporaryDirectory(prefix="playmark-kit-")
+        self._secret = secrets.token_hex(32)
+        self._processes = []
+        self.folder = Path(self._temporary.name)
+        self.addresses = []
+
+    def __enter__(self):
+        try:
+            (self.folder / "jwt.secret").touch(mode=0o600)
+            (self.folder / "jwt.secret").write_text(self._secret)
+            self._run("certs", "ca", "--cluster", "kit", "--out", "certs")
+            self._start("eu", join=[])
+            self._start("us", join=[(self.folder / "eu/replication.addr").read_text().strip()])
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_):
+        for process in self._processes:
+            process.kill()
+            process.wait()
+        self._temporary.cleanup()
+
+    def new_folder(self):
+        """Creates an empty folder with a unique name, which is removed with the cluster."""
+        return Path(tempfile.mkdtemp(prefix="viewer-", dir=self.folder))
+
+    def credential(self, profile, scope):
+        """Signs a JWT, as the login of a video service does."""
+        claims = {"sub": profile, "aud": "playmark", "exp": int(time.time()) + 3_600}
+        claims |= {"scope": scope, "profiles": [profile]}
+        signed = b".".join(encode(json.dumps(part).encode()) for part in ({"alg": "HS256", "typ": "JWT"}, claims))
+        return (signed + b"." + encode(hmac.digest(self._secret.encode(), signed, "sha256"))).decode()
+
+    def _run(self, *arguments):
+        subprocess.run([self._binary, *arguments], cwd=self.folder, check=True, capture_output=True)
+
+    def _start(self, region, join):
+        self._run("certs", "node", "--ca", "certs", "--name", f"{region}-1", "--region", region, "--out", "certs")
+        values = {"is_first": json.dumps(not join), "join": json.dumps(join), "lifetime_s": TOKEN_LIFETIME_S}
+        (self.folder / f"{region}.toml").write_text(CONFIGURATION.format(region=region, **values))
+        log = self.folder / f"{region}.log"
+        with log.open("w") as output:
+            command = [self._binary, "serve", "--config", f"{region}.toml"]
+            process = subprocess.Popen(command, cwd=self.folder, stdout=output, stderr=output)
+        self._processes.append(process)
+
+        published = self.folder / region / "http.addr"
+        deadline = time.monotonic() + START_TIMEOUT_S
+        while not is_ready(published):
+            if process.poll() is not None or time.monotonic() > deadline:
+                sys.exit(f"the node {region} did not start:\n{log.read_text()}")
+            time.sleep(0.05)
+        self.addresses.append(published.read_text().strip())
+
+
+def is_ready(address_file):
+    try:
+        return exchange(address_file.read_text().strip(), "GET", "/readyz")[0] == 200
+    except OSError:
+        return False
+
+
+def exchange(address, method, path, headers=None, body=None):
+    """Sends one request. Returns the status, the headers and the body of the response."""
+    connection = HTTPConnection(address, timeout=60)
+    try:
+        connection.request(method, path, body, headers or {})
+        response = connection.getresponse()
+        return response.status, response.getheaders(), response.read()
+    finally:
+        connection.close()
+
+
+def encode(data):
+    return base64.urlsafe_b64encode(data).rstrip(b"=")

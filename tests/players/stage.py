@@ -1,0 +1,360 @@
+"""What stories act with: the client as a television, a phone that the kit plays, and the network.
+
+Each performance has its own profile, proxies and client, so all run at the same time. A story never
+expects something after a fixed time. It waits for a condition, and fails if the patience runs out.
+"""
+
+import json
+import os
+import queue
+import signal
+import subprocess
+import threading
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from dataclasses import dataclass
+from urllib.parse import quote
+
+import network
+from nodes import exchange
+
+GUIDE = "docs/guides/players.md"
+ADAPTER_GUIDE = "docs/guides/conformance.md#writing-an-adapter"
+
+PATIENCE_S = 30
+# All stories end within this time and the patience, whatever the client does.
+STORIES_S = 80
+# Between the starts of two stories. Thirty clients that start at once would starve each other.
+STAGGER_S = 0.5
+TICK_MS = 500
+
+# The slash and the accent must be encoded in a path.
+FILM = "films/métropolis"
+FILM_MS = 6_000_000
+
+
+@dataclass
+class Story:
+    name: str
+    summary: str
+    section: str  # of the guide
+    play: Callable
+
+
+class Failure(Exception):
+    """The story has failed. The message is the cause, and `noticed` is what the viewer would see."""
+
+    page = None  # that helps, if it is not the story's section
+
+    def __init__(self, noticed, cause):
+        super().__init__(cause)
+        self.noticed = noticed
+
+
+class ClientFailure(Failure):
+    """The client has crashed, hangs, or does not speak the kit's protocol."""
+
+    page = ADAPTER_GUIDE
+
+
+@dataclass
+class Outcome:
+    story: Story
+    failure: Failure | None
+    log: list[str]
+
+
+def perform_all(cluster, casts, patience_s):
+    """Plays each story with its command. Yields the index of each and its outcome, as they end."""
+    deadline = time.monotonic() + STORIES_S + patience_s
+    stages = []
+    indexes = {}
+    with ThreadPoolExecutor(len(casts)) as pool:
+        try:
+            for index, (story, command) in enumerate(casts):
+                stage = Stage(cluster, command, patience_s, deadline)
+                stages.append(stage)
+                indexes[pool.submit(stage.perform, story, index * STAGGER_S)] = index
+            for performance in as_completed(indexes):
+                yield indexes[performance], performance.result()
+        finally:
+            for stage in stages:  # after Ctrl-C, the stories end at their next step
+                stage.deadline = 0
+
+
+class Stage:
+    def __init__(self, cluster, command, patience_s, deadline):
+        self.deadline = deadline
+        self._cluster = cluster
+        self._patience_s = patience_s
+        self._began = time.monotonic()
+        self._log = []
+        self.network = network.Network(cluster.addresses, self.log)
+        folder = cluster.new_folder()
+        self._profile = folder.name
+        credential = cluster.credential(self._profile, "play read")
+        servers = ",".join(self.network.urls)
+        self.tv = Television(self, [*command, servers, self._profile, credential, str(folder)])
+
+    def perform(self, story, delay_s):
+        try:
+            self.pass_time(delay_s)
+            story.play(self, self.tv)
+            self.tv.send("online")  # a client that has crashed meanwhile fails too
+            return Outcome(story, None, self._log)
+        except Failure as failure:
+            return Outcome(story, failure, list(self._log))
+        finally:
+            self.tv.kill()
+            self.network.close()
+
+    def log(self, text):
+        self._log.append(f"{time.monotonic() - self._began:5.1f} s  {text}")
+
+    def pass_time(self, seconds):
+        """Lets time pass in the viewer's life."""
+        end = time.monotonic() + seconds
+        while (left := end - time.monotonic()) > 0:
+            if time.monotonic() > self.deadline:
+                raise ClientFailure("The app is very slow.", "the client has used up the time of the whole kit")
+            time.sleep(min(left, 0.5))
+
+    def waiting_time(self):
+        """The longest that the next wait may take, in seconds."""
+        return max(0, min(self._patience_s, self.deadline - time.monotonic()))
+
+    def wait_until(self, condition, seconds=None):
+        """Returns whether the condition became true in time."""
+        end = time.monotonic() + (seconds or self.waiting_time())
+        while not condition():
+            self.tv.check_alive()
+            if time.monotonic() > min(end, self.deadline):
+                return False
+            time.sleep(0.25)
+        return True
+
+    def go_offline(self):
+        self.log("the device goes offline")
+        self.network.set_all(network.offline)
+
+    def go_online(self):
+        self.log("the network is healthy")
+        self.network.set_all(network.healthy)
+        if self.tv.is_running:
+            self.tv.send("online")
+
+    def let_it_try(self):
+        """Gives the client the chance to send its latest position into a fault. It need not."""
+        position_ms = self.tv.position_ms
+        self.wait_until(lambda: any(each.has_position(position_ms) for each in self.network.requests), seconds=3)
+
+    def phone_stops_at(self, position_s, content=FILM, event="stopped"):
+        """Another device of the viewer plays the title, and both nodes learn of it."""
+        self.log(f"the phone plays {content} to {position_s} s")
+        title = {"profile": self._profile, "content": content, "device": "phone"}
+        opened = self._ask("POST", "/v1/sessions", title)
+        sample = {"seq": 1, "elapsed_ms": 0, "event": event, "position_ms": position_s * 1_000}
+        sample |= {"token": opened["token"], "duration_ms": FILM_MS, "played_ms": 60_000}
+        self._ask("POST", "/v1/heartbeats", [sample])
+        self.expect_arrival("Her phone's position is lost.", position_s * 1_000, content)
+
+    def phone_erases(self):
+        self.log("the viewer erases the title on her phone")
+        self._ask("DELETE", f"/v1/profiles/{self._profile}/titles/{quote(FILM, safe='')}")
+
+    def points(self, content=FILM):
+        """The title's resume point at each node."""
+        path = f"/v1/profiles/{self._profile}/resume-points/{quote(content, safe='')}"
+        return [self._ask("GET", path, node=node) for node in self._cluster.addresses]
+
+    def expect_position(self, noticed, position_ms, up_to_ms=None, content=FILM):
+        """Waits until both nodes have this position, or one in this range."""
+        allowed = range(position_ms, (up_to_ms or position_ms) + 1)
+        if self.wait_until(lambda: all(point["position_ms"] in allowed for point in self.points(content))):
+            return
+        found = self.points(content)[0]["position_ms"]
+        expected = show(position_ms) + (f" to {show(up_to_ms)}" if up_to_ms else "")
+        raise Failure(noticed, f"the nodes have {show(found)} instead of {expected}")
+
+    def expect_arrival(self, noticed, position_ms, content=FILM):
+        """Waits until both nodes have a session at this position, whether it wins or not."""
+
+        def has_session(point):
+            return any(each["position_ms"] == position_ms for each in [point, *point["alternatives"]])
+
+        if not self.wait_until(lambda: all(map(has_session, self.points(content)))):
+            raise Failure(noticed, f"the nodes have no session at {show(position_ms)}")
+
+    def expect_watched(self, noticed, content=FILM):
+        if not self.wait_until(lambda: all(point["watched"] for point in self.points(content))):
+            found = self.points(content)[0]["position_ms"]
+            raise Failure(noticed, f"the title is not watched, and the nodes have {show(found)}")
+
+    def wait_for_queue(self):
+        """Waits until the client has sent what it had, so that a story can check that nothing has changed.
+
+        The viewer plays a trailer. When its position has arrived, so have the earlier ones.
+        """
+        self.tv.load("trailer")
+        self.tv.seek(200)
+        self.tv.stop()
+        self.expect_position("What she plays next is not remembered.", 200_000, content="trailer")
+
+    def _ask(self, method, path, body=None, node=None):
+        credential = self._cluster.credential(self._profile, "play read write")
+        headers = {"Authorization": f"Bearer {credential}", "Content-Type": "application/json"}
+        data = json.dumps(body) if body else None
+        while True:
+            status, _, answer = exchange(node or self._cluster.addresses[0], method, path, headers, data)
+            if status < 300:
+                return json.loads(answer)
+            # A busy node asks for a retry, and so does one whose limit the client has used up.
+            if status not in (429, 503):
+                raise RuntimeError(f"a node answers the kit's {method} {path} with {status} {answer}")
+            self.pass_time(0.25)
+
+
+class Television:
+    """The client in its adapter's process, and the playhead of its imaginary player."""
+
+    def __init__(self, stage, command):
+        self._stage = stage
+        self._command = command
+        self._process = None
+        self._answers = None
+        self._readers = []
+        self._clock_offset_ms = 0
+        self.position_ms = 0
+
+    @property
+    def is_running(self):
+        return self._process is not None
+
+    def load(self, content=FILM, duration_ms=FILM_MS, episode=()):
+        """Opens a title. The player starts where the client says."""
+        answer = self.send("load", content, duration_ms, *episode)
+        self.position_ms = self._parse_position("load", answer or "nothing")
+
+    def play(self, seconds):
+        """Plays in real time, because nodes compare the client's clock with theirs."""
+        self.send("playing", self.position_ms)
+        for _ in range(round(seconds * 1_000 / TICK_MS)):
+            self._stage.pass_time(TICK_MS / 1_000)
+            self.report("playing", self.position_ms + TICK_MS)
+
+    def seek(self, position_s):
+        self.report("seeked", position_s * 1_000)
+
+    def pause(self):
+        self.report("paused", self.position_ms)
+
+    def unpause(self):
+        if answer := self.send("unpause"):
+            self.position_ms = self._parse_position("unpause", answer)
+
+    def stop(self):
+        self.report("stopped", self.position_ms)
+
+    def report(self, event, position_ms):
+        self.position_ms = position_ms
+        self.send(event, position_ms)
+
+    def set_clock(self, offset_ms):
+        self._clock_offset_ms = offset_ms
+        if self.is_running:
+            self.send("clock", offset_ms)
+
+    def expect_at(self, noticed, position_ms, up_to_ms=None):
+        if not position_ms <= self.position_ms <= (up_to_ms or position_ms):
+            expected = show(position_ms) + (f" to {show(up_to_ms)}" if up_to_ms else "")
+            raise Failure(noticed, f"the player is at {show(self.position_ms)} instead of {expected}")
+
+    def expect_list(self, noticed, contents):
+        found = self.send("list").split()
+        if found != contents:
+            raise Failure(noticed, f"the client lists {found} instead of {contents}")
+
+    def send(self, *words):
+        """Sends a command, and returns the text after the `ok`. Starts the app if it does not run."""
+        if not self.is_running:
+            self._start()
+        line = " ".join(map(str, words))
+        self._stage.log(f"> {line}")
+        waiting_s = self._stage.waiting_time()
+        try:
+            self._process.stdin.write(f"{line}\n".encode())
+            answer = self._answers.get(timeout=waiting_s)
+        except BrokenPipeError:
+            answer = None
+        except queue.Empty:
+            cause = f"the client hangs: it has not answered `{line}` with `ok` within {waiting_s:.0f} s"
+            raise ClientFailure("The app freezes.", cause) from None
+        if answer is None:
+            raise self._crash(f"at `{line}`")
+        return answer
+
+    def check_alive(self):
+        if self.is_running and self._process.poll() is not None:
+            raise self._crash("between two commands")
+
+    def kill(self):
+        """Ends the app without a warning, with all processes that its command has started."""
+        if not self.is_running:
+            return
+        self._stage.log("the app is killed")
+        try:
+            os.killpg(self._process.pid, signal.SIGKILL)
+        except (ProcessLookupError, PermissionError):
+            pass  # it has already ended
+        self._process.wait()
+        self._process.stdin.close()
+        self._process = None
+
+    def _start(self):
+        self._process = subprocess.Popen(
+            [*self._command, str(self._clock_offset_ms)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            bufsize=0,
+            start_new_session=True,
+        )
+        self._answers = queue.Queue()
+        self._readers = [
+            threading.Thread(target=self._read, args=(self._process.stdout, self._answers), daemon=True),
+            # Apart from the answers, so that a log line of another thread cannot split one.
+            threading.Thread(target=self._read, args=(self._process.stderr, queue.Queue()), daemon=True),
+        ]
+        for reader in self._readers:
+            reader.start()
+
+    def _read(self, output, answers):
+        with output:
+            for line in output:
+                text = line.decode(errors="replace").strip()
+                word, _, answer = text.partition(" ")
+                if text and text != "ok":
+                    self._stage.log(f"< {text}")
+                if word == "ok":
+                    answers.put(answer)
+        answers.put(None)
+
+    def _crash(self, moment):
+        try:
+            how = f"exited with status {self._process.wait(timeout=2)}"
+        except subprocess.TimeoutExpired:
+            how = "closed its input or output"
+        for reader in self._readers:  # its last words belong in the log
+            reader.join(timeout=1)
+        return ClientFailure("The app crashes.", f"the client has crashed: it {how} {moment}")
+
+    def _parse_position(self, command, answer):
+        if not answer.isdecimal():
+            cause = f"the client answers `{command}` with {answer} instead of whole milliseconds"
+            raise ClientFailure("The player does not know where to start.", cause)
+        return int(answer)
+
+
+def show(position_ms):
+    return "no position" if position_ms is None else f"{position_ms / 1_000:g} s"

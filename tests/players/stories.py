@@ -1,0 +1,457 @@
+"""The stories. In each, the client is the viewer's television, and the kit plays her phone.
+
+A story's docstring is its summary, and its decorator names the section of the guide that helps. Each
+expectation begins with what the viewer would notice if it failed. planted.py has a bug for each story.
+"""
+
+import threading
+import time
+
+import network
+from nodes import TOKEN_LIFETIME_S
+from stage import FILM, FILM_MS, Failure, Story
+
+STORIES = {}
+
+# A viewing counts after 3 s of playing.
+WHILE_S = 5
+# The date of a sample can be late by the time that the request for its token took. So "later" is this much later.
+LATER_S = 10
+# An app that is killed may lose this much of what it played last.
+KILL_LOSS_MS = 7_000
+YEAR_MS = 365 * 86_400_000
+
+
+def story(section):
+    def register(play):
+        name = play.__name__.replace("_", "-")
+        STORIES[name] = Story(name, play.__doc__, section, play)
+
+    return register
+
+
+def continue_film(stage, tv):
+    """The beginning of many stories: she stopped at 1,000 s on her phone, and goes on at the television."""
+    stage.phone_stops_at(1_000)
+    tv.load()
+    tv.expect_at("The film does not start where she stopped on her phone.", 1_000_000)
+    tv.play(WHILE_S)
+
+
+# The longest story is the first to start.
+@story("results")
+def token_expires(stage, tv):
+    """The film stays paused until the session's token has expired, and then continues offline."""
+    tv.load()
+    expiry = time.monotonic() + TOKEN_LIFETIME_S
+    tv.seek(400)
+    tv.pause()
+    stage.expect_position("The pause is not remembered.", 400_000)
+    stage.go_offline()
+    stage.pass_time(expiry - time.monotonic())
+    tv.unpause()
+    tv.play(WHILE_S)
+    tv.stop()
+    stage.go_online()
+    stage.expect_position("What she watched on the flight is lost.", tv.position_ms)
+
+
+@story("opening-a-session")
+def resume(stage, tv):
+    """She stops on her phone, continues on the television, and stops again."""
+    continue_film(stage, tv)
+    tv.stop()
+    stage.expect_position("Her phone does not continue where the television stopped.", tv.position_ms)
+
+
+@story("opening-a-session")
+def watch_again(stage, tv):
+    """She opens a film that she has seen to its end."""
+    stage.phone_stops_at(FILM_MS // 1_000, event="ended")
+    tv.load()
+    tv.expect_at("The film starts at its last second.", 0)
+
+
+@story("samples")
+def rewind(stage, tv):
+    """She seeks back to the first minute, and watches on from there."""
+    continue_film(stage, tv)
+    tv.seek(30)
+    tv.play(2)
+    tv.stop()
+    stage.expect_position("What she watched after going back is not remembered.", tv.position_ms)
+
+
+@story("samples")
+def start_over(stage, tv):
+    """She chooses "play from the beginning", and stops after a few seconds."""
+    stage.phone_stops_at(1_000)
+    tv.load()
+    tv.report("restarted", 0)
+    tv.play(WHILE_S)
+    tv.stop()
+    stage.expect_position("What she watched after starting over is not remembered.", tv.position_ms)
+
+
+@story("samples")
+def opened_by_mistake(stage, tv):
+    """The player ignores the resume point and shows a later scene. She closes it after a second."""
+    stage.phone_stops_at(1_000)
+    tv.load()
+    tv.position_ms = 3_000_000
+    tv.play(1)
+    tv.stop()
+    stage.wait_for_queue()
+    stage.expect_position("One second of a wrong scene has replaced her place.", 1_000_000)
+
+
+@story("samples")
+def stop_in_the_credits(stage, tv):
+    """She stops at 98 % of the film."""
+    tv.load()
+    tv.seek(5_880)
+    tv.play(2)
+    tv.stop()
+    stage.expect_watched("The film has no check mark, and stays in continue watching.")
+
+
+@story("samples")
+def unknown_length(stage, tv):
+    """The player does not know the length of the title."""
+    tv.load(duration_ms=0)
+    tv.seek(700)
+    tv.play(2)
+    tv.stop()
+    stage.expect_position("The title starts from the beginning.", tv.position_ms)
+    if stage.points()[0]["watched"]:
+        raise Failure("The title has a check mark, although she is in its middle.", "the title is watched")
+
+
+@story("pauses")
+def paused_television_closes(stage, tv):
+    """She pauses the television, and watches on with her phone. Later, the television is turned off."""
+    continue_film(stage, tv)
+    tv.pause()
+    stage.expect_position("The pause is not remembered.", tv.position_ms)
+    stage.phone_stops_at(2_400)
+    stage.pass_time(LATER_S)
+    tv.stop()
+    stage.wait_for_queue()
+    stage.expect_position("The film jumps back to where the television was paused.", 2_400_000)
+
+
+@story("pauses")
+def play_after_the_phone(stage, tv):
+    """She pauses the television, watches on with her phone, and presses play on the television."""
+    continue_film(stage, tv)
+    tv.pause()
+    stage.expect_position("The pause is not remembered.", tv.position_ms)
+    stage.phone_stops_at(2_400)
+    stage.pass_time(WHILE_S)
+    tv.unpause()
+    tv.expect_at("The television repeats what she has seen on her phone.", 2_400_000)
+    tv.play(WHILE_S)
+    tv.stop()
+    stage.expect_position("What she then watched on the television is lost.", tv.position_ms)
+
+
+@story("pauses")
+def hardly_begun(stage, tv):
+    """She pauses the television after a second, watches on her phone, and presses play on the television."""
+    tv.load()
+    tv.play(1)
+    tv.pause()
+    stage.pass_time(LATER_S)
+    stage.phone_stops_at(2_400)
+    tv.unpause()
+    tv.expect_at("The television repeats what she has seen on her phone.", 2_400_000)
+
+
+@story("pauses")
+def pause_alone(stage, tv):
+    """She watches a film again, pauses in its first minute, and continues. No other device has played."""
+    stage.phone_stops_at(FILM_MS // 1_000, event="ended")
+    tv.load()
+    tv.play(WHILE_S)
+    tv.pause()
+    paused_ms = tv.position_ms
+    stage.pass_time(WHILE_S)
+    tv.unpause()
+    tv.expect_at("The film jumps when she presses play.", paused_ms)
+
+
+@story("when-to-send")
+def busy_nodes(stage, tv):
+    """The nodes ask for a heartbeat every 5 s."""
+    interval_s = 5
+    stage.network.set_all(network.requesting_interval(interval_s * 1_000))
+    continue_film(stage, tv)
+    stage.expect_position("Other devices learn nothing while the film plays.", 1_000_001, up_to_ms=tv.position_ms)
+    # Only from here on must the client know the interval.
+    began = time.monotonic()
+    tv.play(12)
+    count = sum(each.has_heartbeats and each.arrived > began for each in list(stage.network.requests))
+    seconds = time.monotonic() - began
+    # One request may have been on its way, and one may have been planned before.
+    if count > seconds / interval_s + 3:
+        noticed = "Nothing at first. But at the peak of the evening, such players overload the nodes."
+        raise Failure(noticed, f"the client has sent {count} requests with heartbeats in {seconds:.0f} s")
+
+
+@story("when-to-send")
+def pause_at_busy_nodes(stage, tv):
+    """The nodes ask for a heartbeat every 10 minutes. She pauses, and picks up her phone."""
+    stage.network.set_all(network.requesting_interval(600_000))
+    continue_film(stage, tv)
+    tv.pause()
+    stage.expect_position("Her phone does not know of the pause.", tv.position_ms)
+
+
+@story("continue-watching")
+def home_screen(stage, tv):
+    """She has begun one film on her phone, and then another on the television."""
+    stage.phone_stops_at(1_000, content="nosferatu")
+    tv.load()
+    tv.seek(700)
+    tv.stop()
+    stage.expect_position("The film starts from the beginning.", 700_000)
+    tv.expect_list("The home screen does not offer what she has begun.", [FILM, "nosferatu"])
+
+
+@story("episodes-and-short-titles")
+def next_episode(stage, tv):
+    """She watches an episode to its end."""
+    tv.load("dark/s1e1", episode=("dark", "dark/s1e2"))
+    tv.seek(FILM_MS // 1_000 - 2)
+    tv.play(1.5)
+    tv.report("ended", FILM_MS)
+    tv.stop()
+    stage.expect_watched("The episode has no check mark.", content="dark/s1e1")
+    tv.expect_list("The home screen does not offer the next episode.", ["dark/s1e2"])
+
+
+@story("failover")
+def node_hangs(stage, tv):
+    """While the film plays, its node stops responding."""
+    continue_film(stage, tv)
+    stage.network.set_current(stage.network.hanging)
+    tv.play(2)
+    tv.stop()
+    stage.expect_position("Her position is lost, although the other node is healthy.", tv.position_ms)
+
+
+@story("failover")
+def gateway_forbids(stage, tv):
+    """While the film plays, a gateway in front of its node begins to answer 403."""
+    continue_film(stage, tv)
+    stage.network.set_current(network.forbidding_gateway)
+    tv.play(2)
+    tv.stop()
+    stage.expect_position("Her position is lost, although the other node is healthy.", tv.position_ms)
+
+
+@story("failover")
+def login_page(stage, tv):
+    """For a while, the login page of a hotel's network answers all requests with 200."""
+    continue_film(stage, tv)
+    stage.network.set_all(network.login_page)
+    tv.play(2)
+    tv.stop()
+    stage.let_it_try()
+    stage.go_online()
+    stage.expect_position("What she watched in the hotel is lost.", tv.position_ms)
+
+
+@story("failover")
+def too_many_requests(stage, tv):
+    """The nodes answer 429 with `Retry-After: 5`, while she seeks back and forth."""
+    refused = []
+
+    def limit(request):
+        if refused and request.arrived > refused[0].arrived + 5:
+            return network.healthy(request)
+        refused.append(request)
+        return network.problem(429, "too-many-requests", ("Retry-After", "5"))
+
+    continue_film(stage, tv)
+    stage.network.set_all(limit)
+    for position_s in range(2_000, 2_800, 100):
+        tv.seek(position_s)
+        stage.pass_time(0.5)
+    tv.stop()
+    stage.wait_until(lambda: refused and time.monotonic() > refused[0].arrived + 5)
+    # A second request may have been on its way.
+    if len(refused) > 2:
+        noticed = "The limit lasts longer, and it also hits her other devices."
+        raise Failure(noticed, f"the client has sent {len(refused) - 1} more requests during the 5 s")
+    stage.expect_position("Her phone does not get her position when the limit has ended.", tv.position_ms)
+
+
+@story("samples")
+def late_request(stage, tv):
+    """She seeks forward and then back. The request with the first seek arrives seconds after the second."""
+    is_held = threading.Event()
+    may_arrive = threading.Event()
+    has_arrived = threading.Event()
+
+    def delay(request):
+        if is_held.is_set() or not request.has_position(3_000_000):
+            return network.healthy(request)
+        is_held.set()
+        may_arrive.wait()
+        response = network.healthy(request)
+        has_arrived.set()
+        return response
+
+    tv.load()
+    stage.network.set_all(delay)
+    tv.seek(3_000)
+    if not stage.wait_until(is_held.is_set):
+        raise Failure("Her phone does not know of the seek.", "the client has not sent the seek to 3000 s")
+    tv.seek(300)
+    stage.expect_position("One slow request holds up all later positions.", 300_000)
+    may_arrive.set()
+    stage.wait_until(has_arrived.is_set)
+    stage.expect_position("The film resumes at a scene that she has left.", 300_000)
+
+
+@story("results")
+def erased_while_playing(stage, tv):
+    """She erases the film from her history while it plays, and watches on."""
+    continue_film(stage, tv)
+    stage.expect_position("Other devices learn nothing while the film plays.", 1_000_001, up_to_ms=tv.position_ms)
+    stage.phone_erases()
+    erased_ms = tv.position_ms
+
+    def plays_and_is_remembered():
+        tv.play(1)
+        return all((point["position_ms"] or 0) > erased_ms for point in stage.points())
+
+    stage.wait_until(plays_and_is_remembered)
+    tv.play(WHILE_S)
+    tv.stop()
+    stage.expect_position("What she watched after erasing is not remembered.", tv.position_ms)
+
+
+@story("offline")
+def offline_then_the_phone(stage, tv):
+    """The television loses its network. She stops, watches on with her phone, and then the network returns."""
+    continue_film(stage, tv)
+    stage.go_offline()
+    tv.play(2)
+    tv.stop()
+    stage.pass_time(LATER_S)
+    stage.phone_stops_at(2_400)
+    stage.pass_time(WHILE_S)
+    stage.go_online()
+    stage.expect_arrival("What she watched offline never reaches the nodes.", tv.position_ms)
+    stage.expect_position("The film jumps back to where the television stopped.", 2_400_000)
+
+
+@story("offline")
+def begun_offline(stage, tv):
+    """She opens a downloaded film without a network, watches, and goes online."""
+    stage.phone_stops_at(1_000)
+    stage.go_offline()
+    tv.load()
+    tv.seek(2_000)
+    tv.play(2)
+    tv.stop()
+    stage.go_online()
+    stage.expect_position("What she watched offline is lost.", tv.position_ms)
+
+
+@story("offline")
+def begun_offline_then_the_phone(stage, tv):
+    """She watches a download offline, and later on her phone. Only then does the first device go online."""
+    stage.go_offline()
+    tv.load()
+    tv.seek(2_000)
+    tv.stop()
+    stage.pass_time(LATER_S)
+    stage.phone_stops_at(2_400)
+    stage.pass_time(WHILE_S)
+    stage.go_online()
+    stage.expect_arrival("What she watched offline never reaches the nodes.", tv.position_ms)
+    stage.expect_position("The film jumps back to where she stopped offline.", 2_400_000)
+
+
+def kill_while_offline(stage, tv):
+    """Returns the range in which the film may resume."""
+    continue_film(stage, tv)
+    stage.go_offline()
+    tv.play(10)
+    tv.kill()
+    return tv.position_ms - KILL_LOSS_MS, tv.position_ms
+
+
+@story("offline")
+def killed_then_online(stage, tv):
+    """The app is killed while it plays offline. She opens the film again, with a network."""
+    allowed = kill_while_offline(stage, tv)
+    stage.go_online()
+    tv.load()
+    tv.expect_at("The film starts before the part that she watched offline.", *allowed)
+    stage.expect_position("Her phone never learns what she watched offline.", *allowed)
+
+
+@story("offline")
+def killed_then_offline(stage, tv):
+    """The app is killed while it plays offline. She opens the film again, still without a network."""
+    allowed = kill_while_offline(stage, tv)
+    tv.load()
+    tv.expect_at("The film does not start where the app was killed.", *allowed)
+
+
+@story("offline")
+def end_and_rewind_offline(stage, tv):
+    """Offline, she watches the film to its end, and then goes back to a favourite scene."""
+    continue_film(stage, tv)
+    stage.go_offline()
+    tv.seek(FILM_MS // 1_000 - 2)
+    tv.play(1.5)
+    tv.report("ended", FILM_MS)
+    tv.seek(2_000)
+    tv.stop()
+    stage.go_online()
+    stage.expect_position("The film does not resume at her scene.", 2_000_000)
+    stage.expect_watched("The film has no check mark, although she has seen its end.")
+
+
+@story("offline")
+def stop_at_zero_offline(stage, tv):
+    """Offline, she closes the film. The player resets its position to 0 before it says that it has stopped."""
+    continue_film(stage, tv)
+    stage.go_offline()
+    tv.play(10)
+    last_ms = tv.position_ms
+    tv.report("stopped", 0)
+    stage.go_online()
+    stage.expect_position("What she watched offline is lost.", last_ms - KILL_LOSS_MS, up_to_ms=last_ms)
+
+
+@story("clocks")
+def clock_a_year_behind(stage, tv):
+    """The device's date is a year behind. She watches offline after her phone, and the app restarts."""
+    tv.set_clock(-YEAR_MS)
+    stage.phone_stops_at(1_000)
+    stage.go_offline()
+    tv.load()
+    tv.seek(2_000)
+    tv.play(2)
+    tv.kill()
+    stage.go_online()
+    tv.load()
+    tv.expect_at("The film starts where her phone stopped, before she watched offline.", 2_000_000, 2_002_000)
+
+
+@story("clocks")
+def clock_is_set(stage, tv):
+    """While the film plays offline, the device sets its date back by a year."""
+    continue_film(stage, tv)
+    stage.go_offline()
+    tv.set_clock(-YEAR_MS)
+    tv.play(WHILE_S)
+    tv.stop()
+    stage.go_online()
+    stage.expect_position("What she watched after the change is lost.", tv.position_ms)
