@@ -156,4 +156,4 @@ class Handler(BaseHTTPRequestHandler):
 
 def abridge(body):
     """Shortens the tokens, which would fill the log."""
-    return re.sub(r'("token":\s*"[^"]{6})[^"]*', r"\1…", body.decode(errors="replace"))
+    return re.sub(r'("token":\s*"[^"]{6})[^"]*', r"\1…", body.decode(errors="replace").strip())

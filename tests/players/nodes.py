@@ -15,6 +15,11 @@ from pathlib import Path
 # The shortest that nodes allow. One story waits for it.
 TOKEN_LIFETIME_S = 60
 START_TIMEOUT_S = 120
+# Nodes answer in milliseconds. If one takes this long, the machine is overloaded, and clients may time out.
+STALL_S = 1
+
+# When each stall ended, by the monotonic clock.
+stalls = []
 
 CONFIGURATION = """
 name = "{region}-1"
@@ -115,13 +120,21 @@ def is_ready(address_file):
 
 def exchange(address, method, path, headers=None, body=None):
     """Sends one request. Returns the status, the headers and the body of the response."""
-    connection = HTTPConnection(address, timeout=60)
+    connection = HTTPConnection(address, timeout=300)
+    began = time.monotonic()
     try:
         connection.request(method, path, body, headers or {})
         response = connection.getresponse()
         return response.status, response.getheaders(), response.read()
     finally:
         connection.close()
+        note_stall(began)
+
+
+def note_stall(expected):
+    """Records a stall if it is much later now than expected."""
+    if time.monotonic() > expected + STALL_S:
+        stalls.append(time.monotonic())
 
 
 def encode(data):

@@ -19,7 +19,7 @@ CLIENT = (ROOT / "docs/examples/players/playmark.py").read_text(encoding="utf-8"
 
 # Most of these stories fail by waiting, so the patience is short. On a busy machine, a story may then fail
 # at an earlier step, or a client may be too slow to send too much. Such a story is played again.
-PATIENCES_S = (10, 30, 90)
+PATIENCES_S = (10, 20, 40, 80, 160)
 
 
 @dataclass

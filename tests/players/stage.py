@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from urllib.parse import quote
 
 import network
-from nodes import exchange
+from nodes import exchange, note_stall, stalls
 
 GUIDE = "docs/guides/players.md"
 ADAPTER_GUIDE = "docs/guides/conformance.md#writing-an-adapter"
@@ -63,6 +63,7 @@ class Outcome:
     story: Story
     failure: Failure | None
     log: list[str]
+    was_stalled: bool = False  # whether the machine was so busy that a correct client could have failed
 
 
 def perform_all(cluster, casts, patience_s):
@@ -104,7 +105,7 @@ class Stage:
             self.tv.send("online")  # a client that has crashed meanwhile fails too
             return Outcome(story, None, self._log)
         except Failure as failure:
-            return Outcome(story, failure, list(self._log))
+            return Outcome(story, failure, list(self._log), any(stall > self._began for stall in stalls))
         finally:
             self.tv.kill()
             self.network.close()
@@ -114,11 +115,12 @@ class Stage:
 
     def pass_time(self, seconds):
         """Lets time pass in the viewer's life."""
-        end = time.monotonic() + seconds
+        end = time.monotonic() + max(0, seconds)
         while (left := end - time.monotonic()) > 0:
             if time.monotonic() > self.deadline:
                 raise ClientFailure("The app is very slow.", "the client has used up the time of the whole kit")
             time.sleep(min(left, 0.5))
+        note_stall(end)
 
     def waiting_time(self):
         """The longest that the next wait may take, in seconds."""

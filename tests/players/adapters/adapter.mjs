@@ -33,6 +33,7 @@ const commands = {
   restarted: (position_ms) => video.seek(position_ms),
   ended: (position_ms) => video.end(position_ms),
   stopped(position_ms) {
+    video.arrive();
     if (position_ms === "0") video.unload();
     session.detach();
   },

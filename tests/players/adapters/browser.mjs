@@ -82,7 +82,8 @@ export class Video extends EventTarget {
   paused = true;
   seeking = false;
   ended = false;
-  #time = 0;
+  #time = 0; // the latest position from the kit
+  #arrival_ms = 0; // when the playhead gets there
 
   constructor(duration) {
     super();
@@ -90,12 +91,13 @@ export class Video extends EventTarget {
   }
 
   get currentTime() {
-    return this.#time;
+    return this.#time - Math.max(0, this.#arrival_ms - performance.now()) / 1_000;
   }
 
   /** Seeks. As in a browser, the events follow later. */
   set currentTime(time) {
     this.#time = time;
+    this.#arrival_ms = 0;
     this.ended = false;
     this.seeking = true;
     queueMicrotask(() => {
@@ -110,7 +112,8 @@ export class Video extends EventTarget {
   }
 
   /** Shows the first frame, and returns its position. */
-  start() {
+  async start() {
+    await nextTask(); // after the SDK's seek
     this.readyState = 4;
     this.#fire("loadeddata");
     return this.position_ms;
@@ -122,12 +125,21 @@ export class Video extends EventTarget {
     this.#fire("play");
   }
 
+  /** Puts the playhead at the latest position from the kit. */
+  arrive() {
+    this.#arrival_ms = 0;
+  }
+
   pause() {
+    this.arrive();
     this.paused = true;
     this.#fire("pause");
   }
 
+  /** Moves there in real time. The SDK would count only a part of each jump as playing time. */
   advance(position_ms) {
+    const step_ms = position_ms - this.#time * 1_000;
+    this.#arrival_ms = step_ms <= 1_000 ? performance.now() + step_ms : 0;
     this.#time = position_ms / 1_000;
     this.play();
     this.#fire("timeupdate");
