@@ -147,9 +147,8 @@ class Stage:
             self.tv.send("online")
 
     def let_it_try(self):
-        """Gives the client the chance to send its latest position into a fault. It need not."""
-        position_ms = self.tv.position_ms
-        self.wait_until(lambda: any(each.has_position(position_ms) for each in self.network.requests), seconds=3)
+        """Gives the client the chance to send its `stopped` into a fault. It need not."""
+        self.wait_until(lambda: any(b'"stopped"' in each.body for each in self.network.requests), seconds=10)
 
     def phone_stops_at(self, position_s, content=FILM, event="stopped"):
         """Another device of the viewer plays the title, and both nodes learn of it."""

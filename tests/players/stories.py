@@ -202,7 +202,11 @@ def busy_nodes(stage, tv):
 def pause_at_busy_nodes(stage, tv):
     """The nodes ask for a heartbeat every 10 minutes. She pauses, and picks up her phone."""
     stage.network.set_all(network.requesting_interval(600_000))
-    continue_film(stage, tv)
+    tv.load()
+    tv.seek(1_000)
+    # With the response to this seek, the client knows the interval.
+    stage.expect_position("Her phone does not know of the seek.", 1_000_000)
+    tv.play(WHILE_S)
     tv.pause()
     stage.expect_position("Her phone does not know of the pause.", tv.position_ms)
 
