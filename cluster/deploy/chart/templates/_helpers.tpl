@@ -1,0 +1,106 @@
+{{/* The name of the StatefulSet. The node derives those of the Service for peers and of its volume from it. */}}
+{{- define "playmark.name" -}}
+{{ contains "playmark" .Release.Name | ternary .Release.Name (print .Release.Name "-playmark") | trunc 48 | trimSuffix "-" }}
+{{- end }}
+
+{{- define "playmark.selector" -}}
+app.kubernetes.io/name: playmark
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{- define "playmark.labels" -}}
+{{ include "playmark.selector" . }}
+app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+{{- end }}
+
+{{/* The name of the Secret that all regions share. */}}
+{{- define "playmark.secret" -}}
+{{ .Values.existingSecret | default (print (include "playmark.name" .) "-cluster") }}
+{{- end }}
+
+{{/* The name of the Secret with the certificate of the region. Empty if each pod signs its own. */}}
+{{- define "playmark.certificateSecret" -}}
+{{ .Values.certificates.secret | default (empty .Values.certificates.issuerRef | ternary "" (print (include "playmark.name" .) "-nodes")) }}
+{{- end }}
+
+{{/* A table as TOML with dotted keys. Helm's toToml would write the number 7 as 7.0. */}}
+{{- define "playmark.toml" -}}
+{{- range $key, $value := .table }}
+{{- if kindIs "map" $value }}
+{{- include "playmark.toml" (dict "prefix" (print $.prefix $key ".") "table" $value) }}
+{{- else }}
+{{ $.prefix }}{{ $key }} = {{ toJson $value }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The settings of all nodes, as YAML. */}}
+{{- define "playmark.settings" -}}
+{{- $certificates := include "playmark.certificateSecret" . | empty | ternary "/run/playmark" "/etc/playmark/secrets" }}
+cluster: {{ .Values.cluster | quote }}
+data_dir: /var/lib/playmark/playmark-data
+http:
+  listen: 0.0.0.0:7080
+  {{- with .Values.origins }}
+  cors_origins: {{ toJson . }}
+  {{- end }}
+  {{- with .Values.trustedProxies }}
+  trusted_proxies: {{ toJson . }}
+  {{- end }}
+  drain_s: 7
+admin:
+  listen: 0.0.0.0:7081
+auth:
+  keys_file: /run/playmark/keys.toml
+  {{- with .Values.auth.issuer }}
+  issuer: {{ quote . }}
+  {{- end }}
+  {{- with .Values.auth.audience }}
+  audience: {{ quote . }}
+  {{- end }}
+replication:
+  listen: 0.0.0.0:7090
+  join: {{ prepend .Values.replication.join (print (include "playmark.name" .) "-peers:7090") | toJson }}
+  ca: /etc/playmark/secrets/ca.crt
+  certificate: {{ $certificates }}/tls.crt
+  key: {{ $certificates }}/tls.key
+tokens:
+  secret_file: /etc/playmark/secrets/cluster.secret
+{{- if .Values.backups.intervalHours }}
+backup:
+  dir: /var/lib/playmark/backups
+  interval_h: {{ int .Values.backups.intervalHours }}
+  keep: {{ int .Values.backups.keep }}
+{{- end }}
+{{- end }}
+
+{{/* The files of the ConfigMap. */}}
+{{- define "playmark.files" -}}
+{{- $settings := mergeOverwrite (include "playmark.settings" . | fromYaml) .Values.config }}
+playmark.toml: |
+  {{- include "playmark.toml" (dict "prefix" "" "table" $settings) | trim | nindent 2 }}
+keys.toml: |
+  {{- range .Values.auth.keys }}
+  [[key]]
+  {{- include "playmark.toml" (dict "prefix" "" "table" .) | trim | nindent 2 }}
+  {{- end }}
+{{ (.Files.Glob "scripts/*").AsConfig }}
+{{- end }}
+
+{{/* What all containers of a pod have in common. */}}
+{{- define "playmark.container" -}}
+env:
+  - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+  - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
+  - { name: ORDINAL, valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } } }
+  - { name: SIGN_CERTIFICATE, value: "{{ include "playmark.certificateSecret" . | empty }}" }
+  - { name: PLAYMARK_REGION, value: {{ .Values.region | quote }} }
+  # A pod that leaves finds the remaining nodes by this pattern.
+  - { name: PLAYMARK_NAME, value: "$(PLAYMARK_REGION)-$(ORDINAL)" }
+  - { name: PLAYMARK_REPLICATION__ADVERTISE, value: "$(POD_IP):7090" }
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+{{- end }}

@@ -1,0 +1,30 @@
+{{- if .Values.monitoring.enabled }}
+{{- $labels := mergeOverwrite (include "playmark.labels" . | fromYaml) .Values.monitoring.labels }}
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ include "playmark.name" . }}
+  labels: {{ toJson $labels }}
+spec:
+  selector:
+    matchLabels: {{- include "playmark.selector" . | nindent 6 }}
+  podMetricsEndpoints:
+    - port: admin
+      authorization:
+        credentials: { name: {{ include "playmark.secret" . }}, key: prometheus.key }
+      relabelings:
+        # The alerts expect this job.
+        - { action: replace, targetLabel: job, replacement: playmark }
+        # The node's name, because its address changes with each restart.
+        - action: replace
+          sourceLabels: [__meta_kubernetes_pod_label_apps_kubernetes_io_pod_index]
+          targetLabel: instance
+          replacement: "{{ .Values.region }}-${1}.{{ .Values.cluster }}"
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ include "playmark.name" . }}
+  labels: {{ toJson $labels }}
+spec: {{- .Files.Get "alerts.yaml" | fromYaml | toYaml | nindent 2 }}
+{{- end }}

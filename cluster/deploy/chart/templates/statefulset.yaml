@@ -1,0 +1,180 @@
+{{- $name := include "playmark.name" . }}
+{{- $image := printf "%s:%s" (required "set image.repository" .Values.image.repository) (.Values.image.tag | default .Chart.AppVersion) }}
+{{- $certificateSecret := include "playmark.certificateSecret" . }}
+{{- $files := include "playmark.files" . -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels: {{- include "playmark.labels" . | nindent 4 }}
+spec:
+  replicas: {{ int .Values.replicas }}
+  serviceName: {{ $name }}-peers
+  # After an outage of all pods, the first would otherwise serve without the writes of the others.
+  podManagementPolicy: Parallel
+  # A pod deletes its volume itself, after the remaining pods have its data (src/cli/kubernetes.rs).
+  persistentVolumeClaimRetentionPolicy: { whenDeleted: Retain, whenScaled: Retain }
+  selector:
+    matchLabels: {{- include "playmark.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels: {{ merge (include "playmark.selector" . | fromYaml) .Values.podLabels | toJson }}
+      annotations:
+        # A change restarts the pods in turn.
+        checksum/config: {{ sha256sum $files }}
+        kubectl.kubernetes.io/default-container: playmark
+        {{- with .Values.podAnnotations }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+    spec:
+      serviceAccountName: {{ $name }}
+      # The node would take variables such as PLAYMARK_PORT for settings.
+      enableServiceLinks: false
+      # After the draining: 10 s for the shutdown, 30 s for a handover, and time to leave the members.
+      terminationGracePeriodSeconds: {{ dig "http" "drain_s" 7 .Values.config | int | add 90 }}
+      {{- if .Values.replication.hostNetwork }}
+      hostNetwork: true
+      dnsPolicy: ClusterFirstWithHostNet
+      {{- end }}
+      {{- with .Values.image.pullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ quote . }}
+        {{- end }}
+      {{- end }}
+      {{- range $key, $value := pick .Values "nodeSelector" "tolerations" "affinity" "priorityClassName" }}
+      {{- if $value }}
+      {{ $key }}: {{ toJson $value }}
+      {{- end }}
+      {{- end }}
+      topologySpreadConstraints:
+        {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
+        - maxSkew: 1
+          topologyKey: {{ . }}
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{- include "playmark.selector" $ | nindent 14 }}
+        {{- end }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: { type: RuntimeDefault }
+      initContainers:
+        - name: prepare
+          image: {{ quote $image }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: [bash, /etc/playmark/config/prepare.sh]
+          {{- include "playmark.container" . | nindent 10 }}
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/playmark }
+            - { name: config, mountPath: /etc/playmark/config }
+            - { name: cluster, mountPath: /etc/playmark/cluster }
+            - { name: prepared, mountPath: /run/playmark }
+      containers:
+        - name: playmark
+          image: {{ quote $image }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: [playmark, serve]
+          args:
+            - --config=/etc/playmark/config/playmark.toml
+            - --kubernetes-pod=$(POD_NAME)
+            - --kubernetes-key-file=/run/playmark/operator.key
+            {{- if not .Values.existingSecret }}
+            - --kubernetes-ticket={{ $name }}-ticket
+            {{- end }}
+          {{- include "playmark.container" . | nindent 10 }}
+          ports:
+            - { name: http, containerPort: 7080 }
+            - { name: admin, containerPort: 7081 }
+            - { name: replication, containerPort: 7090, protocol: UDP }
+          # A node with a damaged store first copies all readable data. This may take an hour.
+          startupProbe:
+            httpGet: { path: /healthz, port: admin }
+            periodSeconds: 1
+            timeoutSeconds: 5
+            failureThreshold: 3600
+          readinessProbe:
+            exec:
+              command: [bash, /etc/playmark/config/ready.sh, {{ $name }}-peers]
+            periodSeconds: 3
+            timeoutSeconds: 10
+          livenessProbe:
+            httpGet: { path: /healthz, port: admin }
+            timeoutSeconds: 10
+            failureThreshold: 6
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/playmark }
+            - { name: config, mountPath: /etc/playmark/config }
+            - { name: secrets, mountPath: /etc/playmark/secrets }
+            - { name: prepared, mountPath: /run/playmark, readOnly: true }
+            {{- if .Values.auth.secret }}
+            - { name: auth, mountPath: /etc/playmark/auth }
+            {{- end }}
+        {{- with .Values.backups.upload }}
+        {{- if .destination }}
+        {{- if not $.Values.backups.intervalHours }}
+        {{- fail "backups.upload needs backups.intervalHours" }}
+        {{- end }}
+        - name: upload
+          image: {{ quote .image }}
+          command: [sh, /etc/playmark/config/upload.sh, {{ quote .destination }}]
+          {{- include "playmark.container" $ | nindent 10 }}
+          {{- with .secret }}
+          envFrom: [{ secretRef: { name: {{ quote . }} } }]
+          {{- end }}
+          resources:
+            requests: { cpu: 10m, memory: 64Mi }
+            limits: { memory: 512Mi }
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/playmark }
+            - { name: config, mountPath: /etc/playmark/config }
+        {{- end }}
+        {{- end }}
+      volumes:
+        - { name: config, configMap: { name: {{ $name }} } }
+        - { name: cluster, secret: { secretName: {{ include "playmark.secret" . }}, defaultMode: 0440 } }
+        - { name: prepared, emptyDir: { medium: Memory, sizeLimit: 1Mi } }
+        # The node reloads these files when they change.
+        - name: secrets
+          projected:
+            defaultMode: 0440
+            sources:
+              - secret:
+                  name: {{ include "playmark.secret" . }}
+                  items:
+                    - { key: cluster.secret, path: cluster.secret }
+                    {{- if not $certificateSecret }}
+                    - { key: ca.crt, path: ca.crt }
+                    {{- end }}
+              {{- with $certificateSecret }}
+              - secret: { name: {{ quote . }} }
+              {{- end }}
+        {{- with .Values.auth.secret }}
+        - { name: auth, secret: { secretName: {{ quote . }}, defaultMode: 0440 } }
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata: { name: data }
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: { storage: {{ .Values.storage.size }} }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $name }}
+  labels: {{- include "playmark.labels" . | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  # Pods that are not ready do not block `kubectl drain`.
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels: {{- include "playmark.selector" . | nindent 6 }}
