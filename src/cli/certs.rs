@@ -26,6 +26,14 @@ pub(super) fn run(command: CertsCommand) -> Result<(), Failure> {
             print_line(format_args!("created {} for {}", files.certificate.display(), files.name))?;
             print_line(format_args!("created {}: copy it to this node only", files.key.display()))?;
         }
+        CertsCommand::Region { ca, region, out } => {
+            let files = certs::make_region(&ca, &region, &out, Clock::wall()).map_err(to_failure)?;
+            print_line(format_args!("created {} for {}", files.certificate.display(), files.name))?;
+            print_line(format_args!(
+                "created {}: copy it to the nodes of this region only",
+                files.key.display()
+            ))?;
+        }
     }
     Ok(())
 }

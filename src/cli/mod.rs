@@ -185,6 +185,18 @@ enum CertsCommand {
         #[arg(long)]
         out: PathBuf,
     },
+    /// Create one certificate for all nodes of a region, whatever their names.
+    Region {
+        /// Directory with ca.crt and ca.key.
+        #[arg(long)]
+        ca: PathBuf,
+        /// The region.
+        #[arg(long)]
+        region: Region,
+        /// Directory for the certificate and its key.
+        #[arg(long)]
+        out: PathBuf,
+    },
 }
 
 /// The failure of a command. Determines the exit code.

@@ -2,8 +2,8 @@
 //!
 //! Replicas need mutual TLS from the first node on, so its setup must be simple. One directory
 //! holds the CA and the secret that signs session tokens. The only name in a node's certificate is
-//! `name.region.cluster`. With an external tool, each option would be another way to a certificate
-//! that almost works.
+//! `name.region.cluster`, or `*.region.cluster`. With an external tool, each option would be another
+//! way to a certificate that almost works.
 //!
 //! Keys are Ed25519, which are small and have no parameters. Anyone with `ca.key` can create nodes,
 //! so keep it off all nodes.
@@ -71,11 +71,11 @@ pub struct CaFiles {
     pub secret: PathBuf,
 }
 
-/// The files that [`make_node`] has created.
+/// The files that [`make_node`] or [`make_region`] has created.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeFiles {
-    /// The node's name, as peers verify it.
-    pub name: NodeName,
+    /// The name in the certificate.
+    pub name: String,
     /// The certificate.
     pub certificate: PathBuf,
     /// The certificate's private key.
@@ -123,22 +123,35 @@ pub fn make_node(
     out: &Path,
     now: WallTime,
 ) -> Result<NodeFiles, CertsError> {
-    let ca_path = ca.join(CA_CERTIFICATE);
-    let ca_pem = read(&ca_path)?;
-    let name = NodeName::new(name, region.clone(), &parse_cluster_name(&ca_path, &ca_pem)?)?;
-    let files = NodeFiles {
-        certificate: out.join(format!("{}.crt", name.name())),
-        key: out.join(format!("{}.key", name.name())),
-        name,
-    };
+    let name = NodeName::new(name, region.clone(), &read_cluster_name(ca)?)?;
+    sign(ca, name.to_string(), &out.join(name.name()), now)
+}
+
+/// Creates a wildcard certificate for all nodes in `region`, otherwise like [`make_node`].
+///
+/// It suits nodes that an orchestrator adds. With its key, any of them can act as any other of the region.
+///
+/// # Errors
+/// If the CA is missing or unusable, or a file exists or cannot be written.
+pub fn make_region(ca: &Path, region: &Region, out: &Path, now: WallTime) -> Result<NodeFiles, CertsError> {
+    let cluster = read_cluster_name(ca)?;
+    check_cluster(&cluster)?;
+    sign(ca, format!("*.{region}.{cluster}"), &out.join(region.to_string()), now)
+}
+
+/// Creates a key and its certificate for `name`, in two files whose paths are `stem` with an extension.
+fn sign(ca: &Path, name: String, stem: &Path, now: WallTime) -> Result<NodeFiles, CertsError> {
+    let files = NodeFiles { name, certificate: stem.with_extension("crt"), key: stem.with_extension("key") };
     check_none_exist(&[&files.certificate, &files.key])?;
 
+    let ca_path = ca.join(CA_CERTIFICATE);
+    let ca_pem = read(&ca_path)?;
     let key_path = ca.join(CA_KEY);
     let key = KeyPair::from_pem(&read(&key_path)?).map_err(|error| invalid_ca(&key_path, &error))?;
     let issuer = Issuer::from_ca_cert_pem(&ca_pem, key).map_err(|error| invalid_ca(&ca_path, &error))?;
     let key = generate_key()?;
-    let mut params = CertificateParams::new(vec![files.name.to_string()])?;
-    params.distinguished_name.push(DnType::CommonName, files.name.to_string());
+    let mut params = CertificateParams::new(vec![files.name.clone()])?;
+    params.distinguished_name.push(DnType::CommonName, files.name.clone());
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     // A node is a TLS server when dialled and a client when dialling, under one name.
     params.extended_key_usages =
@@ -147,7 +160,9 @@ pub fn make_node(
     set_validity(&mut params, now, NODE_VALIDITY);
     let certificate = params.signed_by(&key, &issuer)?;
 
-    create_directory(out)?;
+    if let Some(out) = stem.parent() {
+        create_directory(out)?;
+    }
     write_new(&files.key, &key.serialize_pem(), PRIVATE)?;
     write_new(&files.certificate, &certificate.pem(), PUBLIC)?;
     Ok(files)
@@ -174,7 +189,9 @@ fn set_validity(params: &mut CertificateParams, now: WallTime, validity: Duratio
 }
 
 /// Reads the cluster's name, which is the common name of its CA.
-fn parse_cluster_name(path: &Path, pem: &str) -> Result<String, CertsError> {
+fn read_cluster_name(ca: &Path) -> Result<String, CertsError> {
+    let path = &ca.join(CA_CERTIFICATE);
+    let pem = read(path)?;
     let (_, pem) = parse_x509_pem(pem.as_bytes()).map_err(|_| invalid_ca(path, "it is not a PEM file"))?;
     let certificate = pem.parse_x509().map_err(|_| invalid_ca(path, "it has no certificate"))?;
     if !certificate.is_ca() {

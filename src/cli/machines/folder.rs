@@ -58,7 +58,7 @@ impl Folder<'_> {
         let files = certs::make_node(&authority.path, name.name(), name.region(), &node, Clock::wall())
             .map_err(to_failure)?;
         // The CA determines the cluster in the certificate.
-        if files.name.to_string() != name.to_string() {
+        if files.name != name.to_string() {
             let path = authority.path.display();
             return Err(Failure::Usage(anyhow!(
                 "cluster: {path} is of another cluster, that of {}",

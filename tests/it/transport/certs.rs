@@ -8,10 +8,15 @@ use std::{
 
 use playmark::{
     node::Clock,
-    transport::certs::{CertsError, make_ca, make_node, make_secret},
+    transport::{
+        NodeName, TlsPaths, TransportOptions,
+        certs::{CertsError, make_ca, make_node, make_secret},
+        check_identity,
+    },
 };
 
-use super::fixtures::create_directory;
+use super::fixtures::{Authority, Node, create_directory};
+use crate::harness::playmark;
 
 fn mode(path: &Path) -> u32 {
     fs::metadata(path).expect("a file").permissions().mode() & 0o777
@@ -28,7 +33,7 @@ fn keys_and_secrets_are_readable_only_by_their_owner() {
     for private in [&ca.key, &ca.secret, &node.key, &secret] {
         assert_eq!(mode(private), 0o600, "{}", private.display());
     }
-    assert_eq!(node.name.to_string(), "eu-1.eu.demo");
+    assert_eq!(node.name, "eu-1.eu.demo");
     assert_eq!((ca.certificate, node.certificate), (out.join("ca.crt"), out.join("eu-1.crt")));
 
     let first = fs::read_to_string(ca.secret);
@@ -60,6 +65,28 @@ fn existing_files_are_not_overwritten() {
     assert!(!out.join("ca.key").exists());
     assert_eq!(read_files(&out).len(), before.len() - 1);
     assert!(read_files(&out).iter().all(|file| before.contains(file)));
+}
+
+#[tokio::test]
+async fn certificate_of_a_region_links_any_of_its_nodes_and_no_other() {
+    let demo = Authority::new("demo");
+    let out = create_directory();
+    let [ca, out_text] = [&demo.directory, &out].map(|path| path.to_str().expect("a plain name"));
+    playmark(["certs", "region", "--ca", ca, "--region", "eu", "--out", out_text]).await.expect_success();
+    let identity = TlsPaths {
+        ca: demo.directory.join("ca.crt"),
+        certificate: out.join("eu.crt"),
+        key: out.join("eu.key"),
+    };
+
+    let mut b = Node::start(TransportOptions { identity: identity.clone(), ..demo.options("b", 2) });
+    let options = TransportOptions { identity: identity.clone(), ..demo.options("a", 1) };
+    let mut a = Node::dial(options, demo.peer("b", b.address()));
+    assert_eq!(a.wait_up().await.0.name, demo.name("b"));
+    assert_eq!(b.wait_up().await.0.name, demo.name("a"));
+
+    let stranger = NodeName::new("a", "us".parse().expect("a region"), "demo").expect("a name");
+    check_identity(&identity, &stranger, Clock::wall()).expect_err("it is in another region");
 }
 
 #[test]
