@@ -16,17 +16,21 @@ use crate::{
     node::{Handle, ReadError, WriteError},
     server::{
         auth::{Auth, AuthOptions, Principal, Purpose, Recheck, RequestAuth, RequiredScope},
-        client_network::ClientNetwork,
+        client_network::{ClientNetwork, is_in_any},
         cors::Origins,
         limits::{LimitOptions, Limits},
         problems::Problem,
         tls::Certificate,
     },
+    throttle::Throttle,
 };
 
 /// Default time for which a node serves after a signal. HAProxy needs up to 6 s to notice with its
 /// defaults, three checks every 2 s. Docker kills a container after 10 s.
 const DRAIN: Duration = Duration::from_secs(7);
+
+/// Minimum interval between two warnings about a proxy that is not trusted. Any client can cause one.
+const PROXY_WARNING_INTERVAL: Duration = Duration::from_hours(1);
 
 /// The options of the HTTP server.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -95,6 +99,7 @@ pub struct RequestGuard {
     operator_hosts: AllowedHosts,
     origins: Origins,
     trusted_proxies: Vec<IpNet>,
+    proxy_log: Throttle,
     pub(crate) limits: Limits,
 }
 
@@ -107,6 +112,7 @@ impl RequestGuard {
             operator_hosts: AllowedHosts::new(options, options.admin_listen),
             origins: options.cors_origins.clone(),
             trusted_proxies: options.trusted_proxies.clone(),
+            proxy_log: Throttle::default(),
             limits: Limits::new(options.limits),
         };
         if options.auth.is_enabled() {
@@ -133,11 +139,12 @@ impl RequestGuard {
         &self,
         node: &Handle,
         Route { listener, pattern, profile, required_scope, purpose }: Route<'_>,
+        peer: SocketAddr,
         client: Option<ClientNetwork>,
         request: &Request,
     ) -> Result<RequestAuth, Problem> {
         if !pattern.is_some_and(is_health_check) {
-            self.limits.check_address(client)?;
+            self.limits.check_address(client).inspect_err(|_| self.warn_of_untrusted_proxy(peer, request))?;
         }
         if required_scope.is_for_operators() && listener == Listener::Players {
             let detail = "this is the address for players; the console, metrics and administration are at \
@@ -166,6 +173,20 @@ impl RequestGuard {
             check_writable(node, request.method())?;
         }
         Ok(request_auth)
+    }
+
+    /// Logs a request over the limit of its address, if that seems to be a proxy that is not trusted.
+    fn warn_of_untrusted_proxy(&self, peer: SocketAddr, request: &Request) {
+        if request.headers().contains_key("x-forwarded-for")
+            && !is_in_any(peer.ip().to_canonical(), &self.trusted_proxies)
+            && self.proxy_log.is_due(PROXY_WARNING_INTERVAL)
+        {
+            tracing::warn!(
+                address = %peer.ip(),
+                "an address that sends X-Forwarded-For has reached its rate limit: if it is your proxy, add it \
+                 to http.trusted_proxies, or all its viewers share one limit"
+            );
+        }
     }
 
     fn check_host_and_origin(&self, listener: Listener, request: &Request) -> Result<(), Problem> {

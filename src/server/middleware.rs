@@ -73,7 +73,7 @@ pub(crate) async fn handle_request<F: Future<Output = Response>>(
     // Before the read: the node may catch up before it responds.
     let is_stale = route.purpose == Purpose::Read && app.node.is_behind();
     let mut logged = LoggedRequest::new(&request, client);
-    let mut response = match app.guard.check(&app.node, route, client, &request) {
+    let mut response = match app.guard.check(&app.node, route, peer, client, &request) {
         Ok(auth) => {
             let span = logged.start(&auth);
             let recheck = app.guard.recheck(&auth, request.headers());
