@@ -133,6 +133,14 @@ fn read_key(path: &Path) -> anyhow::Result<String> {
 }
 
 impl Client {
+    /// Creates a client for an address that is not from the command line.
+    pub(super) fn new(address: &str, key_file: &Path, ca: Option<&Path>) -> anyhow::Result<Self> {
+        let http = address.parse().map_err(|error| anyhow!("{address}: {error}"))?;
+        let credentials = Credentials { key_file: Some(key_file.to_owned()), ca: ca.map(Path::to_owned) };
+        let node = OneNode { http, credentials };
+        node.connect().map_err(|(Failure::Usage(error) | Failure::Runtime(error))| error)
+    }
+
     pub(super) fn get<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
         self.read(self.authorize(self.agent.get(self.url(path))).call())
     }
@@ -207,7 +215,12 @@ pub(super) fn retry<T>(request: impl Fn() -> anyhow::Result<T>) -> anyhow::Resul
 
 /// Whether the node has answered that the data is erased.
 pub(super) fn is_gone(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<ErrorResponse>().is_some_and(|response| response.status == StatusCode::GONE)
+    has_status(error, StatusCode::GONE)
+}
+
+/// Whether an error is a response with this status.
+pub(super) fn has_status(error: &anyhow::Error, status: StatusCode) -> bool {
+    error.downcast_ref::<ErrorResponse>().is_some_and(|response| response.status == status)
 }
 
 /// Reads a response. Returns the detail of an error document as an error.

@@ -6,6 +6,8 @@ use clap::Args;
 use figment::value::{Dict, Value};
 use serde::Serialize;
 
+use super::kubernetes::KubernetesFlags;
+
 /// Each flag sets a configuration key and overrides the file and the environment.
 #[derive(Args, Debug, Serialize)]
 pub(super) struct ServeFlags {
@@ -106,6 +108,9 @@ pub(super) struct ServeFlags {
     /// Log filter, for example `info` or `info,playmark::transport=debug`.
     #[arg(long)]
     log_filter: Option<String>,
+    #[command(flatten)]
+    #[serde(skip)]
+    pub(super) kubernetes: KubernetesFlags,
 }
 
 impl ServeFlags {

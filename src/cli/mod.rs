@@ -10,6 +10,7 @@ mod files;
 mod flags;
 mod haproxy;
 mod keys;
+mod kubernetes;
 mod machines;
 mod migration;
 mod output;

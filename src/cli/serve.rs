@@ -37,6 +37,7 @@ use super::{
     Failure,
     files::{self, Credentials},
     flags::ServeFlags,
+    kubernetes::Pod,
     output::print_line,
 };
 
@@ -82,7 +83,7 @@ pub(super) fn run(flags: &ServeFlags) -> Result<(), Failure> {
     let runtime = runtime::Builder::new_multi_thread().enable_all().build()?;
     let result = runtime.block_on(async {
         let _watch = watch_log_filter(flags, filter).map_err(Failure::Usage)?;
-        serve(config).await
+        serve(config, flags.kubernetes.pod()).await
     });
     // No thread may use the store while the exiting process tears down RocksDB.
     runtime.shutdown_timeout(THREADS_TIMEOUT);
@@ -90,7 +91,7 @@ pub(super) fn run(flags: &ServeFlags) -> Result<(), Failure> {
     result
 }
 
-async fn serve(config: Config) -> Result<(), Failure> {
+async fn serve(config: Config, pod: Option<Pod>) -> Result<(), Failure> {
     let credentials = retry(async || Credentials::load(&config)).await.map_err(Failure::Usage)?;
     // A time service may still correct the clock, so the service manager must try again.
     credentials.check_not_expired(Clock::wall()).map_err(Failure::Runtime)?;
@@ -140,6 +141,9 @@ async fn serve(config: Config) -> Result<(), Failure> {
     tokio::spawn(admin::run_backup_schedule(app.clone()));
     tokio::spawn(app.record_metrics());
     tokio::spawn(handle.clone().log_cut_off_regions());
+    if let Some(pod) = pod.clone() {
+        tokio::spawn(pod.claim_ticket(handle.clone()));
+    }
 
     let (stop, stopped) = watch::channel(());
     let admin_listener = admin_socket.listen(BACKLOG)?;
@@ -172,13 +176,14 @@ async fn serve(config: Config) -> Result<(), Failure> {
         anyhow::Ok(())
     });
 
-    let running = RunningNode { node, connections, drain: http.drain, stop, players, admin };
+    let running = RunningNode { node, pod, connections, drain: http.drain, stop, players, admin };
     running.run(terminate, interrupt).await
 }
 
 /// A node with its servers.
 struct RunningNode {
     node: Node,
+    pod: Option<Pod>,
     connections: Connections,
     /// Time for which it still serves after SIGTERM.
     drain: Duration,
@@ -225,14 +230,20 @@ impl RunningNode {
             return Ok(ended?);
         }
         tracing::info!("node shuts down");
-        let leave = async {
-            let _ = servers.await;
-            self.node.shut_down().await
+        let too_slow = |_| anyhow!("the node did not shut down within {SHUTDOWN_TIMEOUT:?}");
+        let stopping_since = Instant::now();
+        let _ = timeout(SHUTDOWN_TIMEOUT, servers).await.map_err(too_slow)?;
+        // A handover has its own limit.
+        let time_left = SHUTDOWN_TIMEOUT.saturating_sub(stopping_since.elapsed());
+        let departure = match self.pod {
+            Some(pod) => pod.hand_over(&handle).await,
+            None => None,
         };
-        match timeout(SHUTDOWN_TIMEOUT, leave).await {
-            Ok(result) => Ok(result?),
-            Err(_) => Err(anyhow!("the node did not shut down within {SHUTDOWN_TIMEOUT:?}").into()),
+        timeout(time_left, self.node.shut_down()).await.map_err(too_slow)??;
+        if let Some(departure) = departure {
+            departure.finish().await;
         }
+        Ok(())
     }
 }
 

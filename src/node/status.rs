@@ -13,7 +13,7 @@ use tokio::{
 use crate::{
     crdt::{Dot, Origin, Region, ReplicaId, Version, WallTime},
     node::{Handle, WRITE_TIMEOUT, WriteError, runner::Command},
-    replica::{GcState, Replica},
+    replica::{GcState, Readiness, Replica},
     rocks::RocksStore,
     store::CachedStore,
     transport::{NodeName, PeerState, PeerStatus, RemovalMode, RemovalReceipt, RemoveError, Transport},
@@ -28,6 +28,9 @@ const REMOVE_INTERVAL: Duration = Duration::from_millis(50);
 /// Time for a node to reach peers that have just started, and the interval at which it checks.
 const REACH_TIMEOUT: Duration = Duration::from_secs(3);
 const REACH_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Interval at which a node checks whether its peers have synced its data.
+const SYNCED_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The status of a node at one moment.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -115,6 +118,41 @@ impl Handle {
             peers.push((peer, has_synced));
         }
         Ok(ReplicationStatus { is_stored, is_synced, peers })
+    }
+
+    /// Waits until each of these nodes has a link, and has synced all writes that this node holds now.
+    ///
+    /// That includes the writes of other origins, because this node may have their only copy. It waits
+    /// without a limit, and first until this node has caught up: before, its vector may not cover its data.
+    pub async fn wait_until_synced_by(&self, nodes: &[NodeName]) -> Result<(), WriteError> {
+        while !self.health().readiness.is_some_and(Readiness::is_caught_up) {
+            sleep(SYNCED_INTERVAL).await;
+        }
+        let held = self.query(|replica| replica.vector().clone()).await?;
+        loop {
+            let held = held.clone();
+            let synced = self
+                .query(move |replica| {
+                    let mut synced = BTreeSet::new();
+                    for (id, peer) in replica.peers() {
+                        if peer.synced.covers_all(&held) {
+                            synced.insert(*id);
+                        }
+                    }
+                    synced
+                })
+                .await?;
+            let mut confirmed = BTreeSet::new();
+            for peer in self.peers() {
+                if peer.replica.is_some_and(|(replica, _)| synced.contains(&replica)) {
+                    confirmed.insert(peer.name);
+                }
+            }
+            if nodes.iter().all(|node| confirmed.contains(node)) {
+                return Ok(());
+            }
+            sleep(SYNCED_INTERVAL).await;
+        }
     }
 
     /// Returns why a peer has refused this node, or the other way round.
