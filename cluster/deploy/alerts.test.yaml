@@ -1,6 +1,7 @@
 # Metrics that three nodes in three regions exported while one had a fault, and the alerts that must fire.
 #
-# The fault begins after 30 s. `promtool test rules` runs this file.
+# The fault begins after 30 s. `playmark_peer_up` and the tests after the first four are written by hand.
+# `promtool test rules` runs this file.
 
 rule_files: [alerts.yaml]
 evaluation_interval: 15s
@@ -36,6 +37,12 @@ tests:
       - { series: 'playmark_incarnations_total{instance="ap-1"}', values: 1x19 }
       - { series: 'playmark_incarnations_total{instance="eu-1"}', values: 1x19 }
       - { series: 'playmark_incarnations_total{instance="us-1"}', values: 1x19 }
+      - { series: 'playmark_peer_up{instance="ap-1",peer="eu-1",peer_region="eu"}', values: 1x2 0x16 }
+      - { series: 'playmark_peer_up{instance="ap-1",peer="us-1",peer_region="us"}', values: 1x2 0x16 }
+      - { series: 'playmark_peer_up{instance="eu-1",peer="ap-1",peer_region="ap"}', values: 1x2 0x16 }
+      - { series: 'playmark_peer_up{instance="eu-1",peer="us-1",peer_region="us"}', values: 1x19 }
+      - { series: 'playmark_peer_up{instance="us-1",peer="ap-1",peer_region="ap"}', values: 1x2 0x16 }
+      - { series: 'playmark_peer_up{instance="us-1",peer="eu-1",peer_region="eu"}', values: 1x19 }
       - { series: 'playmark_ready{instance="ap-1"}', values: 1x19 }
       - { series: 'playmark_ready{instance="eu-1"}', values: 1x19 }
       - { series: 'playmark_ready{instance="us-1"}', values: 1x19 }
@@ -115,6 +122,12 @@ tests:
       - { series: 'playmark_incarnations_total{instance="ap-1"}', values: 1x2 stale }
       - { series: 'playmark_incarnations_total{instance="eu-1"}', values: 1x19 }
       - { series: 'playmark_incarnations_total{instance="us-1"}', values: 1x19 }
+      - { series: 'playmark_peer_up{instance="ap-1",peer="eu-1",peer_region="eu"}', values: 1x2 stale }
+      - { series: 'playmark_peer_up{instance="ap-1",peer="us-1",peer_region="us"}', values: 1x2 stale }
+      - { series: 'playmark_peer_up{instance="eu-1",peer="ap-1",peer_region="ap"}', values: 1x2 0x16 }
+      - { series: 'playmark_peer_up{instance="eu-1",peer="us-1",peer_region="us"}', values: 1x19 }
+      - { series: 'playmark_peer_up{instance="us-1",peer="ap-1",peer_region="ap"}', values: 1x2 0x16 }
+      - { series: 'playmark_peer_up{instance="us-1",peer="eu-1",peer_region="eu"}', values: 1x19 }
       - { series: 'playmark_ready{instance="ap-1"}', values: 1x2 stale }
       - { series: 'playmark_ready{instance="eu-1"}', values: 1x19 }
       - { series: 'playmark_ready{instance="us-1"}', values: 1x19 }
@@ -194,6 +207,12 @@ tests:
       - { series: 'playmark_incarnations_total{instance="ap-1"}', values: 1x19 }
       - { series: 'playmark_incarnations_total{instance="eu-1"}', values: 1x19 }
       - { series: 'playmark_incarnations_total{instance="us-1"}', values: 1x19 }
+      - { series: 'playmark_peer_up{instance="ap-1",peer="eu-1",peer_region="eu"}', values: 1x19 }
+      - { series: 'playmark_peer_up{instance="ap-1",peer="us-1",peer_region="us"}', values: 1x19 }
+      - { series: 'playmark_peer_up{instance="eu-1",peer="ap-1",peer_region="ap"}', values: 1x19 }
+      - { series: 'playmark_peer_up{instance="eu-1",peer="us-1",peer_region="us"}', values: 1x19 }
+      - { series: 'playmark_peer_up{instance="us-1",peer="ap-1",peer_region="ap"}', values: 1x19 }
+      - { series: 'playmark_peer_up{instance="us-1",peer="eu-1",peer_region="eu"}', values: 1x19 }
       - { series: 'playmark_ready{instance="ap-1"}', values: 1x19 }
       - { series: 'playmark_ready{instance="eu-1"}', values: 1x19 }
       - { series: 'playmark_ready{instance="us-1"}', values: 1x19 }
@@ -273,6 +292,12 @@ tests:
       - { series: 'playmark_incarnations_total{instance="ap-1"}', values: 1x2 stale _ 1x14 }
       - { series: 'playmark_incarnations_total{instance="eu-1"}', values: 1x19 }
       - { series: 'playmark_incarnations_total{instance="us-1"}', values: 1x19 }
+      - { series: 'playmark_peer_up{instance="ap-1",peer="eu-1",peer_region="eu"}', values: 1x19 }
+      - { series: 'playmark_peer_up{instance="ap-1",peer="us-1",peer_region="us"}', values: 1x19 }
+      - { series: 'playmark_peer_up{instance="eu-1",peer="ap-1",peer_region="ap"}', values: 1x19 }
+      - { series: 'playmark_peer_up{instance="eu-1",peer="us-1",peer_region="us"}', values: 1x19 }
+      - { series: 'playmark_peer_up{instance="us-1",peer="ap-1",peer_region="ap"}', values: 1x19 }
+      - { series: 'playmark_peer_up{instance="us-1",peer="eu-1",peer_region="eu"}', values: 1x19 }
       - { series: 'playmark_ready{instance="ap-1"}', values: 1x2 stale _ 1x14 }
       - { series: 'playmark_ready{instance="eu-1"}', values: 1x19 }
       - { series: 'playmark_ready{instance="us-1"}', values: 1x19 }
@@ -336,3 +361,135 @@ tests:
         exp_samples:
           - { labels: '{alertname="PlaymarkBackupOverdue",instance="ap-1"}', value: 1 }
           - { labels: '{alertname="PlaymarkPurgeOverdue",instance="ap-1"}', value: 1 }
+
+  - name: The Prometheus of `us` sees a partition from `eu`, also while restarts reset the lag. Then it heals.
+    interval: 15s
+    input_series:
+      - { series: 'playmark_build_info{instance="us-0",node_region="us",node_cluster="demo"}', values: 1x60 }
+      - { series: 'playmark_build_info{instance="us-1",node_region="us",node_cluster="demo"}', values: 1x60 }
+      - { series: 'playmark_peer_up{instance="us-0",peer="us-1",peer_region="us"}', values: 1x60 }
+      - { series: 'playmark_peer_up{instance="us-1",peer="us-0",peer_region="us"}', values: 1x60 }
+      - { series: 'playmark_peer_up{instance="us-0",peer="eu-0",peer_region="eu"}', values: 1x2 0x16 1x9 }
+      - { series: 'playmark_peer_up{instance="us-1",peer="eu-0",peer_region="eu"}', values: 1x2 0x16 1x9 }
+      - { series: 'playmark_replication_lag_seconds{instance="us-0",peer_region="eu"}', values: 0x2 15+15x5 2+15x10 0x9 }
+      - { series: 'playmark_replication_lag_seconds{instance="us-1",peer_region="eu"}', values: 0x2 15+15x6 2+15x9 0x9 }
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="PlaymarkRegionDisconnected",node_cluster="demo",peer_region="eu"}', value: 1 }
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 2m30s
+        exp_samples:
+          - { labels: '{alertname="PlaymarkRegionDisconnected",node_cluster="demo",peer_region="eu"}', value: 1 }
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 4m30s
+        exp_samples:
+          - { labels: '{alertname="PlaymarkRegionDisconnected",node_cluster="demo",peer_region="eu"}', value: 1 }
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 5m30s
+        exp_samples: []
+
+  - name: One Prometheus sees a partition of two regions from both sides, beside another cluster without one.
+    interval: 15s
+    input_series:
+      - { series: 'playmark_build_info{instance="eu-0",node_region="eu",node_cluster="demo"}', values: 1x60 }
+      - { series: 'playmark_build_info{instance="us-0",node_region="us",node_cluster="demo"}', values: 1x60 }
+      - { series: 'playmark_peer_up{instance="eu-0",peer="us-0",peer_region="us"}', values: 0x20 }
+      - { series: 'playmark_peer_up{instance="us-0",peer="eu-0",peer_region="eu"}', values: 0x20 }
+      - { series: 'playmark_replication_lag_seconds{instance="eu-0",peer_region="us"}', values: 0+15x20 }
+      - { series: 'playmark_replication_lag_seconds{instance="us-0",peer_region="eu"}', values: 0+15x20 }
+      - { series: 'playmark_build_info{instance="other",node_region="us",node_cluster="other"}', values: 1x60 }
+      - { series: 'playmark_peer_up{instance="other",peer="eu-0",peer_region="eu"}', values: 1x20 }
+      - { series: 'playmark_replication_lag_seconds{instance="other",peer_region="eu"}', values: 0x20 }
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="PlaymarkRegionDisconnected",node_cluster="demo",peer_region="eu"}', value: 1 }
+          - { labels: '{alertname="PlaymarkRegionDisconnected",node_cluster="demo",peer_region="us"}', value: 1 }
+
+  - name: The Prometheus of `us` sees that one node lags behind `eu`, although it has a link.
+    interval: 1m
+    input_series:
+      - { series: 'playmark_build_info{instance="us-0",node_region="us",node_cluster="demo"}', values: 1x60 }
+      - { series: 'playmark_peer_up{instance="us-0",peer="eu-0",peer_region="eu"}', values: 1x20 }
+      - { series: 'playmark_peer_up{instance="us-0",peer="eu-1",peer_region="eu"}', values: 0x20 }
+      - { series: 'playmark_replication_lag_seconds{instance="us-0",peer_region="eu"}', values: 0+40x20 }
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples: []
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="PlaymarkReplicationLag",instance="us-0",peer_region="eu"}', value: 1 }
+
+  - name: A pod of `us` is gone, and is no target. Pods of `eu` that are only reached by a detour are no fault.
+    interval: 1m
+    input_series:
+      - { series: 'playmark_build_info{instance="us-0",node_region="us",node_cluster="demo"}', values: 1x60 }
+      - { series: 'playmark_peer_up{instance="us-0",peer="us-1",peer_region="us"}', values: 0x60 }
+      - { series: 'playmark_peer_up{instance="us-0",peer="eu-0",peer_region="eu"}', values: 1x60 }
+      - { series: 'playmark_peer_up{instance="us-0",peer="eu-1",peer_region="eu"}', values: 0x60 }
+      - { series: 'playmark_replication_lag_seconds{instance="us-0",peer_region="eu"}', values: 0x60 }
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples: []
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="PlaymarkMemberMissing",peer="us-1",peer_region="us"}', value: 1 }
+
+  - name: Settings may differ between clusters, but not within one.
+    interval: 1m
+    input_series:
+      - { series: 'playmark_build_info{instance="a",node_region="eu",node_cluster="demo"}', values: 1x60 }
+      - { series: 'playmark_build_info{instance="b",node_region="eu",node_cluster="demo"}', values: 1x60 }
+      - { series: 'playmark_build_info{instance="c",node_region="eu",node_cluster="other"}', values: 1x60 }
+      - { series: 'playmark_setting_info{instance="a",key="tokens.secret_file",value="1"}', values: 1x60 }
+      - { series: 'playmark_setting_info{instance="b",key="tokens.secret_file",value="2"}', values: 1x60 }
+      - { series: 'playmark_setting_info{instance="c",key="tokens.secret_file",value="3"}', values: 1x60 }
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="PlaymarkSettingsDiffer",key="tokens.secret_file",node_cluster="demo"}', value: 1 }
+
+  - name: Of three disks with 20 GB, one loses 1.2 GB an hour, one 0.1 GB, and one 15 GB in a copy of 25 minutes.
+    interval: 5m
+    input_series:
+      - { series: 'playmark_disk_free_bytes{instance="fast"}', values: 20e9-1e8x40 }
+      - { series: 'playmark_disk_free_bytes{instance="slow"}', values: 20e9-8e6x40 }
+      - { series: 'playmark_disk_free_bytes{instance="copy"}', values: 20e9-3e9x5 5e9x34 }
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: []
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 90m
+        exp_samples:
+          - { labels: '{alertname="PlaymarkDiskFillsUp",instance="fast"}', value: 1 }
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 3h
+        exp_samples:
+          - { labels: '{alertname="PlaymarkDiskFillsUp",instance="fast"}', value: 1 }
+
+  - name: One driver is 80 % busy, one 50 %, and one catches up for five minutes.
+    interval: 1m
+    input_series:
+      - { series: 'playmark_driver_busy_seconds_total{instance="busy"}', values: 0+48x30 }
+      - { series: 'playmark_driver_busy_seconds_total{instance="calm"}', values: 0+30x30 }
+      - { series: 'playmark_driver_busy_seconds_total{instance="burst"}', values: 0+60x5 310+10x24 }
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 10m
+        exp_samples: []
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{alertname="PlaymarkDriverBusy",instance="busy"}', value: 1 }

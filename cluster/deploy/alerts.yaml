@@ -1,4 +1,5 @@
 # Prometheus alerts. Page for `critical` ones, which affect players. `warning` can wait for the next day.
+# They work in one Prometheus for all regions, and in one for each region.
 #
 # `runbook` names a section of Playmark's documentation. The Debian package has that in /usr/share/doc/playmark.
 # If you publish it for your team, make each one a `runbook_url` with that address.
@@ -21,15 +22,41 @@ groups:
           summary: "{{ $labels.instance }} serves no players. `readiness` in its status shows the reason."
           runbook: docs/operations/cluster.md#readiness
       - alert: PlaymarkRegionDisconnected
-        # One alert for each region that is cut off, and none for regions without running nodes.
-        expr: min by (peer_region) (playmark_replication_lag_seconds) > 30 and on (peer_region) label_replace(playmark_build_info, "peer_region", "$1", "node_region", "(.+)")
-        for: 30s
+        # One alert for each region to which no node of another region has a link. It reads links and not the lag,
+        # which begins at 0 after each restart. A node has a lag only for the other regions.
+        # If this Prometheus sees that all nodes of the region are down, PlaymarkDown says so instead.
+        expr: >-
+          max by (node_cluster, peer_region) (
+            (playmark_peer_up and on (instance, peer_region) playmark_replication_lag_seconds)
+            * on (instance) group_left (node_cluster) max by (instance, node_cluster) (playmark_build_info)
+          ) == 0
+          unless on (node_cluster, peer_region) label_replace(
+            max_over_time(playmark_build_info[1d]) and on (instance) up == 0
+            unless on (node_cluster, node_region) playmark_build_info,
+            "peer_region", "$1", "node_region", "(.+)"
+          )
+        for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "No node of another region has a link to {{ $labels.peer_region }}, although its nodes run. Both sides serve players, who may resume at old positions."
+          summary: "No monitored node of another region has a link to {{ $labels.peer_region }}. If it runs, both sides serve players, who may resume at old positions."
+          runbook: docs/operations/monitoring.md#alerts
+      - alert: PlaymarkMemberMissing
+        # A pod that does not start, or was scaled away without leaving, is no target of Prometheus.
+        expr: >-
+          max by (peer_region, peer) (
+            playmark_peer_up unless on (instance, peer_region) playmark_replication_lag_seconds
+          ) == 0
+          unless on () ALERTS{alertname="PlaymarkDown", alertstate="firing"}
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.peer }} is a member, but no other node of {{ $labels.peer_region }} has a link to it."
           runbook: docs/operations/monitoring.md#alerts
       - alert: PlaymarkReplicationLag
-        expr: playmark_replication_lag_seconds > 30 and on (peer_region) label_replace(playmark_build_info, "peer_region", "$1", "node_region", "(.+)") unless on () ALERTS{alertname="PlaymarkRegionDisconnected", alertstate="firing"} unless on (instance) playmark_disk_full == 1
+        expr: >-
+          playmark_replication_lag_seconds > 30 and on (peer_region) playmark_peer_up == 1
+          unless on () ALERTS{alertname="PlaymarkRegionDisconnected", alertstate="firing"}
+          unless on (instance) playmark_disk_full == 1
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -49,6 +76,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} needs {{ $value | humanizeDuration }} or more for 1 % of the writes."
           runbook: docs/operations/disks.md#slow-disk
+      - alert: PlaymarkDriverBusy
+        expr: rate(playmark_driver_busy_seconds_total[5m]) > 0.7
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The driver of {{ $labels.instance }} is busy {{ $value | humanizePercentage }} of the time. The cluster is near its limit of writes."
+          runbook: docs/operations/monitoring.md#alerts
       - alert: PlaymarkClockOffset
         # On a busy machine, a majority of peers is missing now and then.
         expr: max_over_time(playmark_clock_offset_seconds[1m]) > 0 or min_over_time(playmark_clock_offset_seconds[1m]) < 0
@@ -64,6 +98,16 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} may be off by {{ $value }} s. No majority of its peers can confirm it."
           runbook: docs/operations/monitoring.md#clock-synchronisation
+      - alert: PlaymarkDiskFillsUp
+        # The short range ends the alert if the growth has ended, as after the first copy of a new node.
+        expr: >-
+          predict_linear(playmark_disk_free_bytes[6h], 86400) < 0
+          and predict_linear(playmark_disk_free_bytes[30m], 86400) < 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "At its current rate, the disk of {{ $labels.instance }} is full within a day. All nodes store the same data, so check the others too."
+          runbook: docs/operations/disks.md#full-disk
       - alert: PlaymarkDiskFull
         expr: playmark_disk_full == 1
         labels: { severity: critical }
@@ -79,7 +123,11 @@ groups:
           runbook: docs/reference/configuration.md
       - alert: PlaymarkSettingsDiffer
         # Replacing a secret takes a while.
-        expr: count by (key) (count by (key, value) (playmark_setting_info)) > 1
+        expr: >-
+          count by (node_cluster, key) (count by (node_cluster, key, value) (
+            playmark_setting_info
+            * on (instance) group_left (node_cluster) max by (instance, node_cluster) (playmark_build_info)
+          )) > 1
         for: 30m
         labels: { severity: warning }
         annotations:

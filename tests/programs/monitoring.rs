@@ -63,13 +63,20 @@ fn queries() -> BTreeSet<String> {
     let mut queries = BTreeSet::new();
     for panel in dashboard["panels"].as_array().expect("there are panels") {
         for target in panel["targets"].as_array().expect("a panel has targets") {
-            queries.insert(target["expr"].as_str().expect("a query").replace("$__rate_interval", "10s"));
+            let query = target["expr"].as_str().expect("a query");
+            assert!(query.contains("instance=~\"$instance\""), "{query} ignores the selected nodes");
+            queries.insert(query.replace("$__rate_interval", "10s").replace("$instance", ".+"));
         }
     }
-    for expression in ALERTS.lines().filter_map(|line| line.trim().strip_prefix("expr: ")) {
-        let words = expression.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
-        queries.extend(words.filter(|word| word.starts_with("playmark_")).map(str::to_owned));
+    for variable in dashboard["templating"]["list"].as_array().expect("there are variables") {
+        let definition = variable["query"].as_str().expect("a query");
+        let Some(arguments) = definition.strip_prefix("label_values(") else { continue };
+        let (selector, label) = arguments.trim_end_matches(')').rsplit_once(", ").expect("two arguments");
+        let selector = selector.replace("$cluster", ".+").replace("$region", ".+");
+        queries.insert(format!("{selector} and {{{label}=~\".+\"}}"));
     }
+    let words = ALERTS.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    queries.extend(words.filter(|word| word.starts_with("playmark_")).map(str::to_owned));
     queries
 }
 
