@@ -50,7 +50,8 @@ const NOT_RUN: &[&str] = &[
     "cluster/scripts/soak",
     // Needs root, and certificates of certbot.
     "/etc/letsencrypt",
-    // Needs Kubernetes. `tests/it/node/kubernetes.rs` starts a node as the manifest does.
+    // Need Kubernetes. `tests/run kubernetes` installs the chart in a real one.
+    "helm ",
     "kubectl ",
     // Needs a cluster and a player. `cluster/tests/mpv.rs` plays a film.
     "mpv ",

@@ -7,7 +7,6 @@ mod data_directory;
 mod file_reload;
 mod inline_writes;
 mod kills;
-mod kubernetes;
 mod machine;
 mod machine_folders;
 mod memory;
