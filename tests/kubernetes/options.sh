@@ -1,0 +1,92 @@
+# A region with its own CA, viewers' tokens, and backups in S3. It loses all disks, and is restored.
+
+base64url() { base64 -w 0 | tr '+/' '-_' | tr -d =; }
+
+# A token of the issuer for the viewer ada.
+sign_token() {
+  local claims text
+  claims="{\"iss\":\"https://login.example\",\"aud\":\"playmark\",\"sub\":\"ada\",\"exp\":$(($(date +%s) + 3600))}"
+  text=$(printf '{"alg":"HS256"}' | base64url).$(printf %s "$claims" | base64url)
+  echo "$text.$(printf %s "$text" | openssl dgst -sha256 -hmac "$(cat jwt.secret)" -binary | base64url)"
+}
+
+# with_key KEY PLAYER-ARGUMENT…
+with_key() { kubectl exec player -- env "KEY=$1" bash /test/player "${@:2}"; }
+
+# Sends requests as a proxy would, until the node warns of it.
+has_warned_of_proxy() {
+  kubectl exec player -- bash -c \
+    'for each in {1..40}; do bash /test/player request "$0" GET /v1 "" "X-Forwarded-For: 192.0.2.$each" & done; wait' \
+    "$(address_of playmark-0):7080" >/dev/null
+  has 'add it to http.trusted_proxies' logs playmark-0
+}
+
+in_upload() { kubectl exec playmark-0 --container upload -- "$@"; }
+
+# Whether the bucket has the erasure log with at least this many bytes.
+has_uploaded_log() { [ "$(in_upload rclone lsf --format s s3:playmark-backups/eu-0/eu-0.erasures)" -ge "$1" ]; }
+
+test_options() {
+  local gateway_key backup log_bytes
+  paste_block 'playmark certs region' 2>/dev/null
+  openssl rand -hex 32 >jwt.secret
+  kubectl create secret generic login --from-file jwt.secret >/dev/null
+  playmark keys new --name gateway --scope read --profile '*' >gateway 2>/dev/null
+  gateway_key=$(head -n 1 gateway)
+  start_player_pod
+  start_pod s3 sh -c 'mkdir -p /tmp/s3/playmark-backups && exec rclone serve s3 /tmp/s3 --addr :9000 --auth-key test,secret'
+  printf 'RCLONE_CONFIG_S3_%s\n' TYPE=s3 PROVIDER=Rclone ACCESS_KEY_ID=test SECRET_ACCESS_KEY=secret \
+    "ENDPOINT=http://$(address_of s3):9000" >s3.env
+  echo RCLONE_CONFIG=/dev/null >>s3.env
+  kubectl create secret generic s3 --from-env-file s3.env >/dev/null
+  cat >values.yaml <<END
+region: eu
+replicas: 2
+existingSecret: playmark-cluster
+certificates: { secret: playmark-nodes }
+auth:
+  issuer: https://login.example
+  audience: playmark
+  secret: login
+  keys: [{ name: gateway, $(sed -n 's/^sha256 =/sha256:/p' gateway), scopes: [read], profiles: ["*"] }]
+origins: [https://tv.example]
+backups:
+  intervalHours: 24
+  upload: { destination: "s3:playmark-backups", image: "$IMAGE:test", secret: s3 }
+config:
+  auth: { jwt_secret_file: /etc/playmark/auth/jwt.secret, viewer_scopes: [play, read] }
+  limits: { address_requests_per_s: 1 }
+END
+  install --values values.yaml
+  wait_until has 'node is empty' logs playmark-0
+  wait_until has 'link up' logs playmark-0
+  paste_block 'playmark init'
+  rolled_out
+  step "initialised by hand, with one certificate for the region"
+
+  wait_until has '^20[04]$' with_key "$(sign_token)" request playmark:7080 POST /v1/heartbeats \
+    '{"profile":"ada","content":"faust","position_ms":2467000,"played_ms":60000}'
+  wait_until has '"position_ms":2467000' \
+    with_key "$gateway_key" request "$(address_of playmark-0):7080" GET /v1/profiles/ada/resume-points/faust
+  wait_until has '^access-control-allow-origin: https://tv.example' resume playmark:7080 ada 'Origin: https://tv.example'
+  wait_until has '^401$' with_key pmk_wrong request playmark:7080 GET /v1/profiles/ada/resume-points/faust
+  wait_until has_warned_of_proxy
+  expect has_warned_of_proxy
+  expect is 1 grep -c trusted_proxies <(logs playmark-0)
+  step "tokens, keys and origins work, and the node warns once of a proxy"
+
+  # Repeated, because the node may be busy with its own first backup.
+  wait_until kubectl exec playmark-0 -- playmark backup --key-file /run/playmark/operator.key
+  log_bytes=$(in_upload stat --format %s /var/lib/playmark/backups/eu-0.erasures)
+  backup=$(in_upload ls /var/lib/playmark/backups | grep -E '^eu-0-[0-9]+$' | tail -n 1)
+  wait_until in_upload rclone check "/var/lib/playmark/backups/$backup" "s3:playmark-backups/eu-0/$backup" --size-only
+  wait_until has_uploaded_log "$log_bytes"
+  kubectl delete persistentvolumeclaim data-playmark-1 --wait=false >/dev/null
+  kubectl delete persistentvolumeclaim data-playmark-0 --wait=false >/dev/null
+  kubectl delete pod playmark-0 playmark-1 --timeout $LIMIT >/dev/null
+  wait_until has 'node is empty' logs playmark-0
+  BACKUP=$backup paste_block 'playmark restore'
+  wait_until is "playmark-0 playmark-1" ready_pods
+  wait_until has '"position_ms":2467000' resume "$(address_of playmark-1):7080" ada
+  step "restored from S3 after the loss of all disks"
+}
