@@ -78,8 +78,8 @@ pub(crate) async fn handle_request<F: Future<Output = Response>>(
             let span = logged.start(&auth);
             let recheck = app.guard.recheck(&auth, request.headers());
             // In a box, so that an idle connection does not keep the memory of the largest handler.
-            let handled = Box::pin(handler(request, auth));
-            let response = with_timeout(REQUEST_TIMEOUT, handled.instrument(span)).await;
+            let running = Box::pin(handler(request, auth));
+            let response = with_timeout(REQUEST_TIMEOUT, running.instrument(span)).await;
             match (response, recheck) {
                 (Some(response), Some(recheck)) => recheck.apply(response, &app.node),
                 (Some(response), None) => response,

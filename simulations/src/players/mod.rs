@@ -63,6 +63,7 @@ pub(crate) struct Players {
 
 /// An action that a player wants the world to schedule.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "most actions send, and the world takes them at once")]
 pub(crate) enum PlayerAction {
     /// Delivers a request to a node.
     Send { at: SimTime, node: usize, request: Request },

@@ -20,7 +20,7 @@ use crate::{
 /// An offline command. Like a sample, it is dated by its token.
 pub(super) enum SyncCommand {
     /// A command that writes its own register.
-    Register(OfflineCommand),
+    Register(Box<OfflineCommand>),
     /// A position that the viewer set, as the heartbeat of a deliberate seek.
     Position(Box<Heartbeat>),
 }
@@ -65,14 +65,14 @@ impl TryFrom<requests::Command> for SyncCommand {
                 return Err(InvalidRequest::new("watched", reason));
             }
         };
-        Ok(Self::Register(OfflineCommand {
+        Ok(Self::Register(Box::new(OfflineCommand {
             token: token.into(),
             content: content.map(Into::into),
             elapsed_ms: elapsed_ms.into(),
             sent_elapsed_ms: sent_elapsed_ms.map(Into::into),
             seq: seq.into(),
             kind,
-        }))
+        })))
     }
 }
 

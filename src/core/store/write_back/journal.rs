@@ -33,7 +33,7 @@ type TitleChanges<'a> = (Cow<'a, TitleId>, Cow<'a, [SlotChange]>);
 
 /// The content of a record, borrowed when it is written.
 #[derive(Serialize, Deserialize)]
-struct Changes<'a> {
+struct Content<'a> {
     registers: Vec<TitleChanges<'a>>,
     /// Number of registers that were logged under their own dots, in this order. That saves most keys.
     logged: usize,
@@ -48,8 +48,8 @@ pub fn encode_record(batch: &Batch) -> Vec<u8> {
         registers.push((Cow::Borrowed(title), Cow::Borrowed(slots)));
     }
     let logged = count_logged(batch);
-    let changes = Changes { registers, logged, changes: Cow::Borrowed(&batch.changes[logged..]) };
-    encode_with_capacity(FORMAT, &changes, HEARTBEAT_BYTES * batch.registers.len())
+    let content = Content { registers, logged, changes: Cow::Borrowed(&batch.changes[logged..]) };
+    encode_with_capacity(FORMAT, &content, HEARTBEAT_BYTES * batch.registers.len())
 }
 
 /// Number of index entries that follow from the batch's first registers.
@@ -73,7 +73,7 @@ fn count_logged(batch: &Batch) -> usize {
 /// # Errors
 /// Fails if a later build has written it, or if its bytes have changed.
 pub fn decode_record(bytes: &[u8]) -> Result<Batch, StoreError> {
-    let Changes { registers, mut logged, changes } = match decode(FORMAT, bytes) {
+    let Content { registers, mut logged, changes } = match decode(FORMAT, bytes) {
         Ok(record) => record,
         Err(error @ DecodeError::Version { .. }) => {
             return Err(StoreError::CannotDecode { kind: KIND.into(), error: error.to_string() });
