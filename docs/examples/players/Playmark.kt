@@ -73,7 +73,9 @@ class Playmark(
     private val store = Store(file)
     private val lock = Any() // for the store, the sessions and the timer. Never held during a request
     private val flushing = Any()
-    private var timer: ScheduledFuture<*>? = null
+    @Volatile private var failures = 0 // of flushes
+    private var timer: ScheduledFuture<*>? = null // until its flush begins, so that no second one piles up
+    private var isUrgent = false // whether `sendNow` was called since the latest flush began
     @Volatile private var isClosed = false
     private val profilePath = "/v1/profiles/${encode(profile)}"
 
@@ -94,20 +96,16 @@ class Playmark(
     }
 
     /** Sends the queue in the background, without further delay. Call it when the network returns. */
-    fun sendNow() = schedule(0)
+    fun sendNow(): Unit = synchronized(lock) {
+        if (!isUrgent) schedule(0)
+        isUrgent = true
+    }
 
     /** Sends the queue, and returns whether the nodes answered. Blocks, so it suits a `Worker`. */
-    fun flush(): Boolean = synchronized(flushing) {
-        try {
-            // Samples that have a token go first, so that they never wait for the credential.
-            sendSamples()
-            requestTokens()
-            sendSamples()
-            true
-        } catch (_: Unavailable) {
-            schedule(nodes.nextRetryMs())
-            false
-        }
+    fun flush(): Boolean {
+        val failuresBefore = failures
+        // If this flush waits for one that fails, that one has just tried all nodes.
+        return synchronized(flushing) { failures == failuresBefore && sendQueue() }
     }
 
     /** Tries once more to send the queue, and ends the retries. Blocks. Call it at a logout. */
@@ -205,17 +203,34 @@ class Playmark(
     private fun newTimeline(content: String, session: String, token: String?, startMs: Long) =
         Timeline(content, session, token, wallMs() - (monotonicMs() - startMs), store.serverTimeMs, startMs)
 
-    private fun schedule(delayMs: Long): Unit = synchronized(lock) {
-        timer?.cancel(false)
-        if (!isClosed) timer = sender.schedule(::onTimer, delayMs, TimeUnit.MILLISECONDS)
+    private fun schedule(delayMs: Long) {
+        cancelTimer()
+        if (!isClosed) timer = sender.schedule(Runnable { flush() }, delayMs, TimeUnit.MILLISECONDS)
     }
 
-    private fun onTimer() {
+    private fun cancelTimer() {
+        timer?.cancel(false)
+        timer = null
+    }
+
+    private fun sendQueue(): Boolean {
         synchronized(lock) {
-            // It may have been replaced just as it fired.
-            if (timer?.let { it.getDelay(TimeUnit.NANOSECONDS) <= 0 } == true) timer = null
+            cancelTimer()
+            isUrgent = false
         }
-        flush()
+        try {
+            // Samples that have a token go first, so that they never wait for the credential.
+            sendSamples()
+            requestTokens()
+            sendSamples()
+            return true
+        } catch (_: Unavailable) {
+            synchronized(lock) {
+                failures++
+                schedule(if (isUrgent) 0 else nodes.nextRetryMs())
+            }
+            return false
+        }
     }
 
     private fun sendSamples() {

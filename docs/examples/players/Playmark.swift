@@ -39,8 +39,10 @@ public final class Playmark {
     private let wallClock: () -> Date
     private let nodes: Nodes
     private let store: Store
-    private var timer: Task<Void, Never>?
     private var latestFlush: Task<Bool, Never>?
+    private var failures = 0  // of flushes
+    private var timer: Task<Void, Never>?  // until its flush begins, so that no second one piles up
+    private var isUrgent = false  // whether `sendNow` was called since the latest flush began
 
     /// - Parameters:
     ///   - servers: The URLs of nodes, the nearest first.
@@ -73,14 +75,19 @@ public final class Playmark {
 
     /// Sends the queue in the background, without further delay. Call it when the network returns.
     public func sendNow() {
-        schedule(after: .zero)
+        if !isUrgent { schedule(after: .zero) }
+        isUrgent = true
     }
 
     /// Sends the queue, and returns whether the nodes answered. Call it when the app enters the background.
     @discardableResult
     public func flush() async -> Bool {
-        let flush = Task { [latestFlush] in
+        let flush = Task { [latestFlush, failuresBefore = failures] in
             _ = await latestFlush?.value  // one at a time
+            guard failures == failuresBefore else { return false }  // that one has just tried all nodes
+            timer?.cancel()
+            timer = nil
+            isUrgent = false
             do {
                 // Samples that have a token go first, so that they never wait for the credential.
                 try await sendSamples()
@@ -88,7 +95,8 @@ public final class Playmark {
                 try await sendSamples()
                 return true
             } catch {
-                schedule(after: nodes.nextRetry())
+                failures += 1
+                schedule(after: isUrgent ? .zero : nodes.nextRetry())
                 return false
             }
         }
@@ -192,7 +200,6 @@ public final class Playmark {
         timer = Task { [weak self] in
             try? await Task.sleep(for: delay)
             guard !Task.isCancelled else { return }
-            self?.timer = nil
             await self?.flush()
         }
     }

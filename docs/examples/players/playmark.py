@@ -70,7 +70,9 @@ class Playmark:
         self._store = _Store(file)
         self._lock = threading.RLock()  # for the store and the timer. Never held during a request
         self._flushing = threading.Lock()
-        self._timer: threading.Timer | None = None
+        self._failures = 0  # of flushes
+        self._timer: threading.Timer | None = None  # until its flush begins, so that no second one piles up
+        self._is_urgent = False  # whether `send_now` was called since the latest flush began
         self._is_closed = False
         self.send_now()  # what an earlier run has left
 
@@ -87,18 +89,29 @@ class Playmark:
 
     def send_now(self) -> None:
         """Sends the queue in the background, without further delay. Call it when the network returns."""
-        self._schedule(0)
+        with self._lock:
+            if not self._is_urgent:
+                self._is_urgent = True
+                self._schedule(0)
 
     def flush(self) -> bool:
         """Sends the queue, and returns whether the nodes answered."""
+        failures_before = self._failures
         with self._flushing:
+            if self._failures != failures_before:
+                return False  # the flush that this one waited for has just tried all nodes
+            with self._lock:
+                self._cancel_timer()
+                self._is_urgent = False
             try:
                 # Samples that have a token go first, so that they never wait for the credential.
                 self._send_samples()
                 self._request_tokens()
                 self._send_samples()
             except _Unavailable:
-                self._schedule(self._nodes.next_retry_ms())
+                with self._lock:
+                    self._failures += 1
+                    self._schedule(0 if self._is_urgent else self._nodes.next_retry_ms())
                 return False
             return True
 
@@ -131,26 +144,21 @@ class Playmark:
         with self._lock:
             self._store.add(timeline, sample)
             if sample["event"] != "playing":
-                self._schedule(0)
+                self.send_now()
             elif self._timer is None:
                 self._schedule(self._nodes.interval_ms)
 
     def _schedule(self, delay_ms: float) -> None:
-        with self._lock:
-            if self._timer:
-                self._timer.cancel()
-            if self._is_closed:
-                return
-            self._timer = threading.Timer(delay_ms / 1_000, self._on_timer)
+        self._cancel_timer()
+        if not self._is_closed:
+            self._timer = threading.Timer(delay_ms / 1_000, self.flush)
             self._timer.daemon = True
             self._timer.start()
 
-    def _on_timer(self) -> None:
-        with self._lock:
-            if self._timer is not threading.current_thread():
-                return  # it was replaced just as it fired
-            self._timer = None
-        self.flush()
+    def _cancel_timer(self) -> None:
+        if self._timer:
+            self._timer.cancel()
+        self._timer = None
 
     def _send_samples(self) -> None:
         with self._lock:
