@@ -61,6 +61,7 @@ function playmark_session(content as string, details = {} as object) as object
         _timeline: m._newTimeline(content, id, invalid, m._clock.TotalMilliseconds())
         _seq: 0
         _positionMs: invalid
+        _isStill: false ' whether the latest sample is any other than "playing"
         _elapsedMs: 0 ' when the position last changed
         _playedMs: 0
         _deliberate: false
@@ -233,8 +234,12 @@ end function
 ' "restarted", "ended", "stopped" or "failed". A `durationMs` of 0 means that the length is unknown.
 sub playmarkSession_report(event as string, positionMs as integer, durationMs = 0 as integer)
     STEP_MAX_MS = 5000 ' a longer step between two samples is a jump, not playing time
+    DRIFT_MAX_MS = 1000 ' the position of a player that stands still can change by this much
     client = m._client
     nowMs = client._clock.TotalMilliseconds()
+    if m._isStill and (event = "paused" or event = "stopped" or event = "failed") then
+        if Abs(positionMs - m._positionMs) <= DRIFT_MAX_MS then positionMs = m._positionMs
+    end if
     isChoice = (event = "seeked" or event = "restarted")
     if isChoice then
         m._deliberate = true
@@ -244,13 +249,15 @@ sub playmarkSession_report(event as string, positionMs as integer, durationMs = 
     end if
 
     ' Only activity gets a new time. Otherwise a paused television would win over the phone.
-    if isChoice or m._positionMs = invalid or positionMs <> m._positionMs then
+    isActivity = (isChoice or m._positionMs = invalid or positionMs <> m._positionMs)
+    if isActivity then
         if m._timeline.successor <> invalid then m._timeline = m._timeline.successor
         m._elapsedMs = nowMs - m._timeline.start_ms
     else if event = "playing" then
         return ' the player is stalled
     end if
     m._positionMs = positionMs
+    m._isStill = (event <> "playing")
     m._seq += 1
 
     sample = {
@@ -263,7 +270,7 @@ sub playmarkSession_report(event as string, positionMs as integer, durationMs = 
     }
     if durationMs > 0 then sample["duration_ms"] = durationMs
     sample.Append(m._details)
-    client._store.add(m._timeline, sample)
+    client._store.add(m._timeline, sample, isActivity)
     if event <> "playing" then
         client.sendNow()
     else if client._dueMs = invalid then
@@ -301,9 +308,8 @@ function PlaymarkStore(profile as string) as object
     return store
 end function
 
-sub playmarkStore_add(timeline as object, sample as object)
+sub playmarkStore_add(timeline as object, sample as object, isActivity as boolean)
     SAMPLES_MAX = 8 ' of a timeline
-    PLAYED_MIN_MS = 3000 ' a shorter viewing leaves no position, as at the nodes
     POSITION_MIN_MS = 1000 ' a player that stops before this has lost its position
     samples = timeline.samples
     m._isPlaying = (sample.event = "playing")
@@ -320,10 +326,10 @@ sub playmarkStore_add(timeline as object, sample as object)
     samples.Push(sample)
     if playmarkIndexOf(m._timelines, "id", timeline.id) < 0 then m._timelines.Push(timeline)
 
-    isViewing = sample.deliberate or sample.played_ms >= PLAYED_MIN_MS
+    ' Only activity sets a position. Otherwise the "stopped" after an end would store the last second.
     if sample.event = "ended" or sample.event = "restarted" then
         m.remember(timeline.content, 0)
-    else if isViewing and sample.position_ms >= POSITION_MIN_MS then
+    else if isActivity and playmarkIsViewing(sample) and sample.position_ms >= POSITION_MIN_MS then
         m.remember(timeline.content, sample.position_ms)
     end if
     m.save()
@@ -472,6 +478,11 @@ function playmarkNodes_exchange(url as string, bearer as dynamic, body as dynami
 end function
 
 ' ---- Helpers
+
+function playmarkIsViewing(sample as object) as boolean
+    PLAYED_MIN_MS = 3000 ' a shorter viewing leaves no position, as at the nodes
+    return sample.deliberate or sample.played_ms >= PLAYED_MIN_MS
+end function
 
 ' Returns the milliseconds since 1970, which may be wrong. They do not fit into an Integer.
 function playmarkWallMs() as longinteger

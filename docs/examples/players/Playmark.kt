@@ -25,6 +25,7 @@ import java.util.concurrent.Executors
 import java.util.concurrent.ScheduledFuture
 import java.util.concurrent.TimeUnit
 import java.util.logging.Logger
+import kotlin.math.abs
 import kotlin.random.Random
 import org.json.JSONArray
 import org.json.JSONException
@@ -34,6 +35,7 @@ private const val TIMEOUT_MS = 4_000 // then the next node gets the request
 private const val BACKOFF_MIN_MS = 1_000L
 private const val BACKOFF_MAX_MS = 60_000L
 private const val STEP_MAX_MS = 5_000 // a longer step between two samples is a jump, not playing time
+private const val DRIFT_MAX_MS = 1_000 // the position of a player that stands still can change by this much
 private const val PLAYED_MIN_MS = 3_000 // a shorter viewing leaves no position, as at the nodes
 private const val POSITION_MIN_MS = 1_000 // a player that stops before this has lost its position
 private const val TIMELINES_MAX = 32 // in the queue. One request can get tokens for all
@@ -125,6 +127,7 @@ class Playmark(
         private var timeline = newTimeline(content, UUID.randomUUID().toString(), null, monotonicMs())
         private var seq = 0
         private var lastPositionMs: Long? = null
+        private var isStill = false // whether the latest sample is any other than PLAYING
         private var elapsedMs = 0L // when the position last changed
         private var playedMs = 0L
         private var deliberate = false
@@ -164,7 +167,10 @@ class Playmark(
          * below 1, such as Media3's `C.TIME_UNSET`, means that the length is unknown.
          */
         fun report(event: Event, positionMs: Long, durationMs: Long = 0): Unit = synchronized(lock) {
-            val stepMs = positionMs - (lastPositionMs ?: positionMs)
+            val previousMs = lastPositionMs ?: positionMs
+            val staysStill = isStill && event in setOf(Event.PAUSED, Event.STOPPED, Event.FAILED)
+            val currentMs = if (staysStill && abs(positionMs - previousMs) <= DRIFT_MAX_MS) previousMs else positionMs
+            val stepMs = currentMs - previousMs
             val isChoice = event == Event.SEEKED || event == Event.RESTARTED
             when {
                 isChoice -> deliberate = true
@@ -172,19 +178,21 @@ class Playmark(
             }
 
             // Only activity gets a new time. Otherwise a paused television would win over the phone.
-            if (isChoice || positionMs != lastPositionMs) {
+            val isActivity = isChoice || currentMs != lastPositionMs
+            if (isActivity) {
                 timeline = timeline.successor ?: timeline
                 elapsedMs = checkNotNull(timeline.elapsedMs(monotonicMs()))
             } else if (event == Event.PLAYING) {
                 return // the player is stalled
             }
-            lastPositionMs = positionMs
+            lastPositionMs = currentMs
+            isStill = event != Event.PLAYING
 
             val sample = Sample(
-                ++seq, elapsedMs, event, positionMs, durationMs.takeIf { it > 0 }, playedMs, deliberate,
+                ++seq, elapsedMs, event, currentMs, durationMs.takeIf { it > 0 }, playedMs, deliberate,
                 series, next, creditsMs,
             )
-            store.add(timeline, sample)
+            store.add(timeline, sample, isActivity)
             when {
                 event != Event.PLAYING -> sendNow()
                 timer == null -> schedule(nodes.intervalMs)
@@ -319,6 +327,8 @@ private data class Sample(
     val next: String?,
     val creditsMs: Long?,
 ) {
+    val isViewing get() = deliberate || playedMs >= PLAYED_MIN_MS
+
     constructor(json: JSONObject) : this(
         seq = json.getInt("seq"),
         elapsedMs = json.getLong("elapsed_ms"),
@@ -394,7 +404,7 @@ private class Store(private val file: File) {
         }.onFailure { if (file.exists()) log.warning("cannot read the queue: $it") }
     }
 
-    fun add(timeline: Timeline, sample: Sample) {
+    fun add(timeline: Timeline, sample: Sample, isActivity: Boolean) {
         val samples = timeline.samples
         // Nodes keep only the latest position, so hours offline need little space.
         if (sample.event == Event.PLAYING && samples.lastOrNull()?.event == Event.PLAYING) samples -= samples.last()
@@ -404,10 +414,11 @@ private class Store(private val file: File) {
         if (timeline !in timelines) timelines += timeline
         if (timelines.size > TIMELINES_MAX) timelines.removeAt(0)
 
-        val isViewing = sample.deliberate || sample.playedMs >= PLAYED_MIN_MS
+        // Only activity sets a position. Otherwise the STOPPED after an end would store the last second.
+        val setsPosition = isActivity && sample.isViewing && sample.positionMs >= POSITION_MIN_MS
         when {
             sample.event == Event.ENDED || sample.event == Event.RESTARTED -> remember(timeline.content, 0)
-            isViewing && sample.positionMs >= POSITION_MIN_MS -> remember(timeline.content, sample.positionMs)
+            setsPosition -> remember(timeline.content, sample.positionMs)
         }
         save()
     }

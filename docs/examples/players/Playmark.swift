@@ -147,7 +147,9 @@ public final class Playmark {
         /// Takes a sample. Call it every second while the title plays, and on each other event.
         public func report(_ event: Event, positionMs: Int64, durationMs: Int64? = nil) {
             let isFirst = sample.seq == 0
-            let stepMs = positionMs - sample.positionMs
+            let staysStill = sample.event != .playing && [.paused, .stopped, .failed].contains(event)
+            let isDrift = staysStill && abs(positionMs - sample.positionMs) <= Limit.driftMs
+            let stepMs = isDrift ? 0 : positionMs - sample.positionMs
             let isChoice = event == .seeked || event == .restarted
             if isChoice {
                 sample.deliberate = true
@@ -156,7 +158,8 @@ public final class Playmark {
             }
 
             // Only activity gets a new time. Otherwise a paused television would win over the phone.
-            if isFirst || isChoice || stepMs != 0 {
+            let isActivity = isFirst || isChoice || stepMs != 0
+            if isActivity {
                 timeline = timeline.successor ?? timeline
                 sample.elapsedMs = timeline.elapsedMs ?? 0
             } else if event == .playing {
@@ -164,10 +167,10 @@ public final class Playmark {
             }
             sample.seq += 1
             sample.event = event
-            sample.positionMs = positionMs
+            sample.positionMs += stepMs
             sample.durationMs = durationMs
 
-            playmark.store.add(sample, to: timeline)
+            playmark.store.add(sample, to: timeline, isActivity: isActivity)
             if event != .playing {
                 playmark.sendNow()
             } else if playmark.timer == nil {
@@ -267,6 +270,7 @@ private enum Limit {
     static let timeout: TimeInterval = 4  // then the next node gets the request
     static let backoff = Duration.seconds(1)...Duration.seconds(60)
     static let stepMs: Int64 = 5_000  // a longer step between two samples is a jump, not playing time
+    static let driftMs: Int64 = 1_000  // the position of a player that stands still can change by this much
     static let playedMs: Int64 = 3_000  // a shorter viewing leaves no position, as at the nodes
     static let positionMs: Int64 = 1_000  // a player that stops before this has lost its position
     static let timelines = 32  // in the queue. One request can get tokens for all
@@ -290,6 +294,8 @@ private struct Sample: Codable, Equatable {
     var creditsMs: Int64?
     var token: String?
     var sentElapsedMs: Int64?
+
+    var isViewing: Bool { deliberate || playedMs >= Limit.playedMs }
 
     /// Returns the sample as it is sent now.
     func heartbeat(token: String?, sentElapsedMs: Int64?) -> Sample {
@@ -359,7 +365,7 @@ private final class Store {
         serverTimeMs = saved?.serverTimeMs
     }
 
-    func add(_ sample: Sample, to timeline: Timeline) {
+    func add(_ sample: Sample, to timeline: Timeline, isActivity: Bool) {
         if sample.event == .playing, timeline.samples.last?.event == .playing {
             timeline.samples.removeLast()  // nodes keep only the latest position, so hours offline need little space
         }
@@ -372,10 +378,10 @@ private final class Store {
             timelines = (timelines + [timeline]).suffix(Limit.timelines)
         }
 
-        let isViewing = sample.deliberate || sample.playedMs >= Limit.playedMs
+        // Only activity sets a position. Otherwise the `stopped` after an end would store the last second.
         if sample.event == .ended || sample.event == .restarted {
             remember(timeline.content, positionMs: 0)
-        } else if isViewing, sample.positionMs >= Limit.positionMs {
+        } else if isActivity, sample.isViewing, sample.positionMs >= Limit.positionMs {
             remember(timeline.content, positionMs: sample.positionMs)
         }
         save()

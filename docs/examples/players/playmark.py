@@ -31,6 +31,7 @@ TIMEOUT_S = 4  # then the next node gets the request
 BACKOFF_MIN_MS = 1_000
 BACKOFF_MAX_MS = 60_000
 STEP_MAX_MS = 5_000  # a longer step between two samples is a jump, not playing time
+DRIFT_MAX_MS = 1_000  # the position of a player that stands still can change by this much
 PLAYED_MIN_MS = 3_000  # a shorter viewing leaves no position, as at the nodes
 POSITION_MIN_MS = 1_000  # a player that stops before this has lost its position
 TIMELINES_MAX = 32  # in the queue. One request can get tokens for all
@@ -140,9 +141,9 @@ class Playmark:
     def _wall_ms(self) -> int:
         return round(self._wall_clock() * 1_000)
 
-    def _enqueue(self, timeline: "_Timeline", sample: dict) -> None:
+    def _enqueue(self, timeline: "_Timeline", sample: dict, is_activity: bool) -> None:
         with self._lock:
-            self._store.add(timeline, sample)
+            self._store.add(timeline, sample, is_activity)
             if sample["event"] != "playing":
                 self.send_now()
             elif self._timer is None:
@@ -246,6 +247,7 @@ class Session:
         self._timeline = playmark._new_timeline(content, str(uuid.uuid4()), monotonic_ms())
         self._seq = 0
         self._position_ms: int | None = None
+        self._is_still = False  # whether the latest sample is any other than `playing`
         self._elapsed_ms = 0  # when the position last changed
         self._played_ms = 0
         self._deliberate = False
@@ -284,6 +286,8 @@ class Session:
     def report(self, event: Event, position_ms: int, duration_ms: int | None = None) -> None:
         """Takes a sample. Call it every second while the title plays, and on each other event."""
         step_ms = 0 if self._position_ms is None else position_ms - self._position_ms
+        if self._is_still and event in ("paused", "stopped", "failed") and abs(step_ms) <= DRIFT_MAX_MS:
+            position_ms, step_ms = self._position_ms, 0
         is_choice = event in ("seeked", "restarted")
         if is_choice:
             self._deliberate = True
@@ -291,12 +295,14 @@ class Session:
             self._played_ms += step_ms
 
         # Only activity gets a new time. Otherwise a paused television would win over the phone.
-        if is_choice or position_ms != self._position_ms:
+        is_activity = is_choice or position_ms != self._position_ms
+        if is_activity:
             self._timeline = self._timeline.successor or self._timeline
             self._elapsed_ms = self._timeline.elapsed_ms
         elif event == "playing":
             return  # the player is stalled
         self._position_ms = position_ms
+        self._is_still = event != "playing"
         self._seq += 1
 
         sample = self._details | {
@@ -308,7 +314,11 @@ class Session:
             "played_ms": self._played_ms,
             "deliberate": self._deliberate,
         }
-        self._playmark._enqueue(self._timeline, sample)
+        self._playmark._enqueue(self._timeline, sample, is_activity)
+
+
+def _is_viewing(sample: dict) -> bool:
+    return sample["deliberate"] or sample["played_ms"] >= PLAYED_MIN_MS
 
 
 @dataclass(eq=False)
@@ -342,7 +352,7 @@ class _Store:
         self.positions: dict[str, int] = saved.get("positions", {})
         self.server_time_ms: int | None = saved.get("server_time_ms")
 
-    def add(self, timeline: _Timeline, sample: dict) -> None:
+    def add(self, timeline: _Timeline, sample: dict, is_activity: bool) -> None:
         samples = timeline.samples
         if samples and samples[-1]["event"] == sample["event"] == "playing":
             samples.pop()  # nodes keep only the latest position, so hours offline need little space
@@ -353,10 +363,10 @@ class _Store:
         if timeline not in self.timelines:
             self.timelines = [*self.timelines, timeline][-TIMELINES_MAX:]
 
-        is_viewing = sample["deliberate"] or sample["played_ms"] >= PLAYED_MIN_MS
+        # Only activity sets a position. Otherwise the `stopped` after an end would store the last second.
         if sample["event"] in ("ended", "restarted"):
             self.remember(timeline.content, 0)
-        elif is_viewing and sample["position_ms"] >= POSITION_MIN_MS:
+        elif is_activity and _is_viewing(sample) and sample["position_ms"] >= POSITION_MIN_MS:
             self.remember(timeline.content, sample["position_ms"])
         self.save()
 
