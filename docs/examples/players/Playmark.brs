@@ -369,7 +369,7 @@ sub playmarkStore_save()
     saved = { "timelines": m._timelines, "positions": m._positions, "server_time_ms": m.serverTimeMs }
     text = FormatJson(saved)
     while Len(text) > BYTES_MAX and m._timelines.Count() > 1
-        m._timelines.Shift()
+        m._timelines.Delete(playmarkIndexToDrop(m._timelines))
         text = FormatJson(saved)
     end while
     if not (m._registry.Write(m._key, text) and m._registry.Flush()) then print "playmark: the registry is full"
@@ -482,6 +482,15 @@ end function
 function playmarkIsViewing(sample as object) as boolean
     PLAYED_MIN_MS = 3000 ' a shorter viewing leaves no position, as at the nodes
     return sample.deliberate or sample.played_ms >= PLAYED_MIN_MS
+end function
+
+' Chooses the timeline that leaves a full queue. Loads that have failed go first, so that they never push
+' out a film.
+function playmarkIndexToDrop(timelines as object) as integer
+    for index = 0 to timelines.Count() - 1
+        if not playmarkIsViewing(timelines[index].samples.Peek()) then return index
+    end for
+    return 0
 end function
 
 ' Returns the milliseconds since 1970, which may be wrong. They do not fit into an Integer.

@@ -412,7 +412,10 @@ private class Store(private val file: File) {
         if (samples.size == SAMPLES_MAX) samples -= samples.find { it.event != Event.ENDED } ?: samples[0]
         samples += sample
         if (timeline !in timelines) timelines += timeline
-        if (timelines.size > TIMELINES_MAX) timelines.removeAt(0)
+        if (timelines.size > TIMELINES_MAX) {
+            // Loads that have failed go first, so that they never push out a film.
+            timelines -= timelines.find { it.samples.none(Sample::isViewing) } ?: timelines[0]
+        }
 
         // Only activity sets a position. Otherwise the STOPPED after an end would store the last second.
         val setsPosition = isActivity && sample.isViewing && sample.positionMs >= POSITION_MIN_MS

@@ -375,7 +375,11 @@ private final class Store {
         }
         timeline.samples.append(sample)
         if !timelines.contains(where: { $0 === timeline }) {
-            timelines = (timelines + [timeline]).suffix(Limit.timelines)
+            timelines.append(timeline)
+        }
+        if timelines.count > Limit.timelines {
+            // Loads that have failed go first, so that they never push out a film.
+            timelines.remove(at: timelines.firstIndex { !$0.samples.contains(where: \.isViewing) } ?? 0)
         }
 
         // Only activity sets a position. Otherwise the `stopped` after an end would store the last second.

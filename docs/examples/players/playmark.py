@@ -361,7 +361,11 @@ class _Store:
             # An end stays if possible, because it makes the title watched.
             samples.remove(next((each for each in samples[:-1] if each["event"] != "ended"), samples[0]))
         if timeline not in self.timelines:
-            self.timelines = [*self.timelines, timeline][-TIMELINES_MAX:]
+            self.timelines.append(timeline)
+        if len(self.timelines) > TIMELINES_MAX:
+            # Loads that have failed go first, so that they never push out a film.
+            unviewed = (each for each in self.timelines if not any(map(_is_viewing, each.samples)))
+            self.timelines.remove(next(unviewed, self.timelines[0]))
 
         # Only activity sets a position. Otherwise the `stopped` after an end would store the last second.
         if sample["event"] in ("ended", "restarted"):
