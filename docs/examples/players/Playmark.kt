@@ -24,6 +24,7 @@ import java.util.UUID
 import java.util.concurrent.Executors
 import java.util.concurrent.ScheduledFuture
 import java.util.concurrent.TimeUnit
+import java.util.concurrent.atomic.AtomicReference
 import java.util.logging.Logger
 import kotlin.math.abs
 import kotlin.random.Random
@@ -114,6 +115,7 @@ class Playmark(
     fun close() {
         isClosed = true
         flush()
+        store.awaitWrites()
     }
 
     /** One load of one title. */
@@ -394,6 +396,7 @@ private class Store(private val file: File) {
     val timelines = mutableListOf<Timeline>()
     val positions = LinkedHashMap<String, Long>() // the oldest first
     @Volatile var serverTimeMs: Long? = null
+    private val unwritten = AtomicReference<JSONObject?>() // only the latest state, in case the disk is slow
 
     init {
         runCatching {
@@ -444,14 +447,25 @@ private class Store(private val file: File) {
             .put("timelines", JSONArray(timelines.map(Timeline::toJson)))
             .put("positions", JSONArray(titles))
             .put("server_time_ms", serverTimeMs)
-        writer.execute {
-            runCatching {
-                // By a rename, so that a kill never leaves half a file.
-                val draft = File("$file.new")
-                draft.writeText(saved.toString())
-                check(draft.renameTo(file)) { "cannot rename $draft" }
-            }.onFailure { log.warning("the queue is only in memory: $it") }
-        }
+        unwritten.set(saved)
+        writer.execute { unwritten.getAndSet(null)?.let(::write) }
+    }
+
+    /** Blocks until the file has all that was saved. */
+    fun awaitWrites() {
+        writer.submit(Runnable {}).get()
+    }
+
+    private fun write(saved: JSONObject) {
+        runCatching {
+            // By a sync and a rename, so that neither a kill nor a power cut leaves half a file.
+            val draft = File("$file.new")
+            draft.outputStream().use {
+                it.write(saved.toString().toByteArray())
+                it.fd.sync()
+            }
+            check(draft.renameTo(file)) { "cannot rename $draft" }
+        }.onFailure { log.warning("the queue is only in memory: $it") }
     }
 }
 

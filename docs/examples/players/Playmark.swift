@@ -101,7 +101,9 @@ public final class Playmark {
             }
         }
         latestFlush = flush
-        return await flush.value
+        let hasAnswer = await flush.value
+        await store.awaitWrites()  // the system may suspend the app next
+        return hasAnswer
     }
 
     /// One load of one title.
@@ -416,6 +418,11 @@ private final class Store {
                 log("the queue is only in memory: \(error)")
             }
         }
+    }
+
+    /// Returns when the file has all that was saved.
+    func awaitWrites() async {
+        await withCheckedContinuation { continuation in writer.async { continuation.resume() } }
     }
 }
 

@@ -12,6 +12,7 @@ sends them. docs/guides/players.md explains each step, under the headings that t
 
 import json
 import logging
+import os
 import random
 import threading
 import time
@@ -389,9 +390,12 @@ class _Store:
         timelines = [vars(each) | {"start_ms": None, "successor": None} for each in self.timelines]
         saved = {"timelines": timelines, "positions": self.positions, "server_time_ms": self.server_time_ms}
         try:
-            # By a rename, so that a kill never leaves half a file.
+            # By a sync and a rename, so that neither a kill nor a power cut leaves half a file.
             draft = self._file.with_name(f"{self._file.name}.new")
-            draft.write_text(json.dumps(saved))
+            with draft.open("w") as output:
+                json.dump(saved, output)
+                output.flush()
+                os.fsync(output.fileno())
             draft.replace(self._file)
         except OSError as error:
             log.warning("the queue is only in memory: %s", error)
