@@ -9,12 +9,10 @@ import time
 
 import network
 from nodes import TOKEN_LIFETIME_S
-from stage import FILM, FILM_MS, Failure, Story
+from stage import FILM, FILM_MS, WHILE_S, Failure, Story
 
 STORIES = {}
 
-# A viewing counts after 3 s of playing.
-WHILE_S = 5
 # The date of a sample can be late by the time that the request for its token took. So "later" is this much later.
 LATER_S = 10
 # An app that is killed may lose this much of what it played last.
@@ -432,6 +430,31 @@ def stop_at_zero_offline(stage, tv):
     tv.report("stopped", 0)
     stage.go_online()
     stage.expect_position("What she watched offline is lost.", last_ms - KILL_LOSS_MS, up_to_ms=last_ms)
+
+
+@story("offline")
+def reopen_after_zero_offline(stage, tv):
+    """Offline, the player says that it has stopped at 0. She opens the film again, still without a network."""
+    continue_film(stage, tv)
+    stage.go_offline()
+    tv.play(10)
+    last_ms = tv.position_ms
+    tv.report("stopped", 0)
+    tv.load()
+    tv.expect_at("The film does not start where she closed it.", last_ms - KILL_LOSS_MS, last_ms)
+
+
+@story("offline")
+def watch_again_offline(stage, tv):
+    """Offline, she watches the film to its end, and closes it. She opens it again, still without a network."""
+    continue_film(stage, tv)
+    stage.go_offline()
+    tv.seek(FILM_MS // 1_000 - 2)
+    tv.play(1.5)
+    tv.report("ended", FILM_MS)
+    tv.stop()
+    tv.load()
+    tv.expect_at("The film starts at its last second.", 0)
 
 
 @story("clocks")
