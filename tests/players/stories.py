@@ -133,7 +133,8 @@ def paused_television_closes(stage, tv):
     stage.expect_position("The pause is not remembered.", tv.position_ms)
     stage.phone_stops_at(2_400)
     stage.pass_time(LATER_S)
-    tv.stop()
+    # Players still show a frame or two after they have reported the pause.
+    tv.report("stopped", tv.position_ms + 40)
     stage.wait_for_queue()
     stage.expect_position("The film jumps back to where the television was paused.", 2_400_000)
 

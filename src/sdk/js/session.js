@@ -6,6 +6,9 @@ import { Playhead } from "./playhead.js";
 import { SAMPLE_INTERVAL_MS, timelineKey } from "./sample.js";
 import { randomUuid } from "./uuid.js";
 
+/** Distance from a pause within which a player has not played. Nodes allow as much without a token. */
+const PAUSE_DRIFT_MS = 1_000;
+
 /** A resume point up to this position is not worth a seek. */
 const RESUME_MIN_MS = 1_000;
 /** A start before this position is a restart. Nodes take a seek there for a player that rewinds. */
@@ -364,6 +367,12 @@ export class Session extends Emitter {
     return isLoaded && !isSeeking && this.#playhead.position_ms !== this.#lastSample?.position_ms;
   }
 
+  /** Whether the player is where it has paused. Some still move by a few frames after they report the pause. */
+  #isAtPause() {
+    const last = this.#lastSample;
+    return last?.event === "paused" && Math.abs(this.#playhead.position_ms - last.position_ms) < PAUSE_DRIFT_MS;
+  }
+
   /** Takes the last sample of the media element. */
   #finish(event) {
     // No node answered in time, but the viewer watched enough for a session.
@@ -379,6 +388,7 @@ export class Session extends Emitter {
     const { isLoaded, hasTarget } = this.#playhead;
     if (!this.#timeline || this.#isPageClosed || !isLoaded || hasTarget) return;
     if (event !== "seeked" && !this.#hasMoved()) return this.#repeat(event);
+    if ((event === "stopped" || event === "failed") && this.#isAtPause()) return this.#repeat(event);
     if (this.#isRevalidating && event === "playing") return; // the response may start a new timeline
     // The old timeline has missed the sleep, and would date the sample too early.
     if (this.#sleep_end_ms !== null) this.#continueOffline(this.#outbox.createTimeline());
