@@ -160,12 +160,15 @@ impl Handle {
         self.read_links(Transport::refusal)?
     }
 
-    /// Returns the configured addresses and known nodes that this node does not reach. Gives dials that have just
-    /// begun a few seconds.
+    /// Returns the configured addresses and known nodes that this node does not reach, or whose first status it
+    /// lacks. Gives dials that have just begun a few seconds.
     pub async fn unreached(&self) -> Vec<String> {
         let deadline = Instant::now() + REACH_TIMEOUT;
         loop {
-            let unreached = self.read_links(Transport::unreached).unwrap_or_default();
+            let mut unreached = self.read_links(Transport::unreached).unwrap_or_default();
+            if unreached.is_empty() {
+                unreached = self.peers_without_status().await;
+            }
             if unreached.is_empty() || Instant::now() >= deadline {
                 return unreached;
             }
@@ -173,7 +176,24 @@ impl Handle {
         }
     }
 
-    /// Initializes the cluster, if this node is new and has not met a peer that has caught up.
+    /// Returns the linked peers that have not yet reported whether they have data.
+    async fn peers_without_status(&self) -> Vec<String> {
+        let reported = self.query(|replica| {
+            let peers = replica.peers().iter();
+            peers.filter_map(|(id, peer)| peer.wall.map(|_| *id)).collect::<BTreeSet<_>>()
+        });
+        let reported = reported.await.unwrap_or_default();
+        let mut silent = Vec::new();
+        for peer in self.peers() {
+            let has_reported = peer.replica.is_some_and(|(replica, _)| reported.contains(&replica));
+            if peer.state == PeerState::Up && !has_reported {
+                silent.push(peer.name.to_string());
+            }
+        }
+        silent
+    }
+
+    /// Initializes the cluster, if this node is new and has not met a peer that has caught up or has data.
     ///
     /// [`Handle::health`] shows the result after the next [`Handle::status`].
     pub fn init_cluster(&self) -> Result<(), WriteError> {

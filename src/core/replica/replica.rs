@@ -140,9 +140,12 @@ impl<S: Store> Replica<S> {
     }
 
     /// Initialises a cluster with this replica as its first member, if it is new and has met no
-    /// peer that has caught up. After the next commit [`Replica::readiness`] shows the result.
+    /// peer that has caught up or has data. After the next commit [`Replica::readiness`] shows the result.
     pub fn init_cluster(&mut self) {
-        self.catch_up.init_cluster();
+        // After a restart of all nodes, no peer has caught up yet. Their data shows that the cluster exists.
+        if self.peers.values().all(|peer| peer.vector.is_empty()) {
+            self.catch_up.init_cluster();
+        }
     }
 
     /// Sets the known other members. Call it once, before the first turn.

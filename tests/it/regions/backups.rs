@@ -126,6 +126,28 @@ async fn restored_node_serves_only_after_it_has_caught_up_with_its_peers() {
     assert_eq!(us.position("film").await, Some(75_000), "from its first response on");
 }
 
+/// A node that has restarted looks the same to its peers as a restored one, but only for 10 s.
+#[tokio::test]
+async fn empty_node_initialises_no_cluster_beside_a_peer_that_has_data_and_does_not_serve() {
+    let authority = Authority::create().await;
+    let backups = TempDir::new().expect("a directory can be made");
+    let serve_eu = authority.prepare_node("eu", &[]).await.with_flag("--backup-dir", backups.path());
+    let eu = serve_eu.start().await;
+    eu.store_position("film", 61_000).await;
+    let backup = create_backup(&eu).await;
+    eu.kill().await;
+    let data = serve_eu.store().with_file_name("");
+    fs::remove_dir_all(&data).expect("it is ours");
+    restore(&backup, &data, &[]).await.expect_success();
+    let _eu = serve_eu.start().await;
+
+    let us = authority.prepare_node("us", &[("eu", serve_eu.replication_address())]).await.start().await;
+    // Also before the two are linked.
+    wait_until(async || us.run_command(&["init"]).await.expect_failure(1).contains("--last-copy")).await;
+    us.run_command(&["init", "--force"]).await.expect_failure(1);
+    assert_eq!(us.status_view().await.readiness, "uninitialized");
+}
+
 #[tokio::test]
 async fn restore_rejects_corrupt_backups_and_existing_data() {
     let [home, backups, other_home] = [(); 3].map(|()| TempDir::new().expect("a directory can be made"));
