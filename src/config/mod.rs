@@ -194,8 +194,7 @@ fn read(reader: &mut Reader<'_>) -> Option<Config> {
     if let Some(replication) = &replication {
         replication::check(reader, &name, &replication.peers);
     }
-    let erasure_log = format!("{}.{}", name.name(), node::ERASURES_EXTENSION);
-    let erasures = backups.as_ref().map(|options| options.dir.join(erasure_log));
+    let erasures = backups.as_ref().map(|options| options.dir.clone());
     let node = node::Options {
         name,
         store: data_dir.join("store"),

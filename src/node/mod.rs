@@ -51,8 +51,8 @@ pub use crate::{
     transport::{NodeName, PeerState, PeerStatus, RemovalMode, RemovalReceipt, RemoveError},
 };
 pub use backup::{
-    Backup, BackupOptions, ERASURES_EXTENSION, ErasuresUnknown, Manifest, MissingErasures, RestoreMode,
-    Restored, list_backups, restore,
+    Backup, BackupOptions, ErasuresUnknown, Manifest, MissingErasures, RestoreMode, Restored, list_backups,
+    restore,
 };
 pub use changes::{
     CURSOR_CHARS_MAX, CURSOR_ORIGINS_MAX, ChangeCursor, ChangedTitle, CursorStatus, RECENT_HASHES_MAX,

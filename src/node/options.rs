@@ -32,7 +32,7 @@ pub struct Options {
     pub store: PathBuf,
     /// File of the known members.
     pub members: PathBuf,
-    /// File of the erasure log, next to the backups; `None` without backups.
+    /// Directory of the erasure log, which is that of the backups; `None` without backups.
     pub erasures: Option<PathBuf>,
     /// Disk reserve in bytes. The node rejects writes if less space is free.
     pub reserve_bytes: u64,

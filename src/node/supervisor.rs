@@ -75,8 +75,8 @@ impl Node {
             damage: DamageNotice::new(&options.store),
             erasures: options
                 .erasures
-                .clone()
-                .map(|file| Arc::new(ErasureLog::new(file, options.name.cluster()))),
+                .as_ref()
+                .map(|dir| Arc::new(ErasureLog::new(dir, options.name.name(), options.name.cluster()))),
             arrivals: Arrivals::default(),
             purges: PurgeSchedule::default(),
             subscribers: Arc::default(),

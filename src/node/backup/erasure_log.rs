@@ -1,8 +1,8 @@
 //! Logs erasures next to the backups, so that restoring a backup does not bring erased data back.
 //!
 //! ```text
-//! backup.dir/NAME.erasures         erasures and marks, one per line, as JSON; synced
-//! backup.dir/NAME.erasures.upto    the version vector up to which the log is complete
+//! backup.dir/NAME.ID.erasures         erasures and marks, one per line, as JSON; synced
+//! backup.dir/NAME.ID.erasures.upto    the version vector up to which the log is complete
 //! ```
 //!
 //! A backup contains earlier tombstones, but not later ones. So a task follows the change index and
@@ -11,6 +11,9 @@
 //!
 //! An old copy of a log looks like a log without recent erasures. So the node also appends *marks*: a mark says
 //! that the lines before it have all erasures that the node had received by its time.
+//!
+//! `ID` is random, and lasts as long as the file. Suppose that all disks are lost, and a new cluster starts with the
+//! same names. With a fixed name, the upload of its empty log would replace the only copy of the old one.
 
 use std::{
     fs::{self, File},
@@ -38,7 +41,7 @@ use crate::{
 };
 
 /// File extension of the erasure log.
-pub const ERASURES_EXTENSION: &str = "erasures";
+pub(super) const ERASURES_EXTENSION: &str = "erasures";
 
 /// Format version of the vector file.
 const PROGRESS_FORMAT: u8 = 1;
@@ -212,7 +215,7 @@ pub(in crate::node) async fn log_erasures<S: Read + Clone + Send + 'static>(
         let writer = Arc::clone(&log);
         let reader = store.clone();
         let update = move || {
-            // A node with a new disk must not start an empty log, which would replace the copy of its old one.
+            // If the file is lost while the node runs, an empty one would replace the uploaded copy.
             let is_early = marking == Marking::Never && !writer.file.exists();
             if is_early { Ok(()) } else { writer.update(&reader, &up_to, marking) }
         };
@@ -235,7 +238,12 @@ pub(in crate::node) async fn log_erasures<S: Read + Clone + Send + 'static>(
 }
 
 impl ErasureLog {
-    pub(in crate::node) fn new(file: PathBuf, cluster: &str) -> Self {
+    /// Continues the log that the node has in this directory, or chooses the name of a new one.
+    pub(in crate::node) fn new(directory: &Path, node: &str, cluster: &str) -> Self {
+        let file = find_log(directory, node).unwrap_or_else(|| {
+            let id: u64 = rand::random();
+            directory.join(format!("{node}.{id:016x}.{ERASURES_EXTENSION}"))
+        });
         Self { file, cluster: cluster.to_owned(), marked_at: Mutex::default() }
     }
 
@@ -321,6 +329,15 @@ impl ErasureLog {
         compacted.into_inner()?.sync_all()?;
         fs::rename(unfinished, &self.file)
     }
+}
+
+/// Returns the log of a node that was written last. That of an earlier build has no ID.
+fn find_log(directory: &Path, node: &str) -> Option<PathBuf> {
+    let prefix = format!("{node}.");
+    let entries = fs::read_dir(directory).ok()?.flatten();
+    let files = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix));
+    let logs = files.filter(|entry| entry.path().extension().is_some_and(|it| it == ERASURES_EXTENSION));
+    Some(logs.max_by_key(|entry| entry.metadata().and_then(|it| it.modified()).ok())?.path())
 }
 
 fn append_spans<S: Read>(log: &mut File, store: &S, spans: Vec<Span>) -> io::Result<()> {
@@ -436,8 +453,8 @@ mod tests {
     #[test]
     fn log_has_each_tombstone_once_and_ignores_a_torn_line() {
         let directory = tempfile::TempDir::new().expect("a directory can be made");
-        let file = directory.path().join("backups/eu-1.erasures");
-        let log = ErasureLog::new(file.clone(), "demo");
+        let log = ErasureLog::new(&directory.path().join("backups"), "eu-1", "demo");
+        let file = log.file.clone();
         let mut store = MemoryStore::default();
         let tombstones =
             [tombstone("ada", Some("film"), 5), tombstone("bob", None, 6), series_deletion("bob")];

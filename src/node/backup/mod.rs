@@ -31,7 +31,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-pub use erasure_log::ERASURES_EXTENSION;
+use erasure_log::ERASURES_EXTENSION;
 pub(super) use erasure_log::{ErasureLog, Marking, log_erasures};
 pub use restore::{ErasuresUnknown, MissingErasures, RestoreMode, Restored, restore};
 pub use retention::{BackupOptions, list_backups};

@@ -29,6 +29,14 @@ async fn restore(from: &Path, data: &Path, extra_args: &[&str]) -> CommandOutput
     playmark([&["restore", "--from", from, "--data-dir", data], extra_args].concat()).await
 }
 
+/// Returns the only erasure log in a directory.
+pub(super) fn erasure_log(directory: &Path) -> PathBuf {
+    let files = fs::read_dir(directory).expect("it is there").flatten().map(|entry| entry.path());
+    let mut logs: Vec<_> = files.filter(|file| file.extension().is_some_and(|it| it == "erasures")).collect();
+    assert_eq!(logs.len(), 1, "{logs:?}");
+    logs.remove(0)
+}
+
 /// Two nodes. The first one makes backups.
 struct Pair {
     authority: Authority,
@@ -285,7 +293,7 @@ async fn restore_applies_erasures_that_are_newer_than_the_backup() {
         let erased = us.delete(path).await;
         assert!(erased.status().is_success(), "{path}: {erased:?}");
     }
-    let list = backups.path().join("eu-1.erasures");
+    let list = erasure_log(backups.path());
     wait_for(async || fs::read_to_string(&list).ok().filter(|text| text.matches("\"profile\"").count() == 2))
         .await;
     eu.kill().await;
@@ -314,17 +322,45 @@ async fn restore_applies_erasures_that_are_newer_than_the_backup() {
 }
 
 #[tokio::test]
+async fn upload_of_a_new_cluster_does_not_replace_the_erasure_log_of_a_lost_one() {
+    let [home, backups, new_home, new_backups, bucket] =
+        [(); 5].map(|()| TempDir::new().expect("a directory can be made"));
+    let upload_log = |directory: &TempDir| {
+        let log = erasure_log(directory.path());
+        fs::copy(&log, bucket.path().join(log.file_name().expect("it has a name"))).expect("it is ours");
+    };
+    let serve = ServeCommand::new(home.path()).with_flag("--backup-dir", backups.path());
+    let node = serve.start().await;
+    node.store_position("film", 61_000).await;
+    let backup = bucket.path().join("backup");
+    copy_directory(&create_backup(&node).await, &backup).await;
+    // A restart continues the log.
+    node.kill().await;
+    let node = serve.start().await;
+    assert!(node.delete("/v1/profiles/ada/account").await.status().is_success());
+    create_backup(&node).await;
+    upload_log(&backups);
+    node.kill().await;
+
+    let node = ServeCommand::new(new_home.path()).with_flag("--backup-dir", new_backups.path()).start().await;
+    create_backup(&node).await;
+    upload_log(&new_backups);
+    let output = restore(&backup, &bucket.path().join("data"), &[]).await.expect_success();
+    assert!(output.contains("from 2 log(s)") && !output.contains("applied 0"), "{output}");
+}
+
+#[tokio::test]
 async fn restore_that_could_bring_erased_data_back_says_so_and_needs_force() {
     let [home, backups, elsewhere] = [(); 3].map(|()| TempDir::new().expect("a directory can be made"));
     // The log of this node ends an hour ago.
     let configuration = format!("backup.dir = {:?}\ntesting.clock_offset_ms = -3600000", backups.path());
     let node = ServeCommand::with_config(home.path(), &configuration).start().await;
     create_backup(&node).await;
-    let earlier_log = fs::read(backups.path().join("node.erasures")).expect("a backup has a log");
+    let earlier_log = fs::read(erasure_log(backups.path())).expect("a backup has a log");
     node.store_position("film", 61_000).await;
     let backup = elsewhere.path().join("backup");
     copy_directory(&create_backup(&node).await, &backup).await;
-    let current_log = fs::read(backups.path().join("node.erasures")).expect("a backup has a log");
+    let current_log = fs::read(erasure_log(backups.path())).expect("a backup has a log");
 
     let data = elsewhere.path().join("data");
     for (log, flags, reason) in [

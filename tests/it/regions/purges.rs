@@ -217,7 +217,7 @@ async fn purge_removes_registers_that_a_deletion_only_hides() {
     erase(&node, &format!("bob/series/{}", series.series)).await;
     create_backup(&node).await;
     node.kill().await;
-    let log = backups.path().join("node.erasures");
+    let log = super::backups::erasure_log(backups.path());
     let text = fs::read_to_string(&log).expect("it is text");
     let lines: Vec<_> = text.split_inclusive('\n').filter(|line| !line.contains(&series.content)).collect();
     fs::write(log, lines.concat()).expect("it is ours");
