@@ -9,7 +9,7 @@ use std::{
 use anyhow::Context;
 use playmark::{node::Clock, server::auth::Scope, transport::certs};
 
-use crate::cli::{Failure, certs::to_failure, keys::CreatedKey};
+use crate::cli::{Failure, certs::to_failure, keys::CreatedKey, output::print_line};
 
 /// Name of the folder, beside those of the machines.
 pub(super) const FOLDER: &str = "authority";
@@ -25,6 +25,11 @@ impl Authority {
         create_private_folder(path)?;
         if !path.join("ca.crt").exists() {
             certs::make_ca(cluster, path, Clock::wall()).map_err(to_failure)?;
+            // In another directory, an operator gets a second CA by mistake.
+            print_line(format_args!(
+                "{}: created a new CA. If the cluster already runs, use its folder `{FOLDER}` instead",
+                path.display()
+            ))?;
         }
         // Only once, because the operator may add and revoke keys in this file.
         let keys_file = path.join("keys.toml");

@@ -13,6 +13,14 @@ need() {
 
 is_installed() { cmp -s "$1" "/etc/$1"; }
 
+# With another CA and other secrets, the node would lose its peers, and reject all keys and session tokens.
+if [ -e /etc/playmark/ca.crt ] && ! is_installed playmark/ca.crt; then
+  echo "this folder has another CA than /etc/playmark/ca.crt, so nothing was installed." >&2
+  echo "Run 'playmark machines' again, with the --out that has the cluster's folder 'authority'." >&2
+  echo "To replace the CA on purpose, delete /etc/playmark/ca.crt first." >&2
+  exit 2
+fi
+
 need playmark
 [ ! -d haproxy ] || need haproxy
 [ ! -d upload ] || need rclone

@@ -99,6 +99,26 @@ async fn other_cluster_and_other_files_are_not_overwritten() {
 }
 
 #[tokio::test]
+async fn new_ca_is_announced_and_does_not_replace_an_installed_one() {
+    let [home, elsewhere] = [(); 2].map(|()| TempDir::new().expect("a directory can be made"));
+    for (directory, is_new) in [(&home, true), (&home, false), (&elsewhere, true)] {
+        let output = write_folders(directory.path(), DESCRIPTION).await.expect_success();
+        assert_eq!(output.contains("created a new CA"), is_new, "{output}");
+    }
+    // The first folder stands for /etc. The script ends before it would change this machine.
+    let etc = format!("{}/out/eu-1/", home.path().display());
+    for (directory, code) in [(&home, 0), (&elsewhere, 2)] {
+        let script = read(directory.path(), "out/eu-1/install").replace("/etc/", &etc);
+        let (checks, _) = script.split_once("\nneed playmark").expect("it needs the package");
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", checks]).arg(directory.path().join("out/eu-1/install"));
+        let output = shell.output().expect("sh exists");
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert_eq!(String::from_utf8_lossy(&output.stderr).contains("another CA"), code == 2);
+    }
+}
+
+#[tokio::test]
 async fn key_file_is_private_and_never_overwritten() {
     let home = TempDir::new().expect("a directory can be made");
     let args = ["keys", "new", "--name", "operator", "--scope", "admin", "--out", "admin.key"];
