@@ -42,6 +42,11 @@ jobs:
         with:
           init-shell: none
 
+      # The step `browser` needs at least Node 20.19, and Debian 12 has 18.
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 22
+
       # Not `target`: the scripts keep the compiled dependencies in PLAYMARK_CACHE, with RocksDB and
       # the tools. Each part has a stamp, so an older cache is safe to start from.
       - uses: actions/cache@v4
