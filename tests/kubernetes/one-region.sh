@@ -13,6 +13,8 @@ expect_size() {
 
 test_one_region() {
   local secrets
+  namespace=$namespace-new expect has '^  name: playmark-ticket$' \
+    helm install playmark "$chart" "${IMAGE_VALUES[@]}" --create-namespace --dry-run=server
   install --wait --timeout $LIMIT
   start_player_pod
   start_reporting playmark:7080

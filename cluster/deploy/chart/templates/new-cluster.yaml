@@ -10,6 +10,10 @@ Both are hooks of the installation. So no upgrade or rollback creates or changes
 {{- if .Values.replication.join }}
 {{- fail "replication.join names another region, so set existingSecret to a copy of its Secret. Without it, this release would start a second cluster" }}
 {{- end }}
+{{- /* Each cluster answers with a list, even for a namespace that does not exist yet. Helm itself needs this permission. */}}
+{{- if not (lookup "v1" "Secret" .Release.Namespace "") }}
+{{- fail "set existingSecret: without a connection to Kubernetes, each rendering would replace the CA and permit a second cluster. For a preview, use --dry-run=server" }}
+{{- end }}
 {{- if lookup "v1" "PersistentVolumeClaim" .Release.Namespace (print "data-" $name "-0") }}
 {{- fail (printf "the volume data-%s-0 belongs to an earlier cluster, whose Secret %s is missing: restore the Secret, or delete the volumes" $name $secret) }}
 {{- end }}
