@@ -23,12 +23,10 @@ has_warned_of_proxy() {
 
 in_upload() { kubectl exec playmark-0 --container upload -- "$@"; }
 
-# Whether the bucket has the erasure log with at least this many bytes.
-has_uploaded_log() { [ "$(in_upload rclone lsf --format s s3:playmark-backups/eu-0/eu-0.erasures)" -ge "$1" ]; }
-
 test_options() {
-  local gateway_key backup log_bytes
+  local gateway_key backup
   paste_block 'playmark certs region' 2>/dev/null
+  expect is "" find ca -type f ! -name '*.crt' -perm /077
   openssl rand -hex 32 >jwt.secret
   kubectl create secret generic login --from-file jwt.secret >/dev/null
   playmark keys new --name gateway --scope read --profile '*' >gateway 2>/dev/null
@@ -77,16 +75,18 @@ END
 
   # Repeated, because the node may be busy with its own first backup.
   wait_until kubectl exec playmark-0 -- playmark backup --key-file /run/playmark/operator.key
-  log_bytes=$(in_upload stat --format %s /var/lib/playmark/backups/eu-0.erasures)
   backup=$(in_upload ls /var/lib/playmark/backups | grep -E '^eu-0-[0-9]+$' | tail -n 1)
+  wait_until has '^20[024]$' player request playmark:7080 DELETE /v1/profiles/bob/account
   wait_until in_upload rclone check "/var/lib/playmark/backups/$backup" "s3:playmark-backups/eu-0/$backup" --size-only
-  wait_until has_uploaded_log "$log_bytes"
+  wait_until has '"bob"' in_upload rclone cat s3:playmark-backups/eu-0 --include '/*.erasures'
   kubectl delete persistentvolumeclaim data-playmark-1 --wait=false >/dev/null
   kubectl delete persistentvolumeclaim data-playmark-0 --wait=false >/dev/null
   kubectl delete pod playmark-0 playmark-1 --timeout $LIMIT >/dev/null
   wait_until has 'node is empty' logs playmark-0
-  BACKUP=$backup paste_block 'playmark restore'
+  # Forced, because a slow machine may need more than 5 minutes from the upload to here.
+  BACKUP=$backup expect paste_block 'playmark restore' --last-copy '--last-copy --force'
   wait_until is "playmark-0 playmark-1" ready_pods
   wait_until has '"position_ms":2467000' resume "$(address_of playmark-1):7080" ada
-  step "restored from S3 after the loss of all disks"
+  wait_until has /problems/erased resume "$(address_of playmark-1):7080" bob
+  step "restored from S3 after the loss of all disks, without an account that was closed later"
 }

@@ -142,8 +142,7 @@ test_two_regions() {
   in_both write_values
 
   install --values eu.yaml
-  paste_block '>cluster.yaml'
-  cluster=us kubectl create --filename cluster.yaml >/dev/null
+  paste_block 'kubectl get secret' 'kubectl --context us' 'cluster=us kubectl'
   cluster=us install --values us.yaml --set existingSecret=playmark-cluster --set "replication.join={${WAN[eu]}:30790}"
   rolled_out
   upgrade --set "replication.join={${WAN[us]}:30790}"

@@ -24,9 +24,10 @@ key_entry() {
 } >$out/keys.toml
 cp $secret/operator.key $out/
 
-# An operator has restored a backup beside the data of the running node.
+# An operator has restored a backup beside the data of the running node. The store appears last, so an
+# interrupted restore has none.
 cd /var/lib/playmark
-if [ -d restored ]; then
+if [ -d restored/store ]; then
   if [ -d playmark-data ]; then mv playmark-data "replaced-$(date +%s)"; fi
   mv restored playmark-data
 fi
