@@ -98,6 +98,10 @@ async fn serve(config: Config, pod: Option<Pod>) -> Result<(), Failure> {
     let Credentials { guard, tls, .. } = credentials;
     let Config { data_dir, node: options, memory, http, policy, secret, log, backups, clock_offset_ms } =
         config;
+    if !memory.allows_huge_pages() {
+        // The allocator asks for them. A kernel that refuses this call has none.
+        let _ = rustix::thread::disable_transparent_huge_pages(true);
+    }
     files::check_data_dir(&data_dir).map_err(Failure::startup)?;
     files::check_owner(&data_dir).map_err(Failure::Usage)?;
     // Nothing is written before this line, so a start with a wrong configuration leaves no files.

@@ -20,6 +20,9 @@ use crate::rocks::RocksOptions;
 /// Memory that is assumed if the system does not tell.
 const UNKNOWN_BYTES: u64 = 512 * 1024 * 1024;
 
+/// Memory from which a node uses huge pages. They round what it has in use up to blocks of 2 MB.
+const HUGE_PAGES_FROM_BYTES: u64 = 1024 * 1024 * 1024;
+
 /// Memory of a connection with a small request: its buffers, its task and its TLS session.
 const CONNECTION_BYTES: usize = 24 * 1024;
 
@@ -64,6 +67,11 @@ impl MemoryLimit {
     /// Total size of the large request and response bodies that are in transit.
     pub fn body_bytes(self) -> usize {
         self.fraction(16)
+    }
+
+    /// Whether there is room for huge pages, with which the processor finds a title sooner.
+    pub const fn allows_huge_pages(self) -> bool {
+        self.bytes >= HUGE_PAGES_FROM_BYTES
     }
 
     /// Number of connections that the memory allows.
