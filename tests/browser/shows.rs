@@ -26,7 +26,9 @@ const VIDEO: &str = "document.querySelector('video')";
 /// events, which fire later than its state changes.
 const OBSERVER: &str = "
     const on = (name, handler) => document.addEventListener(name, ({ target }) => handler(target), true);
-    on('loadstart', (video) => (video.autoplay = false));
+    // As soon as the element is in the page. On a busy machine, it can begin to play before its first event.
+    const keepStill = () => document.querySelector('video[autoplay]')?.removeAttribute('autoplay');
+    new MutationObserver(keepStill).observe(document, { subtree: true, childList: true, attributes: true });
     on('loadeddata', (video) => (window.loaded = video.currentSrc));
     on('seeked', (video) => (window.seeked = video.currentTime));
 ";
