@@ -254,7 +254,7 @@ impl Tables for RocksStore {
     }
 
     fn load(&mut self, batch: &Batch) -> Result<(), StoreError> {
-        // The new tables survive a power cut at once. So the records that they were made from must, too.
+        // What it loads is durable when it returns. So the records that it comes from must be durable first.
         self.sync()?;
         load::load(&self.reader, batch)
     }

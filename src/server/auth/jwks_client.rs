@@ -172,7 +172,7 @@ async fn refresh_periodically(
                     }
                     let hash = set.hash;
                     let previous = sender.send_replace(Some(Arc::new(set)));
-                    // Otherwise the node would verify all logins again after each fetch, which anybody can cause.
+                    // Otherwise the node would verify all logins again after each fetch, which any client can cause.
                     if previous.is_none_or(|previous| previous.hash != hash) {
                         refresh.changes.fetch_add(1, Ordering::Release);
                     }

@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-/// Growth of the clean titles after which the writer makes the cache evict. The cache does that by itself
+/// Growth of the clean titles after which the writer makes the cache evict. Otherwise it evicts
 /// only if a read adds a title, and not if one grows.
 const EVICT_AFTER_BYTES: usize = 16 * 1024;
 

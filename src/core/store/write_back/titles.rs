@@ -38,7 +38,7 @@ pub(super) type Titles = Cache<TitleId, CachedTitle, TitleWeighter>;
 /// A title in memory.
 #[derive(Clone, Debug)]
 pub(super) struct CachedTitle {
-    /// Ordered by slot, and shared with readers. Most profiles have no registers of their own, and then `None`.
+    /// Ordered by slot, and shared with readers. `None` for a profile without tombstone and settings, as most are.
     /// One empty list for all would have one counter of references, which all threads change.
     registers: Option<Arc<[(Slot, Register)]>>,
     dirty: Option<Dirty>,
