@@ -14,7 +14,7 @@ pub const VERSION: &str = match option_env!("PLAYMARK_VERSION") {
     None => env!("CARGO_PKG_VERSION"),
 };
 
-pub use playmark_core::{crdt, membership, playback, replica, store};
+pub use playmark_core::{cells, crdt, membership, playback, replica, store};
 
 pub mod admin;
 pub mod api;

@@ -16,14 +16,18 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("core/store", &["crdt"]),
     ("core/membership", &["crdt"]),
     ("core/replica", &["crdt", "store"]),
-    ("core/driver", &["crdt", "playback", "replica", "store"]),
+    ("core/cells", &["crdt", "playback", "replica", "store"]),
+    ("core/driver", &["cells", "crdt", "playback", "replica", "store"]),
     ("rocks", &["crdt", "store"]),
     ("transport", &["crdt", "membership"]),
-    ("node", &["config", "crdt", "membership", "playback", "replica", "rocks", "store", "transport"]),
-    ("server", &["crdt", "node", "playback"]),
+    (
+        "node",
+        &["cells", "config", "crdt", "membership", "playback", "replica", "rocks", "store", "transport"],
+    ),
+    ("server", &["cells", "crdt", "node", "playback"]),
     ("config", &["crdt", "node", "playback", "rocks", "server", "store", "transport"]),
-    ("api", &["crdt", "node", "playback", "server"]),
-    ("admin", &["crdt", "node", "playback", "server"]),
+    ("api", &["cells", "crdt", "node", "playback", "server"]),
+    ("admin", &["cells", "crdt", "node", "playback", "server"]),
     ("sdk", &["server"]),
 ];
 

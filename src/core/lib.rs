@@ -2,8 +2,9 @@
 //!
 //! It has no runtime, sockets, files or clocks. Time and randomness are arguments, so a simulator can
 //! run it in virtual time. The layers: [`crdt`] → [`playback`] → [`store`] → [`replica`] →
-//! [`driver`].
+//! [`cells`] → [`driver`].
 
+pub mod cells;
 pub mod crdt;
 pub mod driver;
 pub mod membership;

@@ -24,6 +24,9 @@ pub(super) const GENERATION_BYTES_MAX: usize = 11;
 /// Separates a profile's id from the number of its generation.
 const GENERATION_SEPARATOR: char = '\u{1F}';
 
+/// The profile of a cell's own registers. No profile has a generation 0, and no client can name a generation.
+const CELL_PROFILE: &str = "cell\u{1F}0";
+
 const NFC: ComposingNormalizerBorrowed<'static> = ComposingNormalizerBorrowed::new_nfc();
 
 fn is_text(text: &str, max: usize) -> bool {
@@ -120,6 +123,16 @@ id! {
 }
 
 impl ProfileId {
+    /// The id under which a cell stores registers about itself. It belongs to no viewer.
+    pub fn of_cell() -> Self {
+        Self(CELL_PROFILE.into())
+    }
+
+    /// Whether this is [`Self::of_cell`].
+    pub fn is_of_cell(&self) -> bool {
+        self.as_str() == CELL_PROFILE
+    }
+
     /// The id that the service uses. It is the same for all generations of the profile.
     pub fn name(&self) -> &str {
         self.0.split(GENERATION_SEPARATOR).next().unwrap_or_default()

@@ -3,6 +3,7 @@
 use std::{cmp::Ordering, fmt, ops::Deref, sync::Arc};
 
 use arrayvec::ArrayVec;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Maximum length of a value without an allocation: a position with its length and the name of a device.
 const INLINE_BYTES_MAX: usize = 56;
@@ -54,6 +55,18 @@ impl From<Vec<u8>> for RegisterValue {
 impl<const N: usize> From<[u8; N]> for RegisterValue {
     fn from(bytes: [u8; N]) -> Self {
         bytes.as_slice().into()
+    }
+}
+
+impl Serialize for RegisterValue {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for RegisterValue {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        <&[u8]>::deserialize(deserializer).map(Self::from)
     }
 }
 

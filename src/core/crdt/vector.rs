@@ -73,6 +73,16 @@ impl VersionVector {
         self.missing_in(other).into_iter().map(|span| (span.origin, span.up_to)).collect()
     }
 
+    /// The vector of the writes that both cover.
+    #[must_use]
+    pub fn common_with(&self, other: &Self) -> Self {
+        let mut common = Self::default();
+        for (&origin, &version) in self {
+            common.advance(origin, version.min(other.get(origin)));
+        }
+        common
+    }
+
     /// Iterates over origins and their versions, ordered by origin.
     pub fn iter(&self) -> btree_map::Iter<'_, Origin, Version> {
         self.versions.iter()

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::WriteResponse;
 use crate::{
+    cells::CellMark,
     crdt::{Origin, Region, ReplicaId, VersionVector, WriteResult},
     playback::Write,
     replica::{ForkDetected, HandleError, Message, Readiness, Replica, Transmit},
@@ -33,6 +34,10 @@ pub trait Host {
     /// Called after a commit, with the versions that it raised. It comes before the answers, so that
     /// clients that then ask for changes find their own writes.
     fn committed(&mut self, advanced: VersionVector, readiness: Readiness);
+
+    /// Called with the mark of the cell after a commit that may have changed it. It comes before the answers, so
+    /// that a write which is committed after the cell was retired is never acknowledged.
+    fn marked(&mut self, _mark: CellMark) {}
 
     /// Answers a client.
     fn respond(&mut self, reply: Self::Reply, response: WriteResponse);

@@ -21,6 +21,7 @@ pub use waiters::{REPLICATION_TIMEOUT, WAITERS_MAX};
 use std::time::Duration;
 
 use crate::{
+    cells::CellMark,
     crdt::{Monotonic, Now, ReplicaId, VersionVector, WriteResult},
     playback::{Write, coalesce, slot::TOMBSTONE},
     replica::{ClockCheck, ForkDetected, HandleError, Message, Replica, StageError},
@@ -41,13 +42,23 @@ pub struct Driver<S, R> {
     sync_interval: Duration,
     sync_due: Option<Monotonic>,
     has_unsent: bool,
+    /// [`Replica::profile_changes`] when the mark was last read.
+    mark_read_at: u64,
 }
 
 impl<S: Store, R> Driver<S, R> {
     /// Creates the driver of a replica. A commit stays unsynced for at most `sync_interval`.
     pub const fn new(replica: Replica<S>, clock_check: ClockCheck, sync_interval: Duration) -> Self {
         let waiters = Waiters::new();
-        Self { replica, clock_check, waiters, sync_interval, sync_due: None, has_unsent: false }
+        Self {
+            replica,
+            clock_check,
+            waiters,
+            sync_interval,
+            sync_due: None,
+            has_unsent: false,
+            mark_read_at: 0,
+        }
     }
 
     /// The replica.
@@ -213,6 +224,10 @@ impl<S: Store, R> Driver<S, R> {
         let mut results = coalesce(&writes, |write| self.stage_write(write, now, host))?.into_iter();
         host.enter(DriverPhase::Committing);
         let advanced = self.replica.commit(CommitMode::Buffered, now)?;
+        if self.mark_read_at != self.replica.profile_changes() {
+            self.mark_read_at = self.replica.profile_changes();
+            host.marked(CellMark::read(self.replica.store().reader())?);
+        }
         host.committed(advanced, self.replica.readiness());
         host.enter(DriverPhase::Responding);
         // The first unsynced commit sets the time of the sync. Later ones do not move it.

@@ -27,6 +27,11 @@ impl DurabilityLevel {
         }
     }
 
+    /// The level with this name.
+    pub fn parse(name: &str) -> Option<Self> {
+        [Self::Process, Self::Synced, Self::Replicated].into_iter().find(|level| level.as_str() == name)
+    }
+
     /// Whether the acknowledgement needs a sync.
     pub const fn requires_sync(self) -> bool {
         matches!(self, Self::Synced | Self::Replicated)

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use strum::{FromRepr, IntoStaticStr};
 use uuid::Uuid;
@@ -133,7 +134,7 @@ pub const fn state(session: SessionId) -> Slot {
 }
 
 /// A register to write.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Write {
     /// Title and slot of the register.
     pub key: Key,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::wire::Status;
+use super::wire::{CellNote, Status};
 use crate::crdt::{Origin, Region, ReplicaId, Version, VersionVector, WallTime};
 
 /// The peers with a link.
@@ -27,6 +27,8 @@ pub struct RemoteReplica {
     pub is_catching_up: bool,
     /// Its GC horizon.
     pub horizon: WallTime,
+    /// The note of its last status.
+    pub note: Option<CellNote>,
 }
 
 impl RemoteReplica {
@@ -35,7 +37,17 @@ impl RemoteReplica {
         let synced = VersionVector::default();
         let remote_links = BTreeMap::new();
         let horizon = WallTime::default();
-        Self { origin, vector, synced, wall: None, region, remote_links, is_catching_up: true, horizon }
+        Self {
+            origin,
+            vector,
+            synced,
+            wall: None,
+            region,
+            remote_links,
+            is_catching_up: true,
+            horizon,
+            note: None,
+        }
     }
 
     pub(super) fn handle_status(&mut self, status: Status) {
@@ -44,6 +56,7 @@ impl RemoteReplica {
         self.wall = Some(status.wall);
         self.remote_links = status.remote_links;
         self.is_catching_up = status.is_catching_up;
+        self.note = status.note;
     }
 
     /// Whether it is in `region`.

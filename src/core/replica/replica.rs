@@ -15,7 +15,7 @@ use super::{
     safety::{ForkDetected, ForkDetector, UncoveredWrites},
     status::Statuses,
     unpruned::UnprunedProfiles,
-    wire::{InvalidMessage, Message, Transmit},
+    wire::{CellNote, InvalidMessage, Message, Transmit},
 };
 use crate::{
     crdt::{
@@ -127,6 +127,22 @@ impl<S: Store> Replica<S> {
     /// Whether the store still has registers that a profile's tombstone deletes. The next commits remove them.
     pub fn is_pruning(&self) -> bool {
         !self.core.stage.unpruned.is_empty()
+    }
+
+    /// A number that changes whenever a register of a whole profile is staged. That is rare, so a caller who
+    /// watches one need not read it after each commit.
+    pub fn profile_changes(&self) -> u64 {
+        self.core.stage.profile_changes
+    }
+
+    /// The note that statuses carry.
+    pub fn note(&self) -> Option<CellNote> {
+        self.statuses.note
+    }
+
+    /// Sets the note of the next statuses.
+    pub fn set_note(&mut self, note: CellNote) {
+        self.statuses.note = Some(note);
     }
 
     /// The peers with a link.
@@ -373,6 +389,11 @@ impl<S: Store> Replica<S> {
     fn adopt_horizon(&mut self, from: ReplicaId, horizon: WallTime, now: Now) {
         let peer = self.peers.get_mut(&from).expect("messages of absent peers are dropped");
         peer.horizon = peer.horizon.max(horizon);
+        self.inherit_horizon(horizon, now);
+    }
+
+    /// Stages the horizon of a replica whose registers this one receives, unless its own is later.
+    pub fn inherit_horizon(&mut self, horizon: WallTime, now: Now) {
         self.raise_horizon(horizon);
         self.gc.adopt_time(&mut self.core, &self.peers, horizon, now);
     }

@@ -65,6 +65,8 @@ pub(super) struct Stage {
     pub(super) mode: CommitMode,
     /// Whether the batch contains a new tombstone.
     pub(super) has_deletion: bool,
+    /// Number of changes to registers of whole profiles, in all turns.
+    pub(super) profile_changes: u64,
     /// Origins whose entries above the vector are removed, so that their spans start again.
     pub(super) restarted_origins: BTreeSet<Origin>,
     /// Profiles whose tombstone deletes more than one batch can hold.
@@ -282,6 +284,7 @@ impl Merger<'_> {
         }
         self.overwrite(replaced, current.dot);
         self.stage.batch.registers.insert(key.clone(), Some(current));
+        self.stage.profile_changes += u64::from(key.title.is_profile_entry());
         self.apply_tombstone(key)?;
         Ok(MergeResult::Changed)
     }
@@ -300,6 +303,7 @@ impl Merger<'_> {
         self.stage.has_deletion |= key.slot == self.retain.rule.tombstone;
         // This title is pruned already. Only the tombstone of a profile reaches other titles.
         if key.title.is_profile_entry() {
+            self.stage.profile_changes += 1;
             self.apply_tombstone(key)?;
         }
         Ok(MergeResult::Changed)

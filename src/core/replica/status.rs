@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::{
-    Message, Status, Transmit,
+    CellNote, Message, Status, Transmit,
     core::{Committed, Core},
     peers::Peers,
     readiness::{Readiness, has_caught_up},
@@ -29,6 +29,8 @@ pub(super) struct Statuses {
     /// Number of rounds. It selects the next receiver in each other region.
     round: usize,
     links: BTreeMap<ReplicaId, StatusLink>,
+    /// What the next statuses carry.
+    pub(super) note: Option<CellNote>,
 }
 
 /// The statuses that were exchanged over one link.
@@ -123,6 +125,7 @@ impl Statuses {
             unsynced: Some(unsynced.into_iter().map(|span| (span.origin, span.after)).collect()),
             number: link.sent,
             received: link.received,
+            note: self.note,
         };
         link.unconfirmed.get_or_insert_with(|| status.clone());
         Some(Transmit { to, message: Message::Status(status) })

@@ -52,6 +52,8 @@ struct Secret {
     /// For an even and an odd day, because sessions last beyond midnight. To derive a key takes as long as to
     /// verify a token.
     days: Arc<[ArcSwapOption<DayKey>; 2]>,
+    /// For the requests between nodes.
+    forwarding: Hmac<Sha256>,
 }
 
 struct DayKey {
@@ -79,7 +81,9 @@ impl TokenKeys {
         if secret.len() < SECRET_BYTES_MIN {
             return Err(SecretTooShort { bytes: secret.len() });
         }
-        self.secrets.push(Secret { root: Hkdf::new(Some(b"playmark tokens"), secret), days: Arc::default() });
+        let root = Hkdf::new(Some(b"playmark tokens"), secret);
+        let forwarding = derive_key(&root, b"forwarding");
+        self.secrets.push(Secret { root, days: Arc::default(), forwarding });
         Ok(())
     }
 
@@ -112,11 +116,7 @@ impl TokenKeys {
     /// # Errors
     /// See [`TokenError`].
     pub fn verify(&self, text: &str) -> Result<Claims, TokenError> {
-        let encoded = text.strip_prefix(PREFIX).ok_or(TokenError::Malformed)?;
-        if text.len() > TOKEN_CHARS_MAX {
-            return Err(TokenError::Malformed);
-        }
-        let bytes = URL_SAFE_NO_PAD.decode(encoded).map_err(|_| TokenError::Malformed)?;
+        let bytes = decode_base64(text)?;
         let (signed, signature) = bytes.split_last_chunk::<MAC_BYTES>().ok_or(TokenError::Malformed)?;
         let (epoch, body) = signed.split_first_chunk::<EPOCH_BYTES>().ok_or(TokenError::Malformed)?;
         let epoch = u32::from_be_bytes(*epoch);
@@ -126,6 +126,40 @@ impl TokenKeys {
         let wire: WireClaims = decode(FORMAT, body).map_err(|_| TokenError::Malformed)?;
         Ok(wire.into())
     }
+
+    /// The profile that a token names, whether or not it is genuine. Only use it to find the node that verifies it.
+    pub fn unverified_profile(text: &str) -> Option<ProfileId> {
+        let bytes = decode_base64(text).ok()?;
+        let (signed, _) = bytes.split_last_chunk::<MAC_BYTES>()?;
+        let wire: WireClaims = decode(FORMAT, signed.get(EPOCH_BYTES..)?).ok()?;
+        Some(wire.profile)
+    }
+
+    /// Signs what a node asserts about a request that it forwards. The signature is valid for no token.
+    pub fn sign_forwarding(&self, text: &str) -> [u8; MAC_BYTES] {
+        self.secrets[0].forwarding.clone().chain_update(text).finalize().into_bytes().into()
+    }
+
+    /// Whether a node with one of the secrets has signed this text. It takes constant time.
+    pub fn verify_forwarding(&self, text: &str, signature: &[u8]) -> bool {
+        self.secrets
+            .iter()
+            .any(|secret| secret.forwarding.clone().chain_update(text).verify_slice(signature).is_ok())
+    }
+}
+
+fn decode_base64(token: &str) -> Result<Vec<u8>, TokenError> {
+    let encoded = token.strip_prefix(PREFIX).ok_or(TokenError::Malformed)?;
+    if token.len() > TOKEN_CHARS_MAX {
+        return Err(TokenError::Malformed);
+    }
+    URL_SAFE_NO_PAD.decode(encoded).map_err(|_| TokenError::Malformed)
+}
+
+fn derive_key(root: &Hkdf<Sha256>, purpose: &[u8]) -> Hmac<Sha256> {
+    let mut key = [0; MAC_BYTES];
+    root.expand(purpose, &mut key).expect("one block is within HKDF's 255");
+    Hmac::new_from_slice(&key).expect("HMAC takes keys of any length")
 }
 
 impl Secret {
@@ -140,10 +174,7 @@ impl Secret {
         {
             return key.mac.clone();
         }
-        let mut key = [0; MAC_BYTES];
-        self.root.expand(&epoch.to_be_bytes(), &mut key).expect("one block is within HKDF's 255");
-        let mac =
-            Hmac::<Sha256>::new_from_slice(&key).expect("HMAC takes keys of any length").chain_update(PREFIX);
+        let mac = derive_key(&self.root, &epoch.to_be_bytes()).chain_update(PREFIX);
         kept.store(Some(Arc::new(DayKey { epoch, mac: mac.clone() })));
         mac
     }

@@ -77,6 +77,23 @@ pub struct Status {
     /// The greatest number of a status that the sender has received on this link, or 0.
     #[serde(rename = "9", default)]
     pub received: u64,
+    /// What the sender says about itself as a member of a cell. Absent if it knows no other cells.
+    #[serde(rename = "10", default, skip_serializing_if = "Option::is_none")]
+    pub note: Option<CellNote>,
+}
+
+/// What a member of a cell tells the others, so that each of them can speak for all. Replicas only carry it.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+pub struct CellNote {
+    /// The fingerprint of its list of cells.
+    #[serde(rename = "1")]
+    pub layout: u64,
+    /// The heartbeats that it has accepted in the last second.
+    #[serde(rename = "2")]
+    pub heartbeats_per_s: u64,
+    /// The share of the last second for which its driver was busy.
+    #[serde(rename = "3")]
+    pub driver_percent: u64,
 }
 
 impl Status {

@@ -1,0 +1,39 @@
+//! Cells: one service that consists of several clusters.
+//!
+//! Every node of a cluster stores everything, so a cluster has a limit that more nodes do not raise. A *cell*
+//! is a cluster with a fixed range of shards. Any node forwards a request to the cell of its profile. To grow,
+//! new cells replace an old one. No node ever drops or gains shards, so replication knows nothing of this.
+//!
+//! The [`Layout`] is the operator's list of cells, and can differ between nodes for a while. The [`CellMark`]
+//! is the state of one cell, and is replicated within it. A [`CellRouter`] combines both. [`reshard()`] replaces cells.
+//!
+//! # Invariants
+//!
+//! 1. The cell of a profile depends only on its name, which all its generations share ([`home_shard`]).
+//! 2. A node never reads or writes a profile of another cell. It checks that below all routing.
+//! 3. A cell keeps its shards for life. A node never serves with a layout that contradicts its mark.
+//! 4. A node acknowledges a write only if its cell is not retired *after* the commit. Otherwise it passes the
+//!    request on.
+//! 5. A success means that every item has reached its cell. A failed cell fails only requests with its profiles.
+//! 6. A cell becomes `serving` only if it holds every write that its predecessors acknowledged, tombstones
+//!    included, and their GC horizon. Until then, reads can lag as between regions.
+//! 7. A request goes to the first cell with its shard, then only to a successor. That is two hops at most, with
+//!    any mix of layouts.
+//!
+//! `docs/design/decisions/33-cells.md` has the rejected alternatives.
+
+mod copy;
+mod layout;
+mod mark;
+mod reshard;
+mod router;
+mod shards;
+mod status;
+
+pub use copy::{CopyPage, PAGE_BYTES_MAX, ReadFrom};
+pub use layout::{Cell, Layout, LayoutError};
+pub use mark::{CellMark, CellState};
+pub use reshard::{Merged, Obstacle, Pass, ReshardError, ReshardHost, ReshardProgress, reshard};
+pub use router::{CellRouter, Contradiction, Destination, Hop, Misrouted};
+pub use shards::{InvalidShards, ShardRange, home_shard};
+pub use status::{CellStatus, MemberStatus};

@@ -1,0 +1,440 @@
+//! Replaces cells by their successors while viewers play.
+//!
+//! 1. Copy all registers, then follow the changes.
+//! 2. Wait until the copy hardly lags, and has reached every new node. All nodes must have the same layout.
+//! 3. Retire the old cells. **That one write is the switch:** their nodes pass all requests on.
+//! 4. Follow the changes until the old cells are drained.
+//! 5. Copy all registers again, from drained nodes. Then the new cells serve by themselves.
+//!
+//! Correctness rests on the last pass alone. The steps before it keep reads fresh at the switch.
+//!
+//! The marks are the only state. Each step can be repeated, so after an interruption the procedure starts
+//! again, and leaves out what the marks show as done.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Cell, CellState, CellStatus, CopyPage, Layout, MemberStatus, ReadFrom, layout::names};
+use crate::{
+    crdt::{Monotonic, TitleId, VersionVector, WallTime},
+    playback::Write,
+};
+
+/// Maximum lag of the copy at the switch. Reads lag as much between distant regions.
+const LAG_MAX: Duration = Duration::from_secs(1);
+
+/// Maximum age of the last writes that all new nodes have confirmed at the switch. Nodes in other regions
+/// confirm only every few seconds.
+const CONFIRMED_AGE_MAX: Duration = Duration::from_secs(30);
+
+/// The surroundings of [`reshard()`]: the cells, a clock and an operator.
+///
+/// Each request may reach another node of the cell. The host repeats requests that fail temporarily. Any error
+/// interrupts the procedure.
+pub trait ReshardHost {
+    /// Why a request has failed for good.
+    type Error;
+
+    /// Returns the status of a cell. [`MemberStatus::has_writes`] refers to `writes`.
+    fn status(&mut self, cell: &str, writes: &VersionVector) -> Result<CellStatus, Self::Error>;
+
+    /// Reads a page. In the last pass, only from a node that was [drained](CellStatus::is_drained) before it read.
+    fn read(&mut self, cell: &str, from: &ReadFrom, pass: Pass) -> Result<CopyPage, Self::Error>;
+
+    /// Raises the GC horizon of a filling cell, then writes registers and syncs them.
+    fn merge(&mut self, cell: &str, writes: Vec<Write>, horizon: WallTime) -> Result<Merged, Self::Error>;
+
+    /// Retires a cell, at a node whose layout has this fingerprint.
+    fn retire(&mut self, cell: &str, layout: u64) -> Result<(), Self::Error>;
+
+    /// Marks a filling cell as serving.
+    fn serve(&mut self, cell: &str) -> Result<(), Self::Error>;
+
+    /// The monotonic time.
+    fn now(&self) -> Monotonic;
+
+    /// Waits for a fraction of a second.
+    fn pause(&mut self) -> Result<(), Self::Error>;
+
+    /// Tells the operator what happens.
+    fn show(&mut self, progress: ReshardProgress);
+}
+
+/// The result of a merge.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Merged {
+    /// Number of registers that the node lacked.
+    pub stored: u64,
+    /// The node's vector after the merge.
+    pub vector: VersionVector,
+}
+
+/// A copy of all registers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Pass {
+    /// While the old cell may still accept writes.
+    First,
+    /// After it is drained.
+    Last,
+}
+
+/// What the procedure does, or has done.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum ReshardProgress {
+    /// It replaces the `old` cells by the `new` ones.
+    Planned { old: Vec<String>, new: Vec<String> },
+    /// It has copied this many registers of a cell, about `percent` of all.
+    Copying { cell: String, pass: Pass, registers: u64, percent: u16 },
+    /// It has copied all registers of a cell. The successors lacked `missing` of them.
+    Copied { cell: String, pass: Pass, registers: u64, missing: u64 },
+    /// It cannot continue yet.
+    Waiting(Vec<Obstacle>),
+    /// This many new nodes have the copy, which are all.
+    Confirmed { nodes: usize },
+    /// A cell passes requests on to its successors.
+    Retired { cell: String, successors: Vec<String> },
+}
+
+/// What the procedure waits for. Each variant but the first has the full name of a node.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum Obstacle {
+    #[error("the copy: it lags more than {LAG_MAX:?} behind the viewers")]
+    Lag,
+    #[error("{0}: it is down, cut off or catching up")]
+    Down(String),
+    #[error("{0}: it has no cells_file, or lists other cells")]
+    OtherLayout(String),
+    #[error("{0}: it has not confirmed the copy")]
+    LacksCopy(String),
+    #[error("{0}: it may hold reports that no other node has")]
+    NotDrained(String),
+    #[error("{0}: it does not know yet that its cell serves")]
+    LacksMark(String),
+}
+
+/// Why the procedure has ended early.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum ReshardError<E> {
+    #[error("the list of cells has no cell {0}")]
+    NotListed(String),
+    #[error("no cell replaces {0}: list new cells with its shards after it, and start them")]
+    NoSuccessors(String),
+    #[error("{new} also replaces {old}: name that cell, too")]
+    OtherPredecessor { new: String, old: String },
+    #[error(
+        "{0} already serves by itself, so its data may differ from that of the old cells: replace it by an empty \
+         cell, whose nodes list the old cells from their first start"
+    )]
+    NotFilling(String),
+    /// A request has failed. Run the procedure again.
+    #[error(transparent)]
+    Host(#[from] E),
+}
+
+/// Replaces the cells `from` by their successors in the layout. Returns when no node needs the old cells any more.
+///
+/// It waits without a limit for nodes that are down.
+///
+/// # Errors
+/// See [`ReshardError`]. The service continues in any case.
+pub fn reshard<H: ReshardHost>(
+    layout: &Layout,
+    from: &[String],
+    host: &mut H,
+) -> Result<(), ReshardError<H::Error>> {
+    let mut run = Run::plan(layout, from, host)?;
+    run.read_marks()?;
+    if run.targets.iter().any(|target| target.is_filling) {
+        // After an interruption, the old cells can be drained already.
+        if !run.find_undrained()?.is_empty() {
+            run.copy_all(Pass::First)?;
+            run.switch()?;
+            run.follow_until_drained()?;
+        }
+        run.copy_all(Pass::Last)?;
+        run.wait_for_targets(|_, member| (!member.has_writes).then_some(Obstacle::LacksCopy))?;
+    }
+    for Target { cell, .. } in &run.targets {
+        run.host.serve(&cell.name)?;
+    }
+    // A node that still considers its cell as filling needs the old cells.
+    run.wait_for_targets(|status, member| {
+        let knows = status.mark.state != CellState::Filling && member.has_mark;
+        (!knows).then_some(Obstacle::LacksMark)
+    })?;
+    Ok(())
+}
+
+/// One run of the procedure.
+struct Run<'a, H> {
+    layout: &'a Layout,
+    host: &'a mut H,
+    sources: Vec<Source<'a>>,
+    targets: Vec<Target<'a>>,
+}
+
+/// An old cell.
+struct Source<'a> {
+    cell: &'a Cell,
+    is_retired: bool,
+    /// The changes beyond it have not been copied.
+    followed: VersionVector,
+}
+
+/// A new cell.
+struct Target<'a> {
+    cell: &'a Cell,
+    is_filling: bool,
+    /// A node of the cell that covers it has everything that this run has copied.
+    copied: VersionVector,
+}
+
+/// Creates an obstacle from the name of a node.
+type NodeObstacle = fn(String) -> Obstacle;
+
+impl<'a, H: ReshardHost> Run<'a, H> {
+    fn plan(layout: &'a Layout, from: &[String], host: &'a mut H) -> Result<Self, ReshardError<H::Error>> {
+        if let Some(unknown) = from.iter().find(|name| layout.find(name).is_none()) {
+            return Err(ReshardError::NotListed(unknown.clone()));
+        }
+        let mut sources = Vec::new();
+        let mut targets = Vec::new();
+        for cell in layout.cells() {
+            if from.contains(&cell.name) {
+                if layout.successors(cell).next().is_none() {
+                    return Err(ReshardError::NoSuccessors(cell.name.clone()));
+                }
+                sources.push(Source { cell, is_retired: false, followed: VersionVector::default() });
+            } else if layout.predecessors(cell).any(|old| from.contains(&old.name)) {
+                if let Some(old) = layout.predecessors(cell).find(|old| !from.contains(&old.name)) {
+                    return Err(ReshardError::OtherPredecessor {
+                        new: cell.name.clone(),
+                        old: old.name.clone(),
+                    });
+                }
+                targets.push(Target { cell, is_filling: true, copied: VersionVector::default() });
+            }
+        }
+        host.show(ReshardProgress::Planned {
+            old: names(sources.iter().map(|source| source.cell)),
+            new: names(targets.iter().map(|target| target.cell)),
+        });
+        Ok(Self { layout, host, sources, targets })
+    }
+
+    /// Finds out what earlier runs have done.
+    fn read_marks(&mut self) -> Result<(), ReshardError<H::Error>> {
+        let nothing = VersionVector::default();
+        // The targets first. If one serves because of another run, its sources were retired before.
+        for target in &mut self.targets {
+            target.is_filling =
+                self.host.status(&target.cell.name, &nothing)?.mark.state == CellState::Filling;
+        }
+        for source in &mut self.sources {
+            source.is_retired =
+                self.host.status(&source.cell.name, &nothing)?.mark.state == CellState::Retired;
+        }
+        if let Some(target) = self.targets.iter().find(|target| !target.is_filling)
+            && self.sources.iter().any(|source| !source.is_retired)
+        {
+            return Err(ReshardError::NotFilling(target.cell.name.clone()));
+        }
+        Ok(())
+    }
+
+    fn copy_all(&mut self, pass: Pass) -> Result<(), H::Error> {
+        for source in &mut self.sources {
+            let cell = &source.cell.name;
+            let mut from = ReadFrom::Titles(None);
+            let mut common: Option<VersionVector> = None;
+            let mut registers = 0;
+            let mut missing = 0;
+            loop {
+                let CopyPage { writes, vector, horizon, next, is_last } =
+                    self.host.read(cell, &from, pass)?;
+                // Pages come from different nodes. Each one had at least this.
+                common = Some(common.map_or(vector.clone(), |common| common.common_with(&vector)));
+                registers += writes.len() as u64;
+                missing += merge_page(self.host, &mut self.targets, source.cell, &writes, horizon)?;
+                if is_last {
+                    break;
+                }
+                let percent = percent_read(source.cell, &next);
+                self.host.show(ReshardProgress::Copying { cell: cell.clone(), pass, registers, percent });
+                from = next;
+            }
+            source.followed = common.unwrap_or_default();
+            self.host.show(ReshardProgress::Copied { cell: cell.clone(), pass, registers, missing });
+        }
+        Ok(())
+    }
+
+    /// Copies the changes of all sources so far. Returns how long that took, which is the lag of the copy.
+    fn follow(&mut self) -> Result<Duration, H::Error> {
+        let started_at = self.host.now();
+        for source in &mut self.sources {
+            loop {
+                let from = ReadFrom::Changes(source.followed.clone());
+                let page = self.host.read(&source.cell.name, &from, Pass::First)?;
+                if !page.writes.is_empty() {
+                    merge_page(self.host, &mut self.targets, source.cell, &page.writes, page.horizon)?;
+                }
+                if let ReadFrom::Changes(followed) = page.next {
+                    source.followed = followed;
+                }
+                if page.is_last {
+                    break;
+                }
+            }
+        }
+        Ok(self.host.now().since(started_at))
+    }
+
+    /// Waits until viewers would not notice the switch, and retires the sources.
+    fn switch(&mut self) -> Result<(), H::Error> {
+        if self.sources.iter().any(|source| !source.is_retired) {
+            self.follow_until_ready()?;
+        }
+        for Source { cell, .. } in &self.sources {
+            self.host.retire(&cell.name, self.layout.fingerprint())?;
+            let successors = names(self.layout.successors(cell));
+            self.host.show(ReshardProgress::Retired { cell: cell.name.clone(), successors });
+        }
+        Ok(())
+    }
+
+    fn follow_until_ready(&mut self) -> Result<(), H::Error> {
+        let fingerprint = self.layout.fingerprint();
+        let check_layout = |member: &MemberStatus| -> Option<NodeObstacle> {
+            if !member.is_up {
+                return Some(Obstacle::Down);
+            }
+            member.note.is_none_or(|note| note.layout != fingerprint).then_some(Obstacle::OtherLayout)
+        };
+        let nothing = VersionVector::default();
+        // Viewers keep writing, so the nodes never have the latest copy. They confirm an earlier one.
+        let mut awaited = Vec::new();
+        let mut awaited_since = None;
+        loop {
+            let lag = self.follow()?;
+            let now = self.host.now();
+            if awaited_since.is_none_or(|since| now.since(since) > CONFIRMED_AGE_MAX) {
+                awaited = self.targets.iter().map(|target| (target.cell, target.copied.clone())).collect();
+                awaited_since = Some(now);
+            }
+            let mut obstacles = Vec::from_iter((lag > LAG_MAX).then_some(Obstacle::Lag));
+            for Source { cell, .. } in &self.sources {
+                let status = self.host.status(&cell.name, &nothing)?;
+                obstacles.extend(find_obstacles(&status, check_layout));
+            }
+            let mut nodes = 0;
+            for (cell, copied) in &awaited {
+                let status = self.host.status(&cell.name, copied)?;
+                nodes += status.members.len();
+                obstacles.extend(find_obstacles(&status, |member| {
+                    check_layout(member).or((!member.has_writes).then_some(Obstacle::LacksCopy))
+                }));
+            }
+            if obstacles.is_empty() {
+                self.host.show(ReshardProgress::Confirmed { nodes });
+                return Ok(());
+            }
+            self.wait(obstacles)?;
+        }
+    }
+
+    fn follow_until_drained(&mut self) -> Result<(), H::Error> {
+        loop {
+            let obstacles = self.find_undrained()?;
+            // Also after the last check: the last pass can take long, and viewers should not wait for it.
+            self.follow()?;
+            if obstacles.is_empty() {
+                return Ok(());
+            }
+            self.wait(obstacles)?;
+        }
+    }
+
+    fn find_undrained(&mut self) -> Result<Vec<Obstacle>, H::Error> {
+        let mut obstacles = Vec::new();
+        for Source { cell, .. } in &self.sources {
+            let status = self.host.status(&cell.name, &VersionVector::default())?;
+            let is_retired = status.mark.state == CellState::Retired;
+            obstacles.extend(find_obstacles(&status, |member| {
+                (!is_retired || !member.is_drained).then_some(Obstacle::NotDrained)
+            }));
+        }
+        Ok(obstacles)
+    }
+
+    /// Waits until `check` finds no obstacle at any new node.
+    fn wait_for_targets(
+        &mut self,
+        check: impl Fn(&CellStatus, &MemberStatus) -> Option<NodeObstacle>,
+    ) -> Result<(), H::Error> {
+        loop {
+            let mut obstacles = Vec::new();
+            for Target { cell, copied, .. } in &self.targets {
+                let status = self.host.status(&cell.name, copied)?;
+                obstacles.extend(find_obstacles(&status, |member| {
+                    if member.is_up { check(&status, member) } else { Some(Obstacle::Down) }
+                }));
+            }
+            if obstacles.is_empty() {
+                return Ok(());
+            }
+            self.wait(obstacles)?;
+        }
+    }
+
+    fn wait(&mut self, obstacles: Vec<Obstacle>) -> Result<(), H::Error> {
+        self.host.show(ReshardProgress::Waiting(obstacles));
+        self.host.pause()
+    }
+}
+
+/// Gives each successor of `source` its part of a page. Returns the number of registers that they lacked.
+fn merge_page<H: ReshardHost>(
+    host: &mut H,
+    targets: &mut [Target<'_>],
+    source: &Cell,
+    writes: &[Write],
+    horizon: WallTime,
+) -> Result<u64, H::Error> {
+    let mut missing = 0;
+    for Target { cell, is_filling, copied } in targets {
+        if !*is_filling || !cell.shards.overlaps(source.shards) {
+            continue;
+        }
+        let own = writes.iter().filter(|write| cell.shards.has_profile(&write.key.title.profile));
+        // Also without registers, for the horizon.
+        let merged = host.merge(&cell.name, own.cloned().collect(), horizon)?;
+        copied.merge(&merged.vector);
+        missing += merged.stored;
+    }
+    Ok(missing)
+}
+
+fn find_obstacles(
+    status: &CellStatus,
+    check: impl Fn(&MemberStatus) -> Option<NodeObstacle>,
+) -> Vec<Obstacle> {
+    let mut obstacles = Vec::new();
+    for member in &status.members {
+        obstacles.extend(check(member).map(|obstacle| obstacle(member.name.clone())));
+    }
+    obstacles
+}
+
+/// Estimates how much of a cell comes before `next`. Profiles are spread evenly over its shards.
+fn percent_read(cell: &Cell, next: &ReadFrom) -> u16 {
+    let ReadFrom::Titles(Some(TitleId { profile, .. })) = next else { return 0 };
+    let first = cell.shards.first();
+    let last = cell.shards.last();
+    let read = u32::from(profile.shard().clamp(first, last) - first);
+    u16::try_from(read * 100 / u32::from(last - first + 1)).unwrap_or(100)
+}

@@ -1,0 +1,197 @@
+//! Decides which cell handles a request.
+
+use super::{Cell, CellMark, CellState, Layout, ShardRange};
+
+/// How a request has reached a node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr, strum::EnumString)]
+#[strum(serialize_all = "kebab-case")]
+pub enum Hop {
+    /// From a client or a load balancer.
+    Client,
+    /// From a node whose layout has this cell first.
+    Forwarded,
+    /// From a retired cell to its successor. It proves that the switch has happened.
+    PassedOn,
+}
+
+/// Where a request goes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Destination<'a> {
+    /// This node handles it.
+    Here,
+    /// Another cell, which the request reaches by this hop.
+    Cell(&'a Cell, Hop),
+}
+
+/// A layout and a mark that agree.
+#[derive(Clone, Copy, Debug)]
+pub struct CellRouter<'a> {
+    layout: &'a Layout,
+    own: &'a Cell,
+    mark: &'a CellMark,
+}
+
+impl<'a> CellRouter<'a> {
+    /// Creates the router of a node in the cluster `name`.
+    ///
+    /// # Errors
+    /// See [`Contradiction`].
+    pub fn new(layout: &'a Layout, name: &str, mark: &'a CellMark) -> Result<Self, Contradiction> {
+        let Some(own) = layout.find(name) else { return Err(Contradiction::NotListed(name.to_owned())) };
+        if own.shards != mark.shards {
+            return Err(Contradiction::OtherShards { listed: own.shards, stored: mark.shards });
+        }
+        if let Some(earlier) = layout.predecessors(own).find(|cell| !mark.predecessors.contains(&cell.name)) {
+            return Err(Contradiction::NoSuccessorOf(earlier.name.clone()));
+        }
+        if mark.state == CellState::Filling {
+            let is_listed = |name: &String| layout.predecessors(own).any(|cell| cell.name == *name);
+            if let Some(missing) = mark.predecessors.iter().find(|name| !is_listed(name)) {
+                return Err(Contradiction::PredecessorMissing(missing.clone()));
+            }
+        }
+        if mark.state == CellState::Retired
+            && !layout.successors(own).map(|cell| &cell.name).eq(&mark.successors)
+        {
+            return Err(Contradiction::OtherSuccessors(mark.successors.clone()));
+        }
+        Ok(Self { layout, own, mark })
+    }
+
+    /// The cell of this node.
+    pub fn own(&self) -> &'a Cell {
+        self.own
+    }
+
+    /// Routes a request for a profile with this [home shard](super::home_shard).
+    ///
+    /// # Errors
+    /// The sender's layout differs from this one. Another hop might never end.
+    ///
+    /// # Panics
+    /// Panics unless the shard is below [`SHARDS`](crate::crdt::SHARDS).
+    pub fn route(&self, shard: u16, hop: Hop) -> Result<Destination<'a>, Misrouted> {
+        let to_first = || Destination::Cell(self.layout.first_with_shard(shard), Hop::Forwarded);
+        if !self.own.shards.contains(shard) {
+            return if hop == Hop::Client { Ok(to_first()) } else { Err(Misrouted::OtherShard(shard)) };
+        }
+        match (self.mark.state, hop) {
+            (CellState::Serving, _) | (CellState::Filling, Hop::PassedOn) => Ok(Destination::Here),
+            // Only the predecessor knows whether the switch has happened.
+            (CellState::Filling, Hop::Client) => Ok(to_first()),
+            (CellState::Filling, Hop::Forwarded) => Err(Misrouted::StillFilling),
+            (CellState::Retired, Hop::Client | Hop::Forwarded) => {
+                let successor = self.layout.successors(self.own).find(|cell| cell.shards.contains(shard));
+                Ok(Destination::Cell(successor.expect("successors have all shards"), Hop::PassedOn))
+            }
+            (CellState::Retired, Hop::PassedOn) => Err(Misrouted::RetiredAgain),
+        }
+    }
+}
+
+/// Why a layout does not fit the cell of a node. The node must not serve with it.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum Contradiction {
+    #[error("no cell has the name of this node's cluster: list {0}, or correct `cluster`")]
+    NotListed(String),
+    #[error(
+        "it gives this cell the shards {listed}, but the cell has {stored}, and keeps them for life: to move \
+         shards, list new cells after the old ones, and run `playmark reshard`"
+    )]
+    OtherShards { listed: ShardRange, stored: ShardRange },
+    #[error("it lists {0} before this cell, which was not created to replace it: list old cells first")]
+    NoSuccessorOf(String),
+    #[error(
+        "this cell has not received all data of {0} yet: list that before it until `playmark reshard` is done"
+    )]
+    PredecessorMissing(String),
+    #[error("this cell is retired, and forwards to {}: list exactly these after it, in this order", .0.join(", "))]
+    OtherSuccessors(Vec<String>),
+}
+
+/// Why a node rejects a request of another node. Nothing was written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum Misrouted {
+    #[error("it does not have shard {0}")]
+    OtherShard(u16),
+    #[error("it is still filling, so the cell that it replaces must be listed before it")]
+    StillFilling,
+    #[error("it is retired, like the cell that it replaced")]
+    RetiredAgain,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cells::layout::tests::layout;
+
+    const SPLIT: &str = "demo=0-4095 a=0-2047 b=2048-4095";
+
+    #[test]
+    fn requests_follow_the_switch_within_two_hops() {
+        let layout = layout(SPLIT).expect("it is valid");
+        let [demo, a, b] = layout.cells() else { panic!("there are three") };
+        let filling = [a, b].map(|cell| CellMark::for_new_cell(&layout, cell).expect("it needs one"));
+        let serving = filling.clone().map(|mark| mark.serving());
+        let retired = CellMark::default().retired(&layout, demo);
+        for (old, [mark_a, mark_b], expected) in [
+            (&CellMark::default(), &filling, ["demo", "a demo", "b demo"]),
+            (&retired, &filling, ["demo a", "a demo a", "b demo a"]),
+            (&retired, &serving, ["demo a", "a", "b demo a"]),
+        ] {
+            let marks = [("demo", old), ("a", mark_a), ("b", mark_b)];
+            assert_eq!(["demo", "a", "b"].map(|entry| follow(&layout, &marks, entry)), expected);
+        }
+    }
+
+    /// The cells that a request for shard 0 passes.
+    fn follow(layout: &Layout, marks: &[(&str, &CellMark)], entry: &str) -> String {
+        let mut path = vec![entry];
+        let mut hop = Hop::Client;
+        loop {
+            let (name, mark) = marks.iter().find(|(name, _)| Some(name) == path.last()).expect("it exists");
+            let router = CellRouter::new(layout, name, mark).expect("they agree");
+            let Destination::Cell(next, next_hop) = router.route(0, hop).expect("all have one layout") else {
+                return path.join(" ");
+            };
+            path.push(&next.name);
+            hop = next_hop;
+        }
+    }
+
+    #[test]
+    fn forwarded_request_is_never_sent_back() {
+        let layout = layout(SPLIT).expect("it is valid");
+        let [demo, a, _] = layout.cells() else { panic!("there are three") };
+        let filling = CellMark::for_new_cell(&layout, a).expect("it needs one");
+        let router = CellRouter::new(&layout, "a", &filling).expect("they agree");
+        assert_eq!(router.route(0, Hop::Forwarded), Err(Misrouted::StillFilling));
+        assert_eq!(router.route(4_000, Hop::PassedOn), Err(Misrouted::OtherShard(4_000)));
+        let retired = CellMark::default().retired(&layout, demo);
+        let router = CellRouter::new(&layout, "demo", &retired).expect("they agree");
+        assert_eq!(router.route(0, Hop::PassedOn), Err(Misrouted::RetiredAgain));
+    }
+
+    #[test]
+    fn layout_must_agree_with_the_mark() {
+        let split = layout(SPLIT).expect("it is valid");
+        let [demo, a, _] = split.cells() else { panic!("there are three") };
+        let unmarked = CellMark::default();
+        let filling = CellMark::for_new_cell(&split, a).expect("it needs one");
+        let retired = unmarked.retired(&split, demo);
+        for (text, name, mark, reason) in [
+            ("a=0-2047 b=2048-4095", "demo", &unmarked, "no cell has the name"),
+            ("demo=0-2047 b=2048-4095", "demo", &unmarked, "it gives this cell the shards 0-2047"),
+            ("a=0-2047 b=2048-4095 demo=0-4095", "demo", &unmarked, "it lists a before this cell"),
+            ("a=0-2047 b=2048-4095", "a", &filling, "this cell has not received all data of demo"),
+            ("demo=0-4095", "demo", &retired, "this cell is retired"),
+            ("demo=0-4095 x=0-4095", "demo", &retired, "this cell is retired"),
+        ] {
+            let layout = layout(text).expect("it is valid");
+            let error = CellRouter::new(&layout, name, mark).expect_err(text).to_string();
+            assert!(error.starts_with(reason), "{text}: {error}");
+        }
+    }
+}

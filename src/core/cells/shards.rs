@@ -1,0 +1,128 @@
+//! Ranges of shards, and the shard that decides the cell of a profile.
+
+use std::{fmt, str::FromStr};
+
+use serde::{Deserialize, Serialize};
+
+use crate::crdt::{ProfileId, SHARDS};
+
+/// The shard that decides the cell of a profile: that of its first generation.
+///
+/// [`ProfileId::shard`] differs between generations. But a node must read all of them to find the open one.
+pub fn home_shard(profile: &ProfileId) -> u16 {
+    profile.generation(1).shard()
+}
+
+/// Consecutive shards, at least one. Its text is `0-2047`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct ShardRange {
+    // Invariant: first <= last < SHARDS.
+    first: u16,
+    last: u16,
+}
+
+impl ShardRange {
+    /// All shards.
+    pub const ALL: Self = Self { first: 0, last: SHARDS - 1 };
+
+    /// Creates the range from `first` to `last`, both included. `None` if it is empty or beyond the last shard.
+    pub const fn new(first: u16, last: u16) -> Option<Self> {
+        if first <= last && last < SHARDS { Some(Self { first, last }) } else { None }
+    }
+
+    /// The lowest shard.
+    pub const fn first(self) -> u16 {
+        self.first
+    }
+
+    /// The highest shard.
+    pub const fn last(self) -> u16 {
+        self.last
+    }
+
+    /// Whether it has this shard.
+    pub const fn contains(self, shard: u16) -> bool {
+        self.first <= shard && shard <= self.last
+    }
+
+    /// Whether a cell with these shards stores a profile.
+    pub fn has_profile(self, profile: &ProfileId) -> bool {
+        // Most services have one cell, and need no hash.
+        self == Self::ALL || self.contains(home_shard(profile))
+    }
+
+    /// Whether both ranges have a shard in common.
+    pub const fn overlaps(self, other: Self) -> bool {
+        self.first <= other.last && other.first <= self.last
+    }
+}
+
+impl FromStr for ShardRange {
+    type Err = InvalidShards;
+
+    fn from_str(text: &str) -> Result<Self, InvalidShards> {
+        let (first, last) = text.split_once('-').unwrap_or((text, text));
+        if let Ok(first) = first.trim().parse()
+            && let Ok(last) = last.trim().parse()
+            && let Some(range) = Self::new(first, last)
+        {
+            return Ok(range);
+        }
+        Err(InvalidShards(text.to_owned()))
+    }
+}
+
+impl TryFrom<String> for ShardRange {
+    type Error = InvalidShards;
+
+    fn try_from(text: String) -> Result<Self, InvalidShards> {
+        text.parse()
+    }
+}
+
+impl From<ShardRange> for String {
+    fn from(range: ShardRange) -> Self {
+        range.to_string()
+    }
+}
+
+impl fmt::Display for ShardRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.first, self.last)
+    }
+}
+
+/// A text is no range of shards.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("\"{0}\" must be the first and the last shard, from 0 to 4095, such as \"0-2047\"")]
+pub struct InvalidShards(String);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_generations_and_spellings_of_a_profile_have_one_home() {
+        let composed = ProfileId::parse_normalized("zo\u{eb}").expect("an id");
+        let decomposed = ProfileId::parse_normalized("zoe\u{308}").expect("an id");
+        assert_eq!(home_shard(&composed), home_shard(&decomposed));
+        assert_eq!(home_shard(&composed), home_shard(&composed.generation(7)));
+        assert_ne!(composed.shard(), composed.generation(7).shard());
+    }
+
+    /// Cells have stored their profiles by it.
+    #[test]
+    fn home_shard_never_changes() {
+        assert_eq!(home_shard(&ProfileId::parse("ada").expect("an id")), 0);
+    }
+
+    #[test]
+    fn parses_ranges_and_single_shards() {
+        assert_eq!("0-4095".parse(), Ok(ShardRange::ALL));
+        assert_eq!("7".parse().ok(), ShardRange::new(7, 7));
+        for text in ["", "0-4096", "9-8", "-1", "0-", "a-b", "0-1-2"] {
+            assert!(text.parse::<ShardRange>().is_err(), "{text}");
+        }
+    }
+}
