@@ -11,6 +11,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::MethodRouter,
 };
+use futures_util::future::BoxFuture;
 use percent_encoding::percent_decode_str;
 use tower_service::Service;
 use utoipa::openapi::OpenApi;
@@ -23,14 +24,13 @@ use crate::{
     admin::{self, console, health, metrics, overview, problems, shards},
     api::{
         changes, commands, erasures, events, export, heartbeats, import, lists, requests, resume_points,
+        routing::{LocalHandler, RoutedBy, Routing},
         settings, sync,
     },
     sdk,
     server::{
-        App, Listener, Problem, Respond,
-        auth::RequestAuth,
-        etag,
-        middleware::{self, Arrival},
+        App, Listener, Problem, Respond, etag,
+        middleware::{self, Arrival, Checked},
         openapi::{self, params::IfNoneMatchHeader},
     },
 };
@@ -51,6 +51,14 @@ struct Endpoint {
     pattern: String,
     /// It has only this pattern. So a request cannot be checked for one route, and then reach another.
     router: Router,
+}
+
+/// What the path of a request names. The parameters are decoded.
+#[derive(Default)]
+struct Target<'a> {
+    endpoint: Option<&'a Endpoint>,
+    profile: Option<String>,
+    cell: Option<String>,
 }
 
 impl Routes {
@@ -75,16 +83,40 @@ impl Routes {
         Self { app, listener, endpoints }
     }
 
-    async fn call_handler(
-        &self,
-        endpoint: Option<&Endpoint>,
-        mut request: Request,
-        auth: RequestAuth,
-    ) -> Response {
-        let Some(Endpoint { pattern, router }) = endpoint else { return Problem::NOT_FOUND.into_response() };
+    /// Answers a request here, or brings it to the cells of its profiles.
+    async fn dispatch(&self, target: &Target<'_>, request: Request, checked: Checked) -> Response {
+        let Target { endpoint, profile, cell } = target;
+        let Some(endpoint) = endpoint else { return Problem::NOT_FOUND.into_response() };
+        let app = &self.app;
+        let handler = Handler { app, endpoint, checked: &checked };
+        if let Some(cells) = &app.cells
+            && let Some(routed_by) = RoutedBy::find(&endpoint.pattern, profile.as_deref(), cell.as_deref())
+        {
+            let routing = Routing { app, cells, checked: &checked, routed_by, local: &handler };
+            // In a box, so that the requests of a node without cells do not have its size.
+            return Box::pin(routing.respond(request)).await;
+        }
+        handler.run(request).await
+    }
+}
+
+/// The handler of one request.
+struct Handler<'a> {
+    app: &'a App,
+    endpoint: &'a Endpoint,
+    checked: &'a Checked,
+}
+
+impl Handler<'_> {
+    async fn run(&self, mut request: Request) -> Response {
+        let Self { app, endpoint: Endpoint { pattern, router }, checked } = *self;
+        if let Err(problem) = checked.check_node(app, request.method()) {
+            return problem.into_response();
+        }
+        let auth = checked.auth.clone();
         // Nearly all requests are heartbeats. They need nothing of axum's router, which allocates a dozen times.
         if pattern == heartbeats::PATH && request.method() == Method::POST {
-            return heartbeats::send_heartbeats(State(self.app.clone()), auth, request).await.into_response();
+            return heartbeats::send_heartbeats(State(app.clone()), auth, request).await.into_response();
         }
         request.extensions_mut().insert(auth);
         let Ok(response) = router.clone().call(request).await;
@@ -92,19 +124,23 @@ impl Routes {
     }
 }
 
+impl LocalHandler for Handler<'_> {
+    fn call(&self, request: Request) -> BoxFuture<'_, Response> {
+        Box::pin(self.run(request))
+    }
+}
+
 impl Respond for Routes {
     async fn respond(&self, request: Request, peer: SocketAddr) -> Response {
-        let mut endpoint = None;
-        let mut profile = None;
+        let mut target = Target::default();
         if let Ok(found) = self.endpoints.at(request.uri().path()) {
-            endpoint = Some(found.value);
-            let decoded =
-                found.params.get("profile").map(|encoded| percent_decode_str(encoded).decode_utf8());
-            profile = decoded.and_then(Result::ok).map(String::from);
+            let decode =
+                |name| Some(percent_decode_str(found.params.get(name)?).decode_utf8().ok()?.into_owned());
+            target = Target { endpoint: Some(found.value), profile: decode("profile"), cell: decode("cell") };
         }
-        let pattern = endpoint.map(|endpoint| endpoint.pattern.as_str());
-        let arrival = Arrival { listener: self.listener, peer, pattern, profile: profile.as_deref() };
-        let handler = |request, auth| self.call_handler(endpoint, request, auth);
+        let pattern = target.endpoint.map(|endpoint| endpoint.pattern.as_str());
+        let arrival = Arrival { listener: self.listener, peer, pattern, profile: target.profile.as_deref() };
+        let handler = |request, checked| self.dispatch(&target, request, checked);
         middleware::handle_request(&self.app, arrival, request, handler).await
     }
 }
@@ -168,6 +204,8 @@ fn routes() -> Vec<UtoipaMethodRouter<App>> {
         routes!(admin::commands::purge),
         routes!(admin::commands::init_cluster),
         routes!(admin::commands::remove_node),
+        routes!(admin::cells::list_cells),
+        routes!(admin::cells::run_cell_step),
         routes!(shards::get_shard_digests),
         routes!(shards::get_shard),
         routes!(console::get_root),

@@ -83,6 +83,9 @@ pub(crate) async fn init_cluster(
                       all other nodes are lost, restore a backup with `--last-copy`";
         return Err(Problem::CONFLICT.because(detail));
     }
+    if let Some(cells) = &app.cells {
+        cells.mark_new_cell(&app.node).await;
+    }
     let name = app.node.name();
     Ok(Json(InitializedClusterView { cluster: name.cluster().to_owned(), node: short_name(name) }))
 }
@@ -97,6 +100,9 @@ pub struct RemovedNodeView {
     pub confirmed_by: Vec<String>,
     /// The nodes that are down or have not responded. They get to know it when they connect.
     pub unconfirmed_by: Vec<String>,
+    /// Whether other cells replace this one. They never receive the reports that only the removed node holds.
+    #[serde(default)]
+    pub loses_reports: bool,
 }
 
 /// `?force=`
@@ -114,7 +120,8 @@ pub(crate) struct RemovalQuery {
     summary = "Remove a node",
     description = "Removes a node that is down. It disappears from the status and the metrics of all nodes, and \
         they stop dialling it. A new node can have its name. No data is lost: if the node was only cut off, it is \
-        a member again when it connects, and the others receive its writes.",
+        a member again when it connects, and the others receive its writes. A cell that is being replaced \
+        cannot wait for that, so it requires `force`.",
     params(("name" = String, Path, description = "The node's name, or `name.region`."), RemovalQuery),
     responses((status = 200, description = "The node was removed.", body = RemovedNodeView)),
     extensions(("x-problems" = json!(["not-found", "conflict"]))),
@@ -126,6 +133,12 @@ pub(crate) async fn remove_node(
 ) -> Result<Json<RemovedNodeView>, Problem> {
     let Path(name) = name.map_err(|_| Problem::NOT_FOUND)?;
     let mode = if query?.force == Some(true) { RemovalMode::Forced } else { RemovalMode::WithMajority };
+    let loses_reports = app.cells.as_ref().is_some_and(|cells| cells.has_successors(&app.node));
+    if loses_reports && mode != RemovalMode::Forced {
+        let detail = "other cells replace this one, and would never receive the reports and erasures that only this \
+            node holds; start it or repair its link, or give them up with `--force`";
+        return Err(Problem::CONFLICT.because(detail));
+    }
     let (removed, receipts) = app.node.remove_node(&name, mode).await.map_err(|error| match error {
         RemoveError::Unknown(_) | RemoveError::Ambiguous(_) => Problem::NOT_FOUND.because(error.to_string()),
         RemoveError::Up { .. } | RemoveError::Minority { .. } => Problem::CONFLICT.because(error.to_string()),
@@ -136,7 +149,7 @@ pub(crate) async fn remove_node(
         let nodes = if receipt.is_confirmed { &mut confirmed_by } else { &mut unconfirmed_by };
         nodes.push(short_name(&receipt.peer));
     }
-    Ok(Json(RemovedNodeView { node: short_name(&removed), confirmed_by, unconfirmed_by }))
+    Ok(Json(RemovedNodeView { node: short_name(&removed), confirmed_by, unconfirmed_by, loses_reports }))
 }
 
 #[utoipa::path(

@@ -87,6 +87,8 @@ fn check_readable(app: &App) -> Result<(), Problem> {
         return Err(problem.with("readiness", Readiness::Uninitialized.as_str()));
     }
     check_caught_up(&app.node)?;
+    // Only the own cell counts. Otherwise one failed cell would take all nodes out of the load balancer.
+    app.check_cell()?;
     if app.connections.is_draining() || !app.node.is_ready() {
         Err(WriteError::ShuttingDown.into())
     } else {

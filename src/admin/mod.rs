@@ -4,6 +4,7 @@
 //! The status, the metrics and the overview share the code of `status`, so the three always agree.
 
 pub(crate) mod backups;
+pub(crate) mod cells;
 pub(crate) mod commands;
 pub(crate) mod console;
 pub(crate) mod health;
@@ -14,6 +15,7 @@ pub(crate) mod shards;
 mod status;
 
 pub use backups::{BackupView, run_backup_schedule};
+pub use cells::{CellStep, CellView, CellsView, STEP_FORMAT, STEP_MEDIA_TYPE};
 pub use commands::{InitializedClusterView, RemovedNodeView};
 pub use shards::{SHARDS_PER_GROUP, ShardDigestView, ShardDigestsView, ShardRegisterView, ShardView};
 pub use status::{

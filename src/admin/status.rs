@@ -73,6 +73,8 @@ pub struct StatusView {
     /// would not start again.
     #[serde(default)]
     pub reload_errors: Vec<String>,
+    /// Why the node rejects requests, if its `cells_file` is missing or contradicts the data of its cell.
+    pub cells_error: Option<String>,
     /// The last error of each address in `replication.join` where no node has answered since.
     #[serde(default)]
     pub join_errors: BTreeMap<String, String>,
@@ -303,6 +305,7 @@ pub(super) async fn collect_status(app: &App) -> Result<StatusView, Problem> {
         disk_full: node.health().is_disk_full,
         settings: shared_settings(app),
         reload_errors: file_watch::reload_errors(),
+        cells_error: app.check_cell().err().map(|problem| problem.to_string()),
         join_errors,
         stalled: node.stall().map(|stall| StallView {
             phase: stall.phase.as_str().to_owned(),

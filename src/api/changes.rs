@@ -11,10 +11,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     api::{
-        params::parse_limit,
+        params::{CellQuery, no_such_cell, parse_limit},
         schemas::{self, CHANGES_MAX, lines},
         title_event::{ChangedData, TitleSnapshot, parse_cursor},
     },
+    cells::CellState,
     crdt::{Key, Span, TitleId, VersionVector},
     fairness::Slice,
     node::{CursorStatus, ReadError, TAIL_ENTRIES_MAX},
@@ -54,15 +55,17 @@ lines! { ChangeLines of Change }
     summary = "List changed titles",
     description = "For systems with their own copy of the data. An empty page is the end: ask \
         again after a second.",
-    params(ChangesQuery),
+    params(ChangesQuery, CellQuery),
     responses((status = 200, description = "A page of changes.", content_type = "application/x-ndjson",
         body = ChangeLines, headers(("Playmark-Cursor")))),
-    extensions(("x-problems" = json!(["cursor-expired"]))),
+    extensions(("x-problems" = json!(["cursor-expired", "cell-retired"]))),
 )]
 pub(crate) async fn list_changes(
     State(app): State<App>,
     query: Result<Query<ChangesQuery>, QueryRejection>,
+    cell: Result<Query<CellQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
+    check_cell(&app, cell?.cell.as_deref())?;
     let Query(ChangesQuery { cursor, limit }) = query?;
     let limit = limit.map_or(Ok(CHANGES_MAX), |limit| parse_limit(&limit, CHANGES_MAX))?;
     let (from, is_stale) = find_start(&app, cursor.as_deref()).await?;
@@ -76,6 +79,19 @@ pub(crate) async fn list_changes(
         headers.insert(STALE, HeaderValue::from_static("true"));
     }
     Ok(response)
+}
+
+/// Tells a reader of a cell that is gone which cells to read instead.
+fn check_cell(app: &App, cell: Option<&str>) -> Result<(), Problem> {
+    let own = app.node.name().cluster();
+    if cell.is_some_and(|cell| cell != own) {
+        return Err(no_such_cell(vec![own.to_owned()]));
+    }
+    let mark = app.node.mark();
+    if mark.state == CellState::Retired {
+        return Err(Problem::CELL_RETIRED.with("cells", mark.successors.clone()));
+    }
+    Ok(())
 }
 
 /// Returns the vector to start from, and whether this node lacks data that the cursor covers.
@@ -143,7 +159,7 @@ impl ChangePage {
 
     fn add_title(&mut self, app: &App, key: &Key, up_to: &VersionVector) -> Result<(), ReadError> {
         let title = &key.title;
-        if self.sent.contains(title) {
+        if self.sent.contains(title) || title.profile.is_of_cell() {
             return Ok(());
         }
         if title.is_profile_entry() {

@@ -51,7 +51,8 @@ struct Erasure {
 #[derive(Serialize, utoipa::ToSchema)]
 pub(crate) struct ErasureProgress {
     erasure: String,
-    /// Whether this replica and all configured or formerly connected peers have confirmed.
+    /// Whether this replica and all configured or formerly connected peers have confirmed. Never true while
+    /// the cell replaces another or is being replaced, because the other one may have a copy.
     complete: bool,
     replicas: Vec<ReplicaProgress>,
 }
@@ -287,6 +288,7 @@ pub(crate) async fn get_erasure(
     for (peer, has_synced) in peers {
         replicas.push(ReplicaProgress::new(&peer.name, peer.replica.map(|(replica, _)| replica), has_synced));
     }
-    let complete = replicas.iter().all(|replica| replica.confirmed);
+    let is_changing = app.cells.as_ref().is_some_and(|cells| cells.is_changing(node));
+    let complete = !is_changing && replicas.iter().all(|replica| replica.confirmed);
     Ok(Json(ErasureProgress { erasure: dot.to_string(), complete, replicas }))
 }

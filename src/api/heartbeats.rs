@@ -2,13 +2,13 @@
 
 use axum::{
     extract::{Request, State},
-    http::{HeaderName, HeaderValue, StatusCode},
+    http::{HeaderValue, StatusCode},
     response::{IntoResponse, Response},
 };
 
 use crate::{
     api::{
-        ingest::{self, Form, HeartbeatResults, Heartbeats, ItemResult},
+        ingest::{self, Form, HEARTBEAT_INTERVAL, HeartbeatResults, Heartbeats, IGNORED, ItemResult},
         params::{DurabilityQuery, add_write_headers, parse_durability},
         requests::HeartbeatLines,
     },
@@ -18,10 +18,6 @@ use crate::{
 
 /// The path of the endpoint.
 pub(crate) const PATH: &str = "/v1/heartbeats";
-
-const HEARTBEAT_INTERVAL: HeaderName = HeaderName::from_static("playmark-heartbeat-interval-ms");
-
-const IGNORED: HeaderName = HeaderName::from_static("playmark-ignored");
 
 #[utoipa::path(
     post,
@@ -42,7 +38,7 @@ const IGNORED: HeaderName = HeaderName::from_static("playmark-ignored");
             body = HeartbeatResults, headers(("Playmark-Dot"), ("Playmark-Durability"), ("Playmark-Heartbeat-Interval-Ms"),
                 ("Playmark-Ignored"))),
     ),
-    extensions(("x-problems" = json!(["invalid-token"]))),
+    extensions(("x-problems" = json!(["invalid-token", "partly-failed"]))),
 )]
 pub(crate) async fn send_heartbeats(
     State(app): State<App>,
@@ -51,10 +47,14 @@ pub(crate) async fn send_heartbeats(
 ) -> Result<Response, Problem> {
     let durability = parse_durability(request.uri())?;
     let media_type = body::parse_media_type(request.headers());
+    let places = if app.cells.is_some() { ingest::parse_places(request.headers()) } else { Vec::new() };
     let bytes = body::read_bytes(&app, request.into_body()).await?;
     // Before the parsing, so that an overloaded node rejects a request cheaply.
     let reservation = app.node.reserve(ingest::estimate_count(&bytes))?;
-    let Heartbeats { items, form } = ingest::parse_heartbeats(media_type, &bytes).await?;
+    let Heartbeats { mut items, form } = ingest::parse_heartbeats(media_type, &bytes).await?;
+    for (heartbeat, place) in items.iter_mut().flatten().zip(places) {
+        heartbeat.seq.get_or_insert(place);
+    }
     let ignored = name_ignored(items.iter().flatten().flat_map(|item| &item.ignored));
     let has_token = items.iter().flatten().any(|item| item.token.is_some());
     let (results, achieved) = ingest::accept(&app, &auth, items, durability, Some(reservation)).await?;

@@ -3,46 +3,24 @@
 use std::cmp::Reverse;
 
 use axum::{Json, body::Body, extract::State, http::HeaderMap};
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
 
 use crate::{
-    api::{generation::find_open_generation, requests::ImportLines, title_quota::TitleQuota},
-    crdt::{WallTime, WriteResult},
+    api::{
+        generation::find_open_generation,
+        import_result::{IMPORT_ROWS_MAX, ImportResult, split_rows},
+        requests::ImportLines,
+        title_quota::TitleQuota,
+    },
+    crdt::WallTime,
     fairness::Slice,
-    node::{DurabilityLevel, WriteOutcome},
+    node::DurabilityLevel,
     playback::{CLOCK_TOLERANCE_MS, ImportRow, Settings, Write},
     server::{
         App, Problem,
         auth::{RequestAuth, Scope},
         body::{self, MediaType},
-        openapi::responses::ProblemDocument,
     },
 };
-
-/// Maximum number of rows in a request. Rows of usual length fill the body limit with it.
-pub const IMPORT_ROWS_MAX: usize = 512;
-
-/// The result of an import.
-#[derive(Serialize, Deserialize, Default, Debug, utoipa::ToSchema)]
-pub struct ImportResult {
-    /// Number of rows that changed something.
-    pub stored: usize,
-    /// Number of rows that the node had already, or that are older than all that it keeps of the title.
-    pub unchanged: usize,
-    /// The rejected rows.
-    pub rejected: Vec<RejectedRow>,
-}
-
-/// A row that the node has not stored.
-#[derive(Serialize, Deserialize, Debug, utoipa::ToSchema)]
-pub struct RejectedRow {
-    /// Its line in the request, from 1.
-    pub line: usize,
-    /// The reason.
-    #[schema(value_type = ProblemDocument)]
-    pub problem: Map<String, Value>,
-}
 
 #[utoipa::path(
     post,
@@ -64,8 +42,7 @@ pub(crate) async fn import_rows(
         return Err(body::unsupported_media_type("application/x-ndjson"));
     }
     let bytes = body::read_bytes(&app, body).await?;
-    let mut lines: Vec<_> = (1..).zip(bytes.split(|&byte| byte == b'\n')).collect();
-    lines.retain(|(_, line)| !line.trim_ascii().is_empty());
+    let lines = split_rows(&bytes);
     body::check_count("rows", lines.len(), IMPORT_ROWS_MAX)?;
     let reservation = app.node.reserve(lines.len())?;
     let now = app.node.now().wall;
@@ -107,23 +84,6 @@ pub(crate) async fn import_rows(
     }
     result.rejected.sort_by_key(|row| row.line);
     Ok(Json(result))
-}
-
-impl ImportResult {
-    /// Counts a row by the outcomes of its writes.
-    fn count(&mut self, line: usize, outcomes: &[WriteOutcome]) {
-        if let Some(horizon) = outcomes.iter().find_map(WriteOutcome::rejected_before) {
-            self.reject(line, &Problem::too_old(horizon));
-        } else if outcomes.iter().any(|outcome| outcome.result == WriteResult::Stored) {
-            self.stored += 1;
-        } else {
-            self.unchanged += 1;
-        }
-    }
-
-    fn reject(&mut self, line: usize, problem: &Problem) {
-        self.rejected.push(RejectedRow { line, problem: problem.document() });
-    }
 }
 
 async fn admit(

@@ -24,9 +24,11 @@ pub(crate) mod sync;
 // Shared by endpoints.
 mod command_execution;
 mod generation;
+mod import_result;
 mod ingest;
 mod params;
 pub(crate) mod requests;
+pub(crate) mod routing;
 mod schemas;
 mod title_event;
 mod title_quota;
@@ -35,7 +37,7 @@ mod views;
 
 pub use crate::fairness::SLICE_TITLES;
 pub use export::EXPORT_PIECE_BYTES;
-pub use import::{IMPORT_ROWS_MAX, ImportResult, RejectedRow};
+pub use import_result::{IMPORT_ROWS_MAX, ImportResult, RejectedRow};
 pub use requests::{BATCH_TITLES_MAX, SYNC_COMMANDS_MAX, SYNC_SESSIONS_MAX};
 pub use schemas::CHANGES_MAX;
 pub use title_event::RECONNECT_TITLES_MAX;

@@ -18,7 +18,7 @@ use crate::{
 };
 
 const DOT: HeaderName = HeaderName::from_static("playmark-dot");
-const DURABILITY: HeaderName = HeaderName::from_static("playmark-durability");
+pub(super) const DURABILITY: HeaderName = HeaderName::from_static("playmark-durability");
 
 /// Path parameter of operations on a profile.
 #[expect(dead_code, reason = "the type exists only for its schema")]
@@ -81,12 +81,23 @@ impl FromRequestParts<App> for DurabilityLevel {
 
 pub(super) fn parse_durability(uri: &Uri) -> Result<DurabilityLevel, Problem> {
     let Query(DurabilityQuery { durability }) = Query::try_from_uri(uri)?;
-    match durability.as_deref() {
-        None | Some("process") => Ok(DurabilityLevel::Process),
-        Some("synced") => Ok(DurabilityLevel::Synced),
-        Some("replicated") => Ok(DurabilityLevel::Replicated),
-        Some(_) => Err(Problem::invalid("durability", "must be process, synced or replicated")),
-    }
+    let Some(name) = durability else { return Ok(DurabilityLevel::Process) };
+    DurabilityLevel::parse(&name)
+        .ok_or_else(|| Problem::invalid("durability", "must be process, synced or replicated"))
+}
+
+/// `?cell=` of a reader of all changes.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct CellQuery {
+    /// The cell to read, if the service has several. The error without it lists them.
+    pub(super) cell: Option<String>,
+}
+
+/// The error for a reader of a cell that does not exist. It was probably replaced, and then removed from the file.
+pub(super) fn no_such_cell(cells: Vec<String>) -> Problem {
+    let problem = Problem::CELL_RETIRED.because("the service has no such cell; read the changes of `cells`");
+    problem.with("cells", cells)
 }
 
 pub(super) fn parse_profile(profile: &str) -> Result<ProfileId, Problem> {

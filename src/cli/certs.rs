@@ -21,13 +21,15 @@ pub(super) fn run(command: CertsCommand) -> Result<(), Failure> {
                 files.secret.display()
             ))?;
         }
-        CertsCommand::Node { ca, name, region, out } => {
-            let files = certs::make_node(&ca, &name, &region, &out, Clock::wall()).map_err(to_failure)?;
+        CertsCommand::Node { ca, name, region, cluster, out } => {
+            let files = certs::make_node(&ca, &name, &region, cluster.as_deref(), &out, Clock::wall())
+                .map_err(to_failure)?;
             print_line(format_args!("created {} for {}", files.certificate.display(), files.name))?;
             print_line(format_args!("created {}: copy it to this node only", files.key.display()))?;
         }
-        CertsCommand::Region { ca, region, out } => {
-            let files = certs::make_region(&ca, &region, &out, Clock::wall()).map_err(to_failure)?;
+        CertsCommand::Region { ca, region, cluster, out } => {
+            let files = certs::make_region(&ca, &region, cluster.as_deref(), &out, Clock::wall())
+                .map_err(to_failure)?;
             print_line(format_args!("created {} for {}", files.certificate.display(), files.name))?;
             print_line(format_args!(
                 "created {}: copy it to the nodes of this region only",

@@ -174,6 +174,12 @@ impl Client {
         })
     }
 
+    /// Sends a POST request whose body and response are not JSON.
+    pub(super) fn post_bytes(&self, path: &str, media_type: &str, body: &[u8]) -> anyhow::Result<Vec<u8>> {
+        let request = self.agent.post(self.url(path)).header(header::CONTENT_TYPE, media_type);
+        read_body(self.authorize(request).send(body))
+    }
+
     pub(super) fn address(&self) -> &Address {
         &self.address
     }
@@ -211,6 +217,13 @@ pub(super) fn retry<T>(request: impl Fn() -> anyhow::Result<T>) -> anyhow::Resul
         }
         return result;
     }
+}
+
+/// Whether a node has answered with an error that a retry would get, too.
+pub(super) fn is_refusal(error: &anyhow::Error) -> bool {
+    error
+        .downcast_ref::<ErrorResponse>()
+        .is_some_and(|response| response.status.is_client_error() && !response.is_temporary())
 }
 
 /// Whether the node has answered that the data is erased.

@@ -12,7 +12,7 @@ use playmark::{
     config::{Config, DEFAULT_DATA_DIR, SecretFile},
     crdt::WallTime,
     node::Clock,
-    server::{RequestGuard, Tokens, tls::Tls},
+    server::{RequestGuard, Tokens, cells::Cells, tls::Tls},
     transport::{
         self,
         certs::{self, CertsError},
@@ -23,6 +23,7 @@ use playmark::{
 pub(super) struct Credentials {
     pub(super) guard: RequestGuard,
     pub(super) tls: Option<Tls>,
+    pub(super) cells: Option<Cells>,
     /// The certificate for peers, and when it expires.
     expiry: Option<(PathBuf, WallTime)>,
 }
@@ -38,13 +39,15 @@ impl Credentials {
         if let SecretFile::Provided(_) = &config.secret {
             load_tokens(&config.secret)?;
         }
+        let cells = config.cells.as_ref().map(|options| Cells::start(options, config.node.name.cluster()));
+        let cells = cells.transpose().map_err(|error| anyhow!(error))?;
         let mut expiry = None;
         if let Some(replication) = &config.node.replication {
             let expires = transport::check_identity(&replication.identity, &config.node.name, Clock::wall())
                 .context("replication")?;
             expiry = Some((replication.identity.certificate.clone(), expires));
         }
-        Ok(Self { guard, tls, expiry })
+        Ok(Self { guard, tls, cells, expiry })
     }
 
     /// Fails if peers would reject the node's certificate, or if the clock is far ahead. The node cannot tell

@@ -33,6 +33,9 @@ pub(super) struct ServeFlags {
     /// Name of the cluster.
     #[arg(long)]
     cluster: Option<String>,
+    /// File with the cells of a service that consists of several clusters.
+    #[arg(long)]
+    cells_file: Option<String>,
     /// TCP address for players. With port 0 the system chooses the port.
     #[arg(long)]
     http_listen: Option<String>,

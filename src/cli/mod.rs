@@ -16,6 +16,7 @@ mod migration;
 mod output;
 mod progress;
 mod purge;
+mod reshard;
 mod serve;
 mod status;
 mod support;
@@ -39,6 +40,7 @@ use haproxy::HaproxyFlags;
 use machines::MachinesFlags;
 use migration::{CompareFlags, ImportFlags};
 use output::{print, print_line, print_note};
+use reshard::ReshardFlags;
 use status::Format;
 use support::SupportFlags;
 
@@ -125,12 +127,18 @@ enum Command {
     Remove {
         /// Name of the node to remove, or `NAME.REGION`.
         name: String,
-        /// Remove it even if the node that runs the command reaches only half of the members or fewer.
+        /// Remove it even if the node that runs the command reaches only half of the members or fewer, or if other
+        /// cells replace this one.
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         node: OneNode,
     },
+    /// Split or merge cells while viewers play. After an interruption, run it again.
+    ///
+    /// List the new cells after the old ones in `cells_file` of all nodes, and start them. Then run this for any
+    /// node of any cell. It copies the old cells, and switches their viewers over.
+    Reshard(ReshardFlags),
     /// Compare the stored data of several nodes and show the registers that differ.
     Verify {
         /// `admin.listen` of a node, HOST:PORT, or with `https://` before it. Repeat it for each node.
@@ -182,6 +190,9 @@ enum CertsCommand {
         /// Region of the node.
         #[arg(long)]
         region: Region,
+        /// Name of the cluster, for a cell other than the one for which the CA was created.
+        #[arg(long)]
+        cluster: Option<String>,
         /// Directory for the certificate and its key.
         #[arg(long)]
         out: PathBuf,
@@ -194,6 +205,9 @@ enum CertsCommand {
         /// The region.
         #[arg(long)]
         region: Region,
+        /// Name of the cluster, for a cell other than the one for which the CA was created.
+        #[arg(long)]
+        cluster: Option<String>,
         /// Directory for the certificate and its key.
         #[arg(long)]
         out: PathBuf,
@@ -253,6 +267,7 @@ pub(crate) fn run() -> ExitCode {
         Command::Compare(flags) => migration::compare(&flags),
         Command::Init { force, node } => init(&node, force),
         Command::Remove { name, force, node } => remove(&node, &name, force),
+        Command::Reshard(flags) => reshard::run(&flags),
         Command::Verify { http, credentials } => verify::run(&http, &credentials),
     };
     match result {
@@ -282,6 +297,14 @@ fn remove(node: &OneNode, name: &str, force: bool) -> Result<(), Failure> {
             "not reached, and will remove it when they connect: {}",
             removed.unconfirmed_by.join(", ")
         ))?;
+    }
+    if removed.loses_reports {
+        print_line(format_args!(
+            "Reports and erasures that only {} holds are lost, unless it joins again before `playmark reshard` is \
+             done. Stop it, so that it accepts no more.",
+            removed.node
+        ))?;
+        return Ok(());
     }
     print_line(format_args!(
         "If {} is only cut off, keep its data directory: it joins again when it can, and hands over its writes.",

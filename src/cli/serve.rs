@@ -95,9 +95,10 @@ async fn serve(config: Config, pod: Option<Pod>) -> Result<(), Failure> {
     let credentials = retry(async || Credentials::load(&config)).await.map_err(Failure::Usage)?;
     // A time service may still correct the clock, so the service manager must try again.
     credentials.check_not_expired(Clock::wall()).map_err(Failure::Runtime)?;
-    let Credentials { guard, tls, .. } = credentials;
-    let Config { data_dir, node: options, memory, http, policy, secret, log, backups, clock_offset_ms } =
-        config;
+    let Credentials { guard, tls, cells, .. } = credentials;
+    let Config {
+        data_dir, node: options, memory, http, policy, secret, log, backups, clock_offset_ms, ..
+    } = config;
     if !memory.allows_huge_pages() {
         // The allocator asks for them. A kernel that refuses this call has none.
         let _ = rustix::thread::disable_transparent_huge_pages(true);
@@ -136,6 +137,7 @@ async fn serve(config: Config, pod: Option<Pod>) -> Result<(), Failure> {
     state.budget = MemoryBudget::new(memory.body_bytes());
     state.backups = backups;
     state.tls = tls.clone();
+    state.cells = cells;
     let scheme = if tls.is_some() { "https" } else { "http" };
     // The socket's address, because the configured port can be 0.
     state.players_url = Some(format!("{scheme}://{}", player_socket.local_addr()?));
@@ -143,7 +145,8 @@ async fn serve(config: Config, pod: Option<Pod>) -> Result<(), Failure> {
     let player_routes = routes::Routes::new(app.clone(), Listener::Players);
     let admin_routes = routes::Routes::new(app.clone(), Listener::Operators);
     tokio::spawn(admin::run_backup_schedule(app.clone()));
-    tokio::spawn(app.record_metrics());
+    tokio::spawn(app.clone().record_metrics());
+    tokio::spawn(app.clone().watch_cells());
     tokio::spawn(handle.clone().log_cut_off_regions());
     if let Some(pod) = pod.clone() {
         tokio::spawn(pod.claim_ticket(handle.clone()));
@@ -163,7 +166,7 @@ async fn serve(config: Config, pod: Option<Pod>) -> Result<(), Failure> {
         wait_until_dropped(stopped.clone()),
     ));
     let workers = start_workers()?;
-    let caught_up = wait_until_caught_up(handle);
+    let caught_up = wait_until_serving(app, handle);
     let player_connections = connections.clone();
     let players = tokio::spawn(async move {
         let address = player_socket.local_addr()?;
@@ -267,9 +270,17 @@ fn start_workers() -> anyhow::Result<Workers> {
     Workers::start().context("cannot start the threads that serve requests")
 }
 
-/// Waits until the node serves players. Tells the operator and the service manager if that needs an
+/// Waits until the node can serve players.
+async fn wait_until_serving(app: App, node: Handle) {
+    wait_until_caught_up(&node).await;
+    if let Some(cells) = &app.cells {
+        cells.mark_new_cell(&node).await;
+    }
+}
+
+/// Waits until the node has caught up. Tells the operator and the service manager if that needs an
 /// operator.
-async fn wait_until_caught_up(node: Handle) {
+async fn wait_until_caught_up(node: &Handle) {
     let started_at = Instant::now();
     let mut is_notified = false;
     loop {

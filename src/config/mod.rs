@@ -28,6 +28,7 @@ use crate::{
     crdt::Region,
     node::{self, BackupOptions, GcOptions},
     playback::Policy,
+    server::cells::{CellTls, CellsOptions},
     transport::NodeName,
 };
 
@@ -85,6 +86,8 @@ pub struct Config {
     pub log: Log,
     /// Directory and schedule of the backups. `None` disables them.
     pub backups: Option<BackupOptions>,
+    /// The cells of the service. `None` if it is one cluster.
+    pub cells: Option<CellsOptions>,
     /// Offset that is added to the system time, for tests of a wrong clock.
     pub clock_offset_ms: i64,
 }
@@ -190,6 +193,7 @@ fn read(reader: &mut Reader<'_>) -> Option<Config> {
              set it to the cluster.secret that `playmark certs ca` created",
         );
     }
+    let cells = read_cells(reader, &secret);
     let name = name?;
     if let Some(replication) = &replication {
         replication::check(reader, &name, &replication.peers);
@@ -209,7 +213,21 @@ fn read(reader: &mut Reader<'_>) -> Option<Config> {
             ..GcOptions::default()
         },
     };
-    Some(Config { data_dir, node, memory, http, policy, secret, log, backups, clock_offset_ms })
+    Some(Config { data_dir, node, memory, http, policy, secret, log, backups, cells, clock_offset_ms })
+}
+
+fn read_cells(reader: &mut Reader<'_>, secret: &SecretFile) -> Option<CellsOptions> {
+    let tls =
+        CellTls { ca: reader.file("cells_tls.ca"), server_name: reader.string("cells_tls.server_name") };
+    let file = reader.file("cells_file")?;
+    if matches!(secret, SecretFile::Generated(_)) {
+        reader.add_problem(
+            "tokens.secret_file",
+            "is required with cells_file, because all cells need the same secret: set it to a copy of the \
+             cluster.secret of the first cell",
+        );
+    }
+    Some(CellsOptions { file, tls })
 }
 
 fn read_backups(reader: &mut Reader<'_>) -> Option<BackupOptions> {

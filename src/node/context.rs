@@ -6,9 +6,12 @@ use parking_lot::Mutex;
 
 use super::{
     Clock, Counters, arrivals::Arrivals, backup::ErasureLog, changes::Subscribers, damage::DamageNotice,
-    health::Health, purge_schedule::PurgeSchedule,
+    health::Health, mark::PublishedMark, purge_schedule::PurgeSchedule,
 };
-use crate::crdt::Origin;
+use crate::{
+    cells::{CellMark, CellState},
+    crdt::Origin,
+};
 
 /// State that all incarnations, and all handles, share.
 #[derive(Debug)]
@@ -24,4 +27,17 @@ pub(super) struct NodeContext {
     pub(super) subscribers: Arc<Subscribers>,
     /// The origin of the replica's writes.
     pub(super) origin: Mutex<Origin>,
+    pub(super) mark: PublishedMark,
+}
+
+impl NodeContext {
+    /// Publishes the mark of the cell, as it is committed.
+    pub(super) fn publish_mark(&self, mark: CellMark) {
+        let is_retired = mark.state == CellState::Retired;
+        self.mark.store(mark);
+        if is_retired {
+            // Nothing changes here any more. Clients connect again, and reach the successor.
+            self.subscribers.close();
+        }
+    }
 }

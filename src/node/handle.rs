@@ -13,7 +13,7 @@ use std::{
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, watch},
+    sync::{Notify, OwnedSemaphorePermit, Semaphore, watch},
     task::spawn_blocking,
     time::timeout,
 };
@@ -68,6 +68,7 @@ pub(super) struct Shared {
     pub(super) write_permits: Arc<Semaphore>,
     pub(super) query_permits: Arc<Semaphore>,
     is_shutting_down: AtomicBool,
+    shutdown_requested: Notify,
 }
 
 /// Why and when the last incarnation ended.
@@ -102,6 +103,7 @@ impl Handle {
             write_permits: Arc::new(Semaphore::new(INBOX_WRITES_MAX)),
             query_permits: Arc::new(Semaphore::new(INBOX_QUERIES_MAX)),
             is_shutting_down: AtomicBool::new(false),
+            shutdown_requested: Notify::new(),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -151,6 +153,19 @@ impl Handle {
         let incarnation = self.incarnation();
         let active = incarnation.active.as_ref().ok_or(ReadError::Restarting)?;
         Ok(read(&active.reader)?)
+    }
+
+    /// The same for the data of a profile, which must belong to this cell.
+    fn read_profile<T>(
+        &self,
+        profile: &ProfileId,
+        read: impl FnOnce(&CachedReader<RocksReader>) -> Result<T, StoreError>,
+    ) -> Result<T, ReadError> {
+        // The store would answer that the viewer has watched nothing.
+        if !self.shared.context.mark.has_profile(profile) {
+            return Err(ReadError::ForeignProfile);
+        }
+        self.read(read)
     }
 
     /// Name, region and cluster of the node.
@@ -244,6 +259,15 @@ impl Handle {
         self.shared.is_shutting_down.load(Ordering::Relaxed)
     }
 
+    /// Waits until a shutdown is requested.
+    pub async fn wait_until_shutting_down(&self) {
+        // Before the check, so that it receives a notification in between.
+        let requested = self.shared.shutdown_requested.notified();
+        if !self.is_shutting_down() {
+            requested.await;
+        }
+    }
+
     /// What each request must check.
     pub fn health(&self) -> HealthFlags {
         self.shared.context.health.flags()
@@ -262,6 +286,7 @@ impl Handle {
     /// Rejects new requests from now on, and closes all subscriptions. Running requests continue.
     pub fn stop_accepting(&self) {
         self.shared.is_shutting_down.store(true, Ordering::Relaxed);
+        self.shared.shutdown_requested.notify_waiters();
         self.shared.context.subscribers.close();
     }
 
@@ -296,14 +321,15 @@ impl Handle {
         title: &TitleId,
         profile_state: &ProfileState,
     ) -> Result<TitleState, ReadError> {
-        let stored = self.read(|store| store.shared_title(title))?.unwrap_or_default();
+        let stored =
+            self.read_profile(&title.profile, |store| store.shared_title(title))?.unwrap_or_default();
         let registers = if title.is_profile_entry() { stored } else { profile_state.without_erased(stored) };
         Ok(TitleState { registers, profile: profile_state.clone() })
     }
 
     /// Reads the registers that apply to all titles of a profile: tombstones and settings.
     pub fn profile_state(&self, profile: &ProfileId) -> Result<ProfileState, ReadError> {
-        let registers = self.read(|store| store.shared_title(&profile.profile_entry()))?;
+        let registers = self.read_profile(profile, |store| store.shared_title(&profile.profile_entry()))?;
         Ok(ProfileState::new(registers.as_deref().unwrap_or_default()))
     }
 
@@ -370,7 +396,7 @@ impl Handle {
         after: Option<&ContentId>,
         limit: usize,
     ) -> Result<Vec<TitleId>, ReadError> {
-        self.read(|store| store.titles(profile, after, limit))
+        self.read_profile(profile, |store| store.titles(profile, after, limit))
     }
 
     /// Like [`Handle::titles`], with registers. The caller has read the state of the profile
@@ -383,7 +409,7 @@ impl Handle {
         profile_state: &ProfileState,
     ) -> Result<Vec<(TitleId, TitleState)>, ReadError> {
         let mut titles = Vec::new();
-        for it in self.read(|store| store.titles_with_registers(profile, after, limit))? {
+        for it in self.read_profile(profile, |store| store.titles_with_registers(profile, after, limit))? {
             let registers = profile_state.without_erased(it.registers.into());
             titles.push((it.title, TitleState { registers, profile: profile_state.clone() }));
         }
@@ -392,7 +418,7 @@ impl Handle {
 
     /// Reads one register from committed state.
     pub fn register(&self, key: &Key) -> Result<Option<Register>, ReadError> {
-        self.read(|store| store.register(key))
+        self.read_profile(&key.title.profile, |store| store.register(key))
     }
 
     /// Watches the version vector of committed state. The channel closes when the incarnation ends.
@@ -481,6 +507,9 @@ pub enum ReadError {
     /// The store is closed while the replica restarts.
     #[error("this node's store has failed, and is being reopened; use another node, or retry later")]
     Restarting,
+    /// The request was routed to the wrong cell.
+    #[error("the profile belongs to another cell; use another node, or retry later")]
+    ForeignProfile,
 }
 
 /// The reason why a write was not acknowledged.
@@ -499,6 +528,9 @@ pub enum WriteError {
     /// any node.
     #[error("the write may or may not be stored; send it again, to any node")]
     OutcomeUnknown,
+    /// The request was routed to the wrong cell, and nothing was written.
+    #[error("{}", ReadError::ForeignProfile)]
+    ForeignProfile,
     /// The value is too long.
     #[error("the value has {bytes} bytes, more than the maximum of {VALUE_BYTES_MAX}")]
     ValueTooLong {

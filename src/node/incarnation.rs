@@ -10,6 +10,7 @@ use tokio::{
 };
 
 use crate::{
+    cells::CellMark,
     crdt::{ReplicaId, Version, VersionVector},
     membership::Members,
     node::{
@@ -110,6 +111,7 @@ impl RunningIncarnation {
         let log = store.tables().share_reader();
         let (vector, published) = watch::channel(store.reader().vector()?);
         context.subscribers.start_incarnation(&store.reader().vector()?);
+        context.publish_mark(CellMark::read(store.reader())?);
         let now = context.clock.now();
         let mut replica_options = options.replica_options(id, &members);
         if replica_options.start_mode == StartMode::Standalone && is_restored(store.reader())? {

@@ -23,6 +23,7 @@
 
 mod arrivals;
 mod backup;
+mod cell;
 mod changes;
 mod clock;
 mod context;
@@ -31,6 +32,7 @@ mod handle;
 mod health;
 pub mod identity;
 mod incarnation;
+mod mark;
 mod members;
 mod metrics;
 mod options;
@@ -47,7 +49,7 @@ pub use playmark_core::driver::{
 };
 
 pub use crate::{
-    replica::{AntiEntropyStats, GcOptions, GcState, Readiness, SOLO_TIMEOUT},
+    replica::{AntiEntropyStats, CellNote, GcOptions, GcState, Readiness, SOLO_TIMEOUT},
     transport::{NodeName, PeerState, PeerStatus, RemovalMode, RemovalReceipt, RemoveError},
 };
 pub use backup::{

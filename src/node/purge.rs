@@ -19,7 +19,6 @@ use std::{ops::ControlFlow, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use tokio::{
-    sync::oneshot,
     task::spawn_blocking,
     time::{Instant, sleep, timeout},
 };
@@ -27,14 +26,10 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::{
     crdt::{Dot, ProfileId, SHARDS, Span, TitleId, VersionVector, WallTime},
-    node::{
-        DurabilityLevel, Handle, Readiness, WriteError, damage, purge_schedule::save_purge_time,
-        runner::Command,
-    },
+    node::{DurabilityLevel, Handle, Readiness, WriteError, damage, purge_schedule::save_purge_time},
     playback::{ProfileState, Write, slot::TOMBSTONE},
-    replica::Replica,
-    rocks::{Rewrite, RewriteProgress, RocksReader, RocksStore},
-    store::{CachedReader, CachedStore, Read, StoreError},
+    rocks::{Rewrite, RewriteProgress, RocksReader},
+    store::{CachedReader, Read, StoreError},
 };
 
 /// Interval at which the node checks whether a purge is due.
@@ -96,22 +91,22 @@ pub(super) async fn watch_damaged_store(node: Handle, store: PathBuf) {
 async fn purge(node: &Handle, began: WallTime) -> Result<()> {
     ensure!(!node.health().is_disk_full, "the disk is full");
     let incarnation = node.counters().incarnations.total();
-    while run_in_driver(node, |replica| Ok(replica.is_pruning())).await? {
+    while node.upkeep(|replica| Ok(replica.is_pruning())).await? {
         sleep(BUSY_PAUSE).await;
     }
     let erased = Arc::new(scan_profiles(node).await?);
     for span in node.vector().missing_in(&VersionVector::default()) {
         redirect_entries(node, span, &erased).await?;
     }
-    let before = run_in_driver(node, |replica| Ok(replica.store().next_record())).await?;
-    while !run_in_driver(node, move |replica| replica.store_mut().trim_journal(before)).await? {}
+    let before = node.upkeep(|replica| Ok(replica.store().next_record())).await?;
+    while !node.upkeep(move |replica| replica.store_mut().trim_journal(before)).await? {}
     rewrite_files(node).await?;
     if let Some(log) = node.shared.context.erasures.clone() {
         run_blocking(node, move |store| Ok(log.compact(store)?)).await.context("erasure log")?;
     }
     // A store that has failed may have lost earlier steps.
     ensure!(node.counters().incarnations.total() == incarnation, "the store was reopened meanwhile");
-    run_in_driver(node, move |replica| save_purge_time(replica.store_mut(), began)).await
+    Ok(node.upkeep(move |replica| save_purge_time(replica.store_mut(), began)).await?)
 }
 
 /// Finds the profiles with a tombstone, and removes the hidden registers of those with other deletions.
@@ -212,7 +207,7 @@ async fn redirect_entries(node: &Handle, mut span: Span, erased: &Arc<ProfileFil
         .await?;
         for dots in dots.chunks(TITLES_MAX) {
             let dots = dots.to_vec();
-            run_in_driver(node, move |replica| replica.redirect_entries(&dots)).await?;
+            node.upkeep(move |replica| replica.redirect_entries(&dots)).await?;
         }
         span.after = last.unwrap_or(span.up_to);
     }
@@ -266,19 +261,6 @@ async fn run_paced<T: Send + 'static>(
     let result = run_blocking(node, work).await;
     sleep(began.elapsed()).await;
     result
-}
-
-/// Runs a short step before the driver's next turn. That turn commits what it stages, before any later step.
-async fn run_in_driver<T: Send + 'static>(
-    node: &Handle,
-    step: impl FnOnce(&mut Replica<CachedStore<RocksStore>>) -> Result<T, StoreError> + Send + 'static,
-) -> Result<T> {
-    let permit = Arc::clone(&node.shared.query_permits).acquire_owned().await?;
-    let (reply, answer) = oneshot::channel();
-    // The receiver may have gone.
-    let upkeep = Box::new(|replica: &mut Replica<_>| step(replica).map(|result| _ = reply.send(result)));
-    drop(node.enqueue(&node.incarnation(), Command::Upkeep(upkeep, permit))?);
-    answer.await.context("the store has failed")
 }
 
 /// A set of profiles in constant memory, which may also contain others: a Bloom filter with one hash.

@@ -15,7 +15,7 @@ use crate::{
     node::{Handle, WRITE_TIMEOUT, WriteError, runner::Command},
     replica::{GcState, Readiness, Replica},
     rocks::RocksStore,
-    store::CachedStore,
+    store::{CachedStore, StoreError},
     transport::{NodeName, PeerState, PeerStatus, RemovalMode, RemovalReceipt, RemoveError, Transport},
 };
 
@@ -234,7 +234,7 @@ impl Handle {
     }
 
     /// Reads the state of the replica after the driver's next commit.
-    async fn query<T: Send + 'static>(
+    pub(super) async fn query<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Replica<CachedStore<RocksStore>>) -> T + Send + 'static,
     ) -> Result<T, WriteError> {
@@ -247,6 +247,19 @@ impl Handle {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(_)) | Err(_) => Err(WriteError::ShuttingDown),
         }
+    }
+
+    /// Runs a short step before the driver's next turn. That turn commits what it stages, before any later step.
+    pub(super) async fn upkeep<T: Send + 'static>(
+        &self,
+        step: impl FnOnce(&mut Replica<CachedStore<RocksStore>>) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, WriteError> {
+        let permit = self.shared.query_permits.clone().acquire_owned().await.expect("it is never closed");
+        let (reply, answer) = oneshot::channel();
+        // The receiver may have gone.
+        let upkeep = Box::new(|replica: &mut Replica<_>| step(replica).map(|result| _ = reply.send(result)));
+        drop(self.enqueue(&self.incarnation(), Command::Upkeep(upkeep, permit))?);
+        answer.await.map_err(|_| WriteError::Restarting)
     }
 
     pub(super) fn peers(&self) -> Vec<PeerStatus> {

@@ -35,6 +35,7 @@ use crate::{
         damage::{self, DamageNotice},
         health::{start_watchdog, watch_disk},
         incarnation::{PreviousIncarnation, RunningIncarnation},
+        mark::PublishedMark,
         members,
         purge::{run_purges, watch_damaged_store},
         purge_schedule::PurgeSchedule,
@@ -81,6 +82,7 @@ impl Node {
             purges: PurgeSchedule::default(),
             subscribers: Arc::default(),
             origin: Mutex::default(),
+            mark: PublishedMark::default(),
         });
         let running = match RunningIncarnation::start(&options, &context, None) {
             Err(error) if error.is_store_damaged() => {

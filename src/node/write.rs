@@ -33,6 +33,18 @@ impl Handle {
         writes: Vec<Write>,
         durability: DurabilityLevel,
     ) -> Result<WriteResponse, WriteError> {
+        if writes.iter().any(|write| !self.shared.context.mark.has_profile(&write.key.title.profile)) {
+            return Err(WriteError::ForeignProfile);
+        }
+        self.write_unchecked(writes, durability).await
+    }
+
+    /// The same without the check that the registers belong to profiles of this cell.
+    pub(super) async fn write_unchecked(
+        &self,
+        writes: Vec<Write>,
+        durability: DurabilityLevel,
+    ) -> Result<WriteResponse, WriteError> {
         if writes.is_empty() {
             return Ok(WriteResponse { outcomes: Vec::new(), durability: DurabilityLevel::Process });
         }

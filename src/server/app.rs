@@ -13,9 +13,11 @@ use crate::{
     playback::{Claims, Policy, to_ms},
     server::{
         budget::{BODIES_BYTES, MemoryBudget},
+        cells::{Cells, check_whole_service},
         connections::{CONNECTIONS_MAX, Connections},
         guard::RequestGuard,
         metrics::RequestMetrics,
+        problems::Problem,
         streams::{STREAMS_MAX, Streams},
         tls::Tls,
         tokens::Tokens,
@@ -57,6 +59,8 @@ pub struct AppState {
     pub(crate) last_backup: LastBackup,
     /// The event streams.
     pub streams: Streams,
+    /// The cells of the service. `None` if it is one cluster without `cells_file`.
+    pub cells: Option<Cells>,
     shard_scans: Semaphore,
 }
 
@@ -88,6 +92,13 @@ impl App {
     pub async fn record_metrics(self) {
         self.metrics.history.record(&self.node, &self.metrics.latency).await;
     }
+
+    /// Keeps in touch with the other cells, if there are any.
+    pub async fn watch_cells(self) {
+        if let Some(cells) = &self.cells {
+            cells.run(&self.node).await;
+        }
+    }
 }
 
 impl AppState {
@@ -106,6 +117,7 @@ impl AppState {
             backups: None,
             last_backup: LastBackup::default(),
             streams: Streams::new(STREAMS_MAX),
+            cells: None,
             shard_scans: Semaphore::new(SHARD_SCANS_MAX),
         }
     }
@@ -113,6 +125,12 @@ impl AppState {
     /// Waits for the permission to read whole shards.
     pub(crate) async fn shard_scan_permit(&self) -> SemaphorePermit<'_> {
         self.shard_scans.acquire().await.expect("the semaphore is never closed")
+    }
+
+    /// Returns an error if the node cannot route requests, because its file of cells is wrong or missing.
+    pub(crate) fn check_cell(&self) -> Result<(), Problem> {
+        let Some(cells) = &self.cells else { return check_whole_service(&self.node) };
+        cells.contradiction(&self.node).map_or(Ok(()), |error| Err(error.into()))
     }
 
     pub(crate) fn sign(&self, claims: &Claims) -> String {

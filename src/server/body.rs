@@ -12,6 +12,7 @@ use http_body_util::BodyExt;
 use serde::Serialize;
 
 use crate::{
+    cells::PAGE_BYTES_MAX,
     fairness::{SLICE_BYTES, next_slice},
     playback::json,
     server::{app::App, problems::Problem},
@@ -20,6 +21,9 @@ use crate::{
 
 /// Maximum size of a body: what browsers let a page send while it closes.
 pub const BODY_BYTES_MAX: usize = 64 * 1024;
+
+/// Maximum size of a step of `playmark reshard`: a page of registers, which ends after a whole title.
+pub(crate) const STEP_BYTES_MAX: usize = 4 * PAGE_BYTES_MAX;
 
 /// Size up to which a body needs no reservation: the longest single heartbeat.
 const SMALL_BODY_BYTES: usize = 8 * 1024;
@@ -74,6 +78,13 @@ pub(crate) async fn read_bytes(app: &App, body: Body) -> Result<Bytes, Problem> 
         next_slice().await;
     }
     Ok(bytes)
+}
+
+/// Reads a step of `playmark reshard`. Only operators send them, so they do not count against the memory.
+pub(crate) async fn read_step(body: Body) -> Result<Bytes, Problem> {
+    axum::body::to_bytes(body, STEP_BYTES_MAX)
+        .await
+        .map_err(|error| Problem::TOO_LARGE.because(format!("cannot read the body: {error}")))
 }
 
 /// Receives a body. A large one counts against the node's memory while the client is still sending.

@@ -16,6 +16,7 @@ use crate::{
     node::{Handle, ReadError, WriteError},
     server::{
         auth::{Auth, AuthOptions, Principal, Purpose, Recheck, RequestAuth, RequiredScope},
+        cells::STEPS_PATH,
         client_network::{ClientNetwork, is_in_any},
         cors::Origins,
         limits::{LimitOptions, Limits},
@@ -138,7 +139,7 @@ impl RequestGuard {
     pub(super) fn check(
         &self,
         node: &Handle,
-        Route { listener, pattern, profile, required_scope, purpose }: Route<'_>,
+        Route { listener, pattern, profile, required_scope, is_forwarded, .. }: Route<'_>,
         peer: SocketAddr,
         client: Option<ClientNetwork>,
         request: &Request,
@@ -146,12 +147,17 @@ impl RequestGuard {
         if !pattern.is_some_and(is_health_check) {
             self.limits.check_address(client).inspect_err(|_| self.warn_of_untrusted_proxy(peer, request))?;
         }
+        // The node that has signed it has authorised the operator, or asks for itself.
+        if is_forwarded && pattern == Some(STEPS_PATH) {
+            return Ok(RequestAuth::new(Ok(Principal::Anonymous), required_scope));
+        }
         if required_scope.is_for_operators() && listener == Listener::Players {
             let detail = "this is the address for players; the console, metrics and administration are at \
                 admin.listen, by default the next port on loopback";
             return Err(Problem::NOT_FOUND.because(detail));
         }
-        if required_scope.needs_credential() {
+        // The node that has forwarded a request has checked the name that the client used.
+        if required_scope.needs_credential() && !is_forwarded {
             self.check_host_and_origin(listener, request)?;
         }
         let principal = match &self.auth {
@@ -165,12 +171,6 @@ impl RequestGuard {
         if let Err(error) = request_auth.authorize(profile) {
             tracing::debug!(%error, pattern, "request rejected");
             return Err(error);
-        }
-        if purpose != Purpose::Operate {
-            check_caught_up(node)?;
-        }
-        if purpose == Purpose::Write {
-            check_writable(node, request.method())?;
         }
         Ok(request_auth)
     }
@@ -293,6 +293,8 @@ pub(super) struct Route<'a> {
     profile: Option<&'a str>,
     required_scope: RequiredScope,
     pub(super) purpose: Purpose,
+    /// Whether a node of another cell has signed the request.
+    pub(super) is_forwarded: bool,
 }
 
 impl<'a> Route<'a> {
@@ -305,13 +307,24 @@ impl<'a> Route<'a> {
         let required_scope =
             pattern.map_or(RequiredScope::Public, |pattern| RequiredScope::for_route(method, pattern));
         let purpose = required_scope.purpose(method, pattern.unwrap_or_default());
-        Self { listener, pattern, profile, required_scope, purpose }
+        Self { listener, pattern, profile, required_scope, purpose, is_forwarded: false }
     }
 }
 
 /// Whether a path answers health checks. They have no rate limit: a gateway may send them.
 pub(super) fn is_health_check(pattern: &str) -> bool {
     matches!(pattern, "/healthz" | "/readyz" | "/readyz/reads")
+}
+
+/// Returns an error if the node cannot handle a request itself. It can still forward those for other cells.
+pub(super) fn check_node(node: &Handle, purpose: Purpose, method: &Method) -> Result<(), Problem> {
+    if purpose != Purpose::Operate {
+        check_caught_up(node)?;
+    }
+    if purpose == Purpose::Write {
+        check_writable(node, method)?;
+    }
+    Ok(())
 }
 
 /// Returns an error unless the node has caught up with its peers.

@@ -14,15 +14,19 @@ use rand::Rng;
 use tokio::time::{Instant, sleep};
 use tracing::Instrument;
 
+pub(crate) use crate::server::request_log::REQUEST_ID;
 use crate::{
+    cells::Hop,
     server::{
         app::App,
         auth::{Purpose, RequestAuth},
         budget,
+        cells::{Forwarding, Relayed, check_whole_service},
+        client_network::ClientNetwork,
         cors::{self, Origins},
-        guard::{Listener, Route},
+        guard::{Listener, Route, check_node},
         problems::{Problem, Reason},
-        request_log::{LoggedRequest, REQUEST_ID},
+        request_log::LoggedRequest,
     },
     timeout::with_timeout,
 };
@@ -49,12 +53,33 @@ pub(crate) struct Arrival<'a> {
     pub(crate) profile: Option<&'a str>,
 }
 
+/// What the checks have found out about a request that may run.
+pub(crate) struct Checked {
+    pub(crate) auth: RequestAuth,
+    pub(crate) hop: Hop,
+    /// The address that the limits count.
+    pub(crate) client: Option<ClientNetwork>,
+    pub(crate) request_id: HeaderValue,
+    purpose: Purpose,
+}
+
+impl Checked {
+    /// Returns an error if the state of this node does not allow it to handle the request itself.
+    pub(crate) fn check_node(&self, app: &App, method: &Method) -> Result<(), Problem> {
+        check_node(&app.node, self.purpose, method)?;
+        if self.purpose != Purpose::Operate && app.cells.is_none() {
+            check_whole_service(&app.node)?;
+        }
+        Ok(())
+    }
+}
+
 /// Checks, times, limits and logs a request. Calls `handler` if it may run.
 pub(crate) async fn handle_request<F: Future<Output = Response>>(
     app: &App,
     Arrival { listener, peer, pattern, profile }: Arrival<'_>,
     request: Request,
-    handler: impl FnOnce(Request, RequestAuth) -> F,
+    handler: impl FnOnce(Request, Checked) -> F,
 ) -> Response {
     let origins = app.guard.origins(listener);
     let allowed_origin = origins.allow_origin(request.headers());
@@ -65,20 +90,29 @@ pub(crate) async fn handle_request<F: Future<Output = Response>>(
         return response;
     }
     let started = Instant::now();
-    let route = Route::new(listener, request.method(), pattern, profile);
-    let client = app.guard.client(peer, request.headers());
+    let mut route = Route::new(listener, request.method(), pattern, profile);
+    let mut client = app.guard.client(peer, request.headers());
+    let hop = verify_forwarding(app, &request).map(|forwarding| {
+        let Some(forwarding) = forwarding else { return Hop::Client };
+        route.is_forwarded = true;
+        client = forwarding.client;
+        forwarding.hop
+    });
     // Caches never store the responses to other methods by themselves (RFC 9110, 9.2.3).
     let is_cacheable = request.method() == Method::GET || request.method() == Method::HEAD;
     let is_head = request.method() == Method::HEAD;
     // Before the read: the node may catch up before it responds.
     let is_stale = route.purpose == Purpose::Read && app.node.is_behind();
     let mut logged = LoggedRequest::new(&request, client);
-    let mut response = match app.guard.check(&app.node, route, peer, client, &request) {
-        Ok(auth) => {
+    let admitted = hop.and_then(|hop| Ok((hop, app.guard.check(&app.node, route, peer, client, &request)?)));
+    let mut response = match admitted {
+        Ok((hop, auth)) => {
             let span = logged.start(&auth);
             let recheck = app.guard.recheck(&auth, request.headers());
+            let checked =
+                Checked { auth, hop, client, request_id: logged.id.clone(), purpose: route.purpose };
             // In a box, so that an idle connection does not keep the memory of the largest handler.
-            let running = Box::pin(handler(request, auth));
+            let running = Box::pin(handler(request, checked));
             let response = with_timeout(REQUEST_TIMEOUT, running.instrument(span)).await;
             match (response, recheck) {
                 (Some(response), Some(recheck)) => recheck.apply(response, &app.node),
@@ -91,7 +125,11 @@ pub(crate) async fn handle_request<F: Future<Output = Response>>(
     if route.purpose != Purpose::Operate && budget::is_large(&response) {
         response = Box::pin(app.budget.count_response(response)).await;
     }
-    if is_stale && response.status().as_u16() < StatusCode::BAD_REQUEST.as_u16() {
+    // Another cell says for itself whether it is behind.
+    if is_stale
+        && response.status() < StatusCode::BAD_REQUEST
+        && response.extensions().get::<Relayed>().is_none()
+    {
         response.headers_mut().insert(STALE, HeaderValue::from_static("true"));
     }
     if is_cacheable {
@@ -121,6 +159,14 @@ pub(crate) async fn handle_request<F: Future<Output = Response>>(
         sleep(delay).await;
     }
     response
+}
+
+/// What the node of another cell asserts about a request, if one has forwarded it.
+fn verify_forwarding<'a>(app: &App, request: &'a Request) -> Result<Option<Forwarding<'a>>, Problem> {
+    if app.cells.is_none() {
+        return Ok(None);
+    }
+    Forwarding::verify(request, &app.tokens, app.node.name().cluster(), app.node.now().wall)
 }
 
 fn timed_out() -> Response {

@@ -20,6 +20,7 @@ mod app;
 pub mod auth;
 pub(crate) mod body;
 pub(crate) mod budget;
+pub mod cells;
 mod client_network;
 pub(crate) mod connections;
 pub mod cors;

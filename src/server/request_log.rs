@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// The header that load balancers use for the id of a request.
-pub(super) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
 /// The header that tracing libraries add to a request.
 const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
@@ -39,7 +39,7 @@ const SLOW_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the log says about a request.
 pub(super) struct LoggedRequest {
-    id: HeaderValue,
+    pub(super) id: HeaderValue,
     method: Method,
     uri: Uri,
     client: Option<ClientNetwork>,

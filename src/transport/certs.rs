@@ -112,7 +112,8 @@ pub fn make_ca(cluster: &str, out: &Path, now: WallTime) -> Result<CaFiles, Cert
 
 /// Creates a certificate for the node `name` in `region`, signed by the CA in the directory `ca`.
 ///
-/// Writes it to the directory `out`, which is created if missing. The CA determines the cluster.
+/// Writes it to the directory `out`, which is created if missing. `cluster` is by default the one for which the CA
+/// was created. All cells of a service can share a CA, because nodes accept only peers of their own cluster.
 ///
 /// # Errors
 /// If a name is invalid, the CA is missing or unusable, or a file exists or cannot be written.
@@ -120,10 +121,11 @@ pub fn make_node(
     ca: &Path,
     name: &str,
     region: &Region,
+    cluster: Option<&str>,
     out: &Path,
     now: WallTime,
 ) -> Result<NodeFiles, CertsError> {
-    let name = NodeName::new(name, region.clone(), &read_cluster_name(ca)?)?;
+    let name = NodeName::new(name, region.clone(), &choose_cluster(ca, cluster)?)?;
     sign(ca, name.to_string(), &out.join(name.name()), now)
 }
 
@@ -133,10 +135,22 @@ pub fn make_node(
 ///
 /// # Errors
 /// If the CA is missing or unusable, or a file exists or cannot be written.
-pub fn make_region(ca: &Path, region: &Region, out: &Path, now: WallTime) -> Result<NodeFiles, CertsError> {
-    let cluster = read_cluster_name(ca)?;
+pub fn make_region(
+    ca: &Path,
+    region: &Region,
+    cluster: Option<&str>,
+    out: &Path,
+    now: WallTime,
+) -> Result<NodeFiles, CertsError> {
+    let cluster = choose_cluster(ca, cluster)?;
     check_cluster(&cluster)?;
     sign(ca, format!("*.{region}.{cluster}"), &out.join(region.to_string()), now)
+}
+
+fn choose_cluster(ca: &Path, cluster: Option<&str>) -> Result<String, CertsError> {
+    // In any case, because it checks that this is a CA of Playmark.
+    let default = read_cluster_name(ca)?;
+    Ok(cluster.map_or(default, str::to_owned))
 }
 
 /// Creates a key and its certificate for `name`, in two files whose paths are `stem` with an extension.

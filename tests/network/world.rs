@@ -227,7 +227,7 @@ fn certify(name: &NodeName, directory: &FilePath) -> TlsPaths {
     if !fs::exists(&ca).expect("the directory can be read") {
         certs::make_ca(name.cluster(), directory, Clock::wall()).expect("the directory can be written");
     }
-    let made = certs::make_node(directory, name.name(), name.region(), directory, Clock::wall());
+    let made = certs::make_node(directory, name.name(), name.region(), None, directory, Clock::wall());
     let files = made.expect("the directory can be written");
     TlsPaths { ca, certificate: files.certificate, key: files.key }
 }

@@ -8,6 +8,7 @@ mod results;
 
 pub(super) use results::{HeartbeatResults, ItemResult, ItemStatus};
 
+use axum::http::{HeaderMap, HeaderName};
 use serde_json::value::RawValue;
 
 use self::{
@@ -24,6 +25,14 @@ use crate::{
         body::{MediaType, check_count, unsupported_media_type},
     },
 };
+
+pub(super) const HEARTBEAT_INTERVAL: HeaderName = HeaderName::from_static("playmark-heartbeat-interval-ms");
+
+pub(super) const IGNORED: HeaderName = HeaderName::from_static("playmark-ignored");
+
+/// In the part of a request that a node has split by cells: the places of its heartbeats in the whole request.
+/// They are the defaults of `seq`, so a retry has the same stamps however it is split.
+pub(super) const SEQ: HeaderName = HeaderName::from_static("playmark-seq");
 
 /// Size of a small heartbeat: profile, title, position and event, with their names.
 const HEARTBEAT_BYTES_MIN: usize = 60;
@@ -48,27 +57,65 @@ pub(super) enum Form {
     List,
 }
 
+/// A body with heartbeats, before the items of a list are parsed.
+#[expect(clippy::large_enum_variant, reason = "it is only returned, and a box would cost an allocation")]
+pub(super) enum HeartbeatTexts<'a> {
+    Object(Heartbeat),
+    /// At most [`HEARTBEATS_MAX`].
+    List(Vec<&'a [u8]>),
+}
+
 /// Parses heartbeats: an object, a list, or one object per line.
 pub(super) async fn parse_heartbeats(
     media_type: Option<MediaType>,
     bytes: &[u8],
 ) -> Result<Heartbeats, Problem> {
+    let texts = match split_heartbeats(media_type, bytes)? {
+        HeartbeatTexts::Object(heartbeat) => {
+            return Ok(Heartbeats { items: vec![Ok(heartbeat)], form: Form::Object });
+        }
+        HeartbeatTexts::List(texts) => texts,
+    };
+    let mut items = Vec::with_capacity(texts.len());
+    let mut slice = Slice::begin();
+    for text in texts {
+        slice.renew_if_over().await;
+        items.push(Heartbeat::from_json(text).map_err(Problem::from));
+    }
+    Ok(Heartbeats { items, form: Form::List })
+}
+
+/// Finds the heartbeats of a body.
+pub(super) fn split_heartbeats(
+    media_type: Option<MediaType>,
+    bytes: &[u8],
+) -> Result<HeartbeatTexts<'_>, Problem> {
     let supported = "application/json, application/x-ndjson or text/plain";
     let media_type = media_type.ok_or_else(|| unsupported_media_type(supported))?;
-    if media_type != MediaType::JsonLines {
-        if bytes.trim_ascii_start().starts_with(b"[") {
-            let list: Vec<&RawValue> = serde_json::from_slice(bytes)
-                .map_err(|error| Problem::INVALID.because(format!("the body is not JSON: {error}")))?;
-            return parse_all(list.into_iter().map(|item| item.get().as_bytes()).collect()).await;
-        }
+    let texts = if media_type == MediaType::JsonLines {
+        split_lines(bytes)
+    } else if bytes.trim_ascii_start().starts_with(b"[") {
+        let list: Vec<&RawValue> = serde_json::from_slice(bytes)
+            .map_err(|error| Problem::INVALID.because(format!("the body is not JSON: {error}")))?;
+        list.into_iter().map(|item| item.get().as_bytes()).collect()
+    } else {
         match Heartbeat::from_json(bytes) {
-            Ok(heartbeat) => return Ok(Heartbeats { items: vec![Ok(heartbeat)], form: Form::Object }),
+            Ok(heartbeat) => return Ok(HeartbeatTexts::Object(heartbeat)),
             // As a whole, several lines are not JSON.
-            Err(error) if error.field().is_none() && media_type == MediaType::Text && has_lines(bytes) => {}
+            Err(error) if error.field().is_none() && media_type == MediaType::Text && has_lines(bytes) => {
+                split_lines(bytes)
+            }
             Err(error) => return Err(error.into()),
         }
-    }
-    parse_all(split_lines(bytes)).await
+    };
+    check_count("heartbeats", texts.len(), HEARTBEATS_MAX)?;
+    Ok(HeartbeatTexts::List(texts))
+}
+
+/// Parses the header [`SEQ`]. Empty without it.
+pub(super) fn parse_places(headers: &HeaderMap) -> Vec<u32> {
+    let Some(text) = headers.get(SEQ).and_then(|value| value.to_str().ok()) else { return Vec::new() };
+    text.split(',').map_while(|place| place.parse().ok()).collect()
 }
 
 fn has_lines(bytes: &[u8]) -> bool {
@@ -87,17 +134,6 @@ fn split_lines(bytes: &[u8]) -> Vec<&[u8]> {
         start = end + 1;
     }
     lines
-}
-
-async fn parse_all(texts: Vec<&[u8]>) -> Result<Heartbeats, Problem> {
-    check_count("heartbeats", texts.len(), HEARTBEATS_MAX)?;
-    let mut items = Vec::with_capacity(texts.len());
-    let mut slice = Slice::begin();
-    for text in texts {
-        slice.renew_if_over().await;
-        items.push(Heartbeat::from_json(text).map_err(Problem::from));
-    }
-    Ok(Heartbeats { items, form: Form::List })
 }
 
 /// Validates heartbeats, and writes the valid ones together. Returns a result for each, and the durability that was

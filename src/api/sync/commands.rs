@@ -121,9 +121,6 @@ impl Uploader<'_> {
     async fn execute(&mut self, index: u32, command: &OfflineCommand) -> Result<ItemResult, Problem> {
         let now = self.app.node.now().wall;
         let claims = self.app.tokens.keys().verify(&command.token)?;
-        if claims.title.profile.name() != self.profile.name() {
-            return Err(RejectReason::TokenMismatch { field: "profile" }.into());
-        }
         let current = self.app.node.title(&claims.title)?;
         let writes = command.to_writes(index, &claims, current.tombstone(), now)?;
         let Some(write) = writes.last() else {

@@ -39,8 +39,8 @@ use crate::{
     fairness::Slice,
     node::{DurabilityLevel, ReadError},
     playback::{
-        Claims, HEARTBEATS_MAX, Heartbeat, InvalidRequest, OfflineSession, Rights, json, members::Profile,
-        slot::TOMBSTONE,
+        Claims, HEARTBEATS_MAX, Heartbeat, InvalidRequest, OfflineSession, Rights, TokenKeys, json,
+        members::Profile, slot::TOMBSTONE,
     },
     server::{
         App, Problem,
@@ -107,7 +107,8 @@ pub(crate) async fn sync(
     let Profile(mut profile) = request.profile;
     let since = request.cursor.as_deref().map(Since::parse).transpose()?;
     let sessions = parse_items("sessions", request.sessions, SYNC_SESSIONS_MAX, parse_session)?;
-    let commands = parse_items("commands", request.commands, SYNC_COMMANDS_MAX, parse_command)?;
+    let commands =
+        parse_items("commands", request.commands, SYNC_COMMANDS_MAX, |item| parse_command(&profile, item))?;
     let heartbeats =
         parse_items("heartbeats", request.heartbeats, HEARTBEATS_MAX, |item| parse_sample(&profile, item))?;
     // Check all permissions before anything is written.
@@ -227,17 +228,31 @@ fn parse_session(item: &[u8]) -> Result<OfflineSession, InvalidRequest> {
     Ok(session.into())
 }
 
-fn parse_command(item: &[u8]) -> Result<SyncCommand, InvalidRequest> {
-    json::parse::<requests::Command>(item)?.0.try_into()
+fn parse_command(profile: &ProfileId, item: &[u8]) -> Result<SyncCommand, InvalidRequest> {
+    let (command, _) = json::parse::<requests::Command>(item)?;
+    check_profile(profile, &command.token.0)?;
+    command.try_into()
+}
+
+/// Rejects the token of another profile before anything is read for it. It may belong to another cell.
+fn check_profile(profile: &ProfileId, token: &str) -> Result<(), InvalidRequest> {
+    if TokenKeys::unverified_profile(token).is_some_and(|named| named.name() != profile.name()) {
+        return Err(InvalidRequest::new(
+            "profile",
+            "differs from that of the token: sync each profile separately",
+        ));
+    }
+    Ok(())
 }
 
 /// Parses a sample, which must have a token. The profile defaults to that of the request.
 fn parse_sample(profile: &ProfileId, item: &[u8]) -> Result<Heartbeat, InvalidRequest> {
     let mut heartbeat = Heartbeat::from_json(item)?;
-    if heartbeat.token.is_none() {
+    let Some(token) = &heartbeat.token else {
         let reason = "is missing: request one with `sessions`, and store it with the sample";
         return Err(InvalidRequest::new("token", reason));
-    }
+    };
+    check_profile(profile, token)?;
     if heartbeat.elapsed_ms.is_none() {
         let reason = "is missing: send the time from requesting the token to taking the sample";
         return Err(InvalidRequest::new("elapsed_ms", reason));

@@ -55,7 +55,7 @@ impl Folder<'_> {
         self.clear().map_err(Failure::Usage)?;
         let name = &self.machine.name;
         let node = self.path.join("playmark");
-        let files = certs::make_node(&authority.path, name.name(), name.region(), &node, Clock::wall())
+        let files = certs::make_node(&authority.path, name.name(), name.region(), None, &node, Clock::wall())
             .map_err(to_failure)?;
         // The CA determines the cluster in the certificate.
         if files.name != name.to_string() {

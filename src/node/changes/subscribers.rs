@@ -82,13 +82,8 @@ impl Subscribers {
     /// failed store has lost and that peers send again.
     pub(crate) fn start_incarnation(&self, vector: &VersionVector) {
         let mut inner = self.inner.lock();
-        let mut notified = vector.clone();
-        if !inner.by_profile.is_empty() {
-            notified = VersionVector::default();
-            for (&origin, &version) in &*inner.notified {
-                notified.advance(origin, version.min(vector.get(origin)));
-            }
-        }
+        let notified =
+            if inner.by_profile.is_empty() { vector.clone() } else { inner.notified.common_with(vector) };
         inner.notified = Arc::new(notified);
         self.closed.store(false, Ordering::Relaxed);
     }

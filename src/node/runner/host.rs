@@ -7,6 +7,7 @@ use tokio::sync::watch;
 
 use super::{ChunkServer, inbox::Reply, links::Links};
 use crate::{
+    cells::CellMark,
     crdt::{Origin, ReplicaId, VersionVector},
     node::{context::NodeContext, identity},
     replica::{ForkDetected, HandleError, Message, Readiness, Transmit},
@@ -97,6 +98,10 @@ impl Host for NodeHost {
             self.context.counters.commits.record(took);
             self.vector.send_modify(|vector| vector.merge(&advanced));
         }
+    }
+
+    fn marked(&mut self, mark: CellMark) {
+        self.context.publish_mark(mark);
     }
 
     fn respond(&mut self, reply: Reply, response: WriteResponse) {

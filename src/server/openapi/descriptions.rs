@@ -8,6 +8,12 @@ use utoipa::openapi::{
 
 /// Schema and description of each response header. Headers without a schema are strings.
 const HEADERS: &[(&str, Option<&str>, &str)] = &[
+    (
+        "Playmark-Cell",
+        None,
+        "The cell that has answered, if the service has cells. As `?cell=` of later requests, it lets a load \
+         balancer choose that cell. A wrong one does no harm.",
+    ),
     ("Playmark-Cursor", Some("Cursor"), "Cursor of the next page."),
     ("Playmark-Dot", Some("Dot"), "Id of the current write."),
     ("Playmark-Durability", Some("Durability"), "What the acknowledged write survives."),

@@ -29,6 +29,9 @@ pub(crate) fn complete(document: &mut OpenApi) {
             if required_scope.purpose(&method, &pattern) == Purpose::Read {
                 describe_staleness(operation);
             }
+            if required_scope.purpose(&method, &pattern) != Purpose::Operate {
+                describe_cell(operation);
+            }
             operation.security = security(required_scope);
             operation.servers = required_scope.is_for_operators().then(operator_servers);
             errors::add_errors(operation, &method, &pattern, &mut components.responses);
@@ -97,6 +100,15 @@ fn describe_staleness(operation: &mut Operation) {
     for status in ["200", "304"] {
         if let Some(RefOr::T(response)) = operation.responses.responses.get_mut(status) {
             response.headers.insert("Playmark-Stale".into(), RefOr::T(Header::default()));
+        }
+    }
+}
+
+/// Adds the header that each response about viewers' data can have.
+fn describe_cell(operation: &mut Operation) {
+    for response in operation.responses.responses.values_mut() {
+        if let RefOr::T(response) = response {
+            response.headers.insert("Playmark-Cell".into(), RefOr::T(Header::default()));
         }
     }
 }

@@ -29,6 +29,11 @@ pub(crate) struct ProblemDocument {
     policy: Option<String>,
     /// Why the node is not ready.
     readiness: Option<String>,
+    /// The cells whose changes a reader must follow.
+    cells: Option<Vec<String>>,
+    /// The result of each heartbeat, as in a successful response.
+    #[schema(value_type = Option<Vec<Object>>)]
+    results: Option<Vec<serde_json::Value>>,
 }
 
 /// An event of a stream (HTML standard, 9.2).

@@ -51,7 +51,10 @@ impl From<ReadError> for Problem {
 impl From<WriteError> for Problem {
     fn from(error: WriteError) -> Self {
         let problem = match error {
-            WriteError::Restarting | WriteError::Full | WriteError::ShuttingDown => Self::UNAVAILABLE,
+            WriteError::Restarting
+            | WriteError::Full
+            | WriteError::ShuttingDown
+            | WriteError::ForeignProfile => Self::UNAVAILABLE,
             WriteError::OutcomeUnknown => Self::OUTCOME_UNKNOWN,
             WriteError::ValueTooLong { .. } => Self::INVALID,
         };

@@ -60,10 +60,10 @@ problems! {
         "the body did not arrive within 5s"
         "The body did not arrive in time. The node has stored nothing."
         "Send it again. On a slow link, split it into smaller requests.";
-    INVALID: 422 "invalid" "Invalid request" {"field": "position_ms"}
+    INVALID: 422 "invalid" "Invalid request" {"field": "position_ms", "cells": ["a", "b"]}
         "`position_ms`: is missing"
         "A member of the body, a path segment or a query parameter is missing or invalid. `field` names it. Without \
-         `field`, the whole body is invalid."
+         `field`, the whole body is invalid. If it is `cell`, then `cells` has the valid values."
         "Correct it as `detail` says. Retries with the same value fail.";
     INVALID_TOKEN: 401 "invalid-token" "Invalid session token" {"token": "pm1.…", "anchor_ms": 1780000000000}
         "the token was signed by another cluster, or changed"
@@ -78,6 +78,11 @@ problems! {
         "this node cannot tell what has changed since this cursor; start again without one"
         "The node can no longer tell what has changed since this cursor."
         "Start again without a cursor.";
+    CELL_RETIRED: 410 "cell-retired" "Cell retired" {"cells": ["a", "b"]}
+        "other cells have replaced this one; read the changes of `cells`"
+        "The service no longer has the cell whose changes the request reads."
+        "Forget its cursor. Read each of `cells` for which you have no cursor from the beginning. Keep your copy of \
+         the data: they list all that the old cell had, with its erasures.";
     CONFLICT: 409 "conflict" "Not possible now" {}
         "another backup is running; retry after it is complete"
         "The state of the node or the cluster does not allow an operator's command. Nothing has changed."
@@ -91,4 +96,9 @@ problems! {
         "no result within 15s; the request may have taken effect; send it again"
         "The node did not finish in time. The request may or may not have taken effect."
         "Send the same request again, to any node. Retries of heartbeats with a token change nothing.";
+    PARTLY_FAILED: 503 "partly-failed" "Partly failed" {"results": []}
+        "the cell of some heartbeats has failed; send those again whose results have the status 503"
+        "The heartbeats belong to several cells, and not all of them have answered. `results` is as in a successful \
+         response. The heartbeats of a failed cell are `refused` with the status 503."
+        "Send those heartbeats again, or the whole request. Retries of heartbeats with a token change nothing.";
 }

@@ -138,8 +138,9 @@ async fn check_reads_all_files_that_the_configuration_names() {
     let now = Clock::wall();
     make_ca("demo", &certs, now).expect("an authority");
     make_ca("demo", &home.path().join("other"), now).expect("another authority");
-    make_node(&certs, "eu-1", &region, &certs, now).expect("a certificate");
-    make_node(&certs, "eu-1", &region, &home.path().join("old"), long_ago).expect("an expired certificate");
+    make_node(&certs, "eu-1", &region, None, &certs, now).expect("a certificate");
+    make_node(&certs, "eu-1", &region, None, &home.path().join("old"), long_ago)
+        .expect("an expired certificate");
     fs::write(home.path().join("empty.crt"), "").expect("a file can be written");
     fs::write(
         home.path().join("locked.key"),

@@ -27,7 +27,7 @@ fn keys_and_secrets_are_readable_only_by_their_owner() {
     let out = create_directory().join("made/if/missing");
     let ca = make_ca("demo", &out, Clock::wall()).expect("an authority");
     let node =
-        make_node(&out, "eu-1", &"eu".parse().expect("a region"), &out, Clock::wall()).expect("a node");
+        make_node(&out, "eu-1", &"eu".parse().expect("a region"), None, &out, Clock::wall()).expect("a node");
     let secret = create_directory().join("cluster.secret");
     make_secret(&secret).expect("a secret");
     for private in [&ca.key, &ca.secret, &node.key, &secret] {
@@ -50,11 +50,11 @@ fn existing_files_are_not_overwritten() {
     let out = create_directory();
     let region = "eu".parse().expect("a region");
     make_ca("demo", &out, Clock::wall()).expect("an authority");
-    make_node(&out, "eu-1", &region, &out, Clock::wall()).expect("a node");
+    make_node(&out, "eu-1", &region, None, &out, Clock::wall()).expect("a node");
     let before = read_files(&out);
     for error in [
         make_ca("demo", &out, Clock::wall()).expect_err("it is there"),
-        make_node(&out, "eu-1", &region, &out, Clock::wall()).expect_err("it is there"),
+        make_node(&out, "eu-1", &region, None, &out, Clock::wall()).expect_err("it is there"),
         make_secret(&out.join("cluster.secret")).expect_err("it is there"),
     ] {
         assert!(matches!(error, CertsError::Exists { .. }), "{error}");
@@ -96,16 +96,16 @@ fn invalid_names_and_ca_files_are_rejected_with_a_short_error() {
     let empty = create_directory();
     let wrong = create_directory();
     make_ca("demo", &out, Clock::wall()).expect("an authority");
-    let node = make_node(&out, "eu-1", &region, &empty, Clock::wall()).expect("a node");
+    let node = make_node(&out, "eu-1", &region, None, &empty, Clock::wall()).expect("a node");
     // A node's certificate is not a CA, even in place of the CA file.
     fs::copy(&node.certificate, wrong.join("ca.crt")).expect("a file");
     fs::copy(&node.key, wrong.join("ca.key")).expect("a file");
     for (error, expected) in [
         (make_ca("two words", &create_directory(), Clock::wall()).map(|_| ()), "cluster \"two words\""),
         (make_ca("42", &create_directory(), Clock::wall()).map(|_| ()), "letter"),
-        (make_node(&out, "EU", &region, &out, Clock::wall()).map(|_| ()), "name \"EU\""),
-        (make_node(&empty, "a", &region, &out, Clock::wall()).map(|_| ()), "ca.crt"),
-        (make_node(&wrong, "a", &region, &out, Clock::wall()).map(|_| ()), "not a CA certificate"),
+        (make_node(&out, "EU", &region, None, &out, Clock::wall()).map(|_| ()), "name \"EU\""),
+        (make_node(&empty, "a", &region, None, &out, Clock::wall()).map(|_| ()), "ca.crt"),
+        (make_node(&wrong, "a", &region, None, &out, Clock::wall()).map(|_| ()), "not a CA certificate"),
     ] {
         let error = error.expect_err("it cannot work").to_string();
         assert!(error.contains(expected) && !error.contains('\n'), "{error}");

@@ -62,7 +62,7 @@ impl Authority {
     pub(crate) fn certify_at(&self, name: &str, now: WallTime) -> TlsPaths {
         let region = "eu".parse().expect("a region");
         let files =
-            certs::make_node(&self.directory, name, &region, &create_directory(), now).expect("a node");
+            certs::make_node(&self.directory, name, &region, None, &create_directory(), now).expect("a node");
         TlsPaths { ca: self.directory.join("ca.crt"), certificate: files.certificate, key: files.key }
     }
 

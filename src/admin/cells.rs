@@ -1,0 +1,225 @@
+//! The cells of a service: one view of all, and the steps of `playmark reshard`.
+//!
+//! An operator needs the address of only one node. It forwards a step to the cell in the path.
+
+use std::time::Duration;
+
+use axum::{
+    Json,
+    body::{Body, to_bytes},
+    extract::State,
+    http::{HeaderMap, Method, header},
+    response::{IntoResponse, Response},
+};
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use crate::{
+    cells::{Cell, CellRouter, CellState, CellStatus, CopyPage, Hop, Pass, ReadFrom, ShardRange},
+    crdt::{VersionVector, WallTime, decode, encode_named},
+    playback::Write,
+    server::{
+        App, Problem,
+        body::{STEP_BYTES_MAX, read_step},
+        cells::{Cells, Directory, Forwarding, Outgoing},
+        guard::{check_caught_up, check_writable},
+    },
+};
+
+/// Format version of steps and their results.
+pub const STEP_FORMAT: u8 = 1;
+
+/// Media type of steps and their results.
+pub const STEP_MEDIA_TYPE: &str = "application/octet-stream";
+
+/// Maximum time that the view waits for a cell.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The cells of a service.
+#[derive(Clone, Debug, Serialize, Deserialize, utoipa::ToSchema)]
+#[schema(as = Cells)]
+pub struct CellsView {
+    /// In the order of this node's `cells_file`. Empty if it has none.
+    pub cells: Vec<CellView>,
+}
+
+/// A cell, as one of its nodes sees it.
+#[serde_with::skip_serializing_none]
+#[derive(Clone, Debug, Serialize, Deserialize, utoipa::ToSchema)]
+#[schema(as = Cell)]
+pub struct CellView {
+    /// The name of its cluster.
+    pub name: String,
+    /// Its first and last shard, such as `0-2047`.
+    #[schema(value_type = String)]
+    pub shards: ShardRange,
+    /// `filling`, `serving` or `retired`. Absent if the cell has not answered.
+    #[schema(value_type = Option<String>)]
+    pub state: Option<CellState>,
+    /// Why the cell has not answered.
+    pub error: Option<String>,
+    /// Number of its members, in all regions.
+    pub nodes: usize,
+    /// Number of members that are linked, and have caught up.
+    pub nodes_up: usize,
+    /// Those of them that have no `cells_file`, or list other cells than this node.
+    pub nodes_with_other_file: Vec<String>,
+    /// The heartbeats that all of them accept in a second.
+    pub heartbeats_per_s: u64,
+    /// The load of its busiest driver, in percent.
+    pub driver_percent: u64,
+}
+
+#[utoipa::path(
+    get,
+    path = "/v1/admin/cells",
+    tag = "operations",
+    summary = "List the cells of the service",
+    description = "The node asks each cell of its `cells_file` for its state and its load.",
+    responses((status = 200, description = "The cells.", body = CellsView)),
+)]
+pub(crate) async fn list_cells(State(app): State<App>) -> Json<CellsView> {
+    let Some(cells) = &app.cells else { return Json(CellsView { cells: Vec::new() }) };
+    let directory = cells.directory();
+    let views = directory.layout.cells().iter().map(async |cell| {
+        let status = timeout(STATUS_TIMEOUT, fetch_status(&app, cells, &directory, cell)).await;
+        let status = status.unwrap_or_else(|_| Err(format!("no answer within {STATUS_TIMEOUT:?}")));
+        view(cell, status, directory.fingerprint)
+    });
+    Json(CellsView { cells: join_all(views).await })
+}
+
+async fn fetch_status(
+    app: &App,
+    cells: &Cells,
+    directory: &Directory,
+    cell: &Cell,
+) -> Result<CellStatus, String> {
+    let writes = VersionVector::default();
+    if cell.name == app.node.name().cluster() {
+        return app.node.cell_status(writes).await.map_err(|error| error.to_string());
+    }
+    let request = Outgoing {
+        method: Method::POST,
+        path: CellStep::path(&cell.name).parse().expect("names of cells are valid in a path"),
+        headers: HeaderMap::new(),
+        body: encode_named(STEP_FORMAT, &CellStep::Status { writes }).into(),
+    };
+    let forwarding =
+        Forwarding { cell: &cell.name, hop: Hop::Forwarded, time: app.node.now().wall, client: None };
+    let response =
+        cells.send(directory, &app.tokens, forwarding, &request).await.map_err(|error| error.to_string())?;
+    let status = response.status();
+    let body = to_bytes(response.into_body(), STEP_BYTES_MAX).await.map_err(|error| error.to_string())?;
+    if status.is_success() {
+        return decode(STEP_FORMAT, &body).map_err(|error| error.to_string());
+    }
+    let document: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+    Err(document["detail"].as_str().map_or_else(|| format!("the response is {status}"), str::to_owned))
+}
+
+fn view(cell: &Cell, status: Result<CellStatus, String>, fingerprint: u64) -> CellView {
+    let members = status.as_ref().map_or(&[][..], |status| &status.members);
+    let up = || members.iter().filter(|member| member.is_up);
+    let notes = || up().filter_map(|member| member.note);
+    let with_other_file = up().filter(|member| member.note.is_none_or(|note| note.layout != fingerprint));
+    CellView {
+        name: cell.name.clone(),
+        shards: cell.shards,
+        state: status.as_ref().ok().map(|status| status.mark.state),
+        error: status.as_ref().err().cloned(),
+        nodes: members.len(),
+        nodes_up: up().count(),
+        nodes_with_other_file: with_other_file.map(|member| member.name.clone()).collect(),
+        heartbeats_per_s: notes().map(|note| note.heartbeats_per_s).sum(),
+        driver_percent: notes().map(|note| note.driver_percent).max().unwrap_or_default(),
+    }
+}
+
+/// A request of `playmark reshard` to any node of a cell. [`ReshardHost`](crate::cells::ReshardHost) describes them.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "they are the arguments of the methods")]
+pub enum CellStep {
+    Status { writes: VersionVector },
+    Read { from: ReadFrom, pass: Pass },
+    Merge { writes: Vec<Write>, horizon: WallTime },
+    Retire { layout: u64 },
+    Serve,
+}
+
+impl CellStep {
+    /// The path for the steps of a cell.
+    pub fn path(cell: &str) -> String {
+        format!("/v1/admin/cells/{cell}/steps")
+    }
+}
+
+#[utoipa::path(
+    post,
+    path = "/v1/admin/cells/{cell}/steps",
+    tag = "operations",
+    summary = "Run a step of a change of cells",
+    description = "Only for `playmark reshard`, which keeps the steps in their order. The format is not part of \
+        the API. The node forwards the step to the cell.",
+    params(("cell" = String, Path, description = "The name of the cell.")),
+    request_body(content = String, content_type = "application/octet-stream"),
+    responses((status = 200, description = "The result.", content_type = "application/octet-stream", body = String)),
+    extensions(("x-problems" = json!(["not-found", "conflict"]))),
+)]
+pub(crate) async fn run_cell_step(State(app): State<App>, body: Body) -> Result<Response, Problem> {
+    let Some(cells) = &app.cells else {
+        return Err(Problem::CONFLICT.because("this node has no cells_file"));
+    };
+    let step = decode(STEP_FORMAT, &read_step(body).await?).map_err(|_| {
+        Problem::INVALID.because("unknown step: use a playmark binary of the same version as the node")
+    })?;
+    let node = &app.node;
+    check_caught_up(node)?;
+    let directory = cells.directory();
+    let mark = node.mark().clone();
+    let own = CellRouter::new(&directory.layout, node.name().cluster(), &mark)?.own();
+    match step {
+        CellStep::Status { writes } => Ok(respond(&node.cell_status(writes).await?)),
+        CellStep::Read { from, pass } => Ok(respond(&read_page(&app, from, pass).await?)),
+        CellStep::Merge { writes, horizon } => {
+            if mark.state != CellState::Filling {
+                return Err(Problem::CONFLICT.because(format!("the cell {} is not filling", own.name)));
+            }
+            check_writable(node, &Method::POST)?;
+            Ok(respond(&node.merge_copy(writes, horizon).await?))
+        }
+        CellStep::Retire { layout } => {
+            if layout != directory.fingerprint || directory.layout.successors(own).next().is_none() {
+                let detail = format!("the cells_file of {} has changed; run the command again", node.name());
+                return Err(Problem::CONFLICT.because(detail));
+            }
+            Ok(respond(&node.write_mark(&mark.retired(&directory.layout, own)).await?))
+        }
+        CellStep::Serve => Ok(respond(&node.write_mark(&mark.serving()).await?)),
+    }
+}
+
+async fn read_page(app: &App, from: ReadFrom, pass: Pass) -> Result<CopyPage, Problem> {
+    let node = &app.node;
+    // Only a node that lacks something is asked to wait. The command then asks the cell again.
+    if pass == Pass::Last && !node.cell_status(VersionVector::default()).await?.is_drained() {
+        let detail =
+            format!("{} may lack reports of other nodes: all members must be up and linked", node.name());
+        return Err(Problem::UNAVAILABLE.because(detail));
+    }
+    let _permit = app.shard_scan_permit().await;
+    let corrupt = node.corrupt_registers();
+    let page = node.read_copy(from).await?;
+    // A corrupt register counts as absent. Without peers, no better copy exists.
+    if node.corrupt_registers() != corrupt && !node.status().await?.peers.is_empty() {
+        let detail =
+            format!("{} has read a corrupt register, and must get it from a peer first", node.name());
+        return Err(Problem::UNAVAILABLE.because(detail));
+    }
+    Ok(page)
+}
+
+fn respond(result: &impl Serialize) -> Response {
+    ([(header::CONTENT_TYPE, STEP_MEDIA_TYPE)], encode_named(STEP_FORMAT, result)).into_response()
+}

@@ -1,0 +1,64 @@
+//! The rows of an import, and their result.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::{
+    crdt::WriteResult,
+    node::WriteOutcome,
+    server::{Problem, openapi::responses::ProblemDocument},
+};
+
+/// Maximum number of rows in a request. Rows of usual length fill the body limit with it.
+pub const IMPORT_ROWS_MAX: usize = 512;
+
+/// The result of an import.
+#[derive(Serialize, Deserialize, Default, Debug, utoipa::ToSchema)]
+pub struct ImportResult {
+    /// Number of rows that changed something.
+    pub stored: usize,
+    /// Number of rows that the node had already, or that are older than all that it keeps of the title.
+    pub unchanged: usize,
+    /// The rejected rows.
+    pub rejected: Vec<RejectedRow>,
+}
+
+/// A row that the node has not stored.
+#[derive(Serialize, Deserialize, Debug, utoipa::ToSchema)]
+pub struct RejectedRow {
+    /// Its line in the request, from 1.
+    pub line: usize,
+    /// The reason.
+    #[schema(value_type = ProblemDocument)]
+    pub problem: Map<String, Value>,
+}
+
+impl ImportResult {
+    /// Counts a row by the outcomes of its writes.
+    pub(super) fn count(&mut self, line: usize, outcomes: &[WriteOutcome]) {
+        if let Some(horizon) = outcomes.iter().find_map(WriteOutcome::rejected_before) {
+            self.reject(line, &Problem::too_old(horizon));
+        } else if outcomes.iter().any(|outcome| outcome.result == WriteResult::Stored) {
+            self.stored += 1;
+        } else {
+            self.unchanged += 1;
+        }
+    }
+
+    /// Adds the result of other rows of the same request.
+    pub(super) fn add(&mut self, other: Self) {
+        self.stored += other.stored;
+        self.unchanged += other.unchanged;
+        self.rejected.extend(other.rejected);
+    }
+
+    pub(super) fn reject(&mut self, line: usize, problem: &Problem) {
+        self.rejected.push(RejectedRow { line, problem: problem.document() });
+    }
+}
+
+/// The lines that are not blank, each with its number from 1.
+pub(super) fn split_rows(bytes: &[u8]) -> Vec<(usize, &[u8])> {
+    let lines = (1..).zip(bytes.split(|&byte| byte == b'\n'));
+    lines.filter(|(_, line)| !line.trim_ascii().is_empty()).collect()
+}

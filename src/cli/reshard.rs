@@ -1,0 +1,208 @@
+//! `playmark reshard`: replaces cells by new ones. [`playmark::cells::reshard`] has the steps.
+
+use std::time::Duration;
+
+use anyhow::{Context, anyhow};
+use clap::Args;
+use indicatif::{HumanCount, HumanDuration};
+use playmark::{
+    admin::{CellStep, CellsView, STEP_FORMAT, STEP_MEDIA_TYPE},
+    cells::{
+        Cell, CellStatus, CopyPage, Layout, Merged, Obstacle, Pass, ReadFrom, ReshardError, ReshardHost,
+        ReshardProgress, reshard,
+    },
+    crdt::{Monotonic, VersionVector, WallTime, decode, encode_named},
+    node::Clock,
+    playback::Write,
+};
+use serde::de::DeserializeOwned;
+
+use super::{
+    Failure,
+    client::{Client, OneNode, is_refusal},
+    output::print_line,
+    progress::sleep,
+};
+
+/// Pause between two rounds while the command waits. After the switch, changes reach the new cells this late.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Pause before a failed request is repeated.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Time after which the command says what it waits for. Nodes need as long to confirm anything.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Interval between two lines about the same step. They are lines and no bar, because they mostly go to a log.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(Args, Debug)]
+pub(super) struct ReshardFlags {
+    /// The cell to replace by those that follow it in `cells_file`. Repeat it to merge cells.
+    #[arg(long, value_name = "CELL", required = true)]
+    from: Vec<String>,
+    #[command(flatten)]
+    node: OneNode,
+}
+
+pub(super) fn run(ReshardFlags { from, node }: &ReshardFlags) -> Result<(), Failure> {
+    let client = node.connect()?;
+    let CellsView { cells } = client.get("/v1/admin/cells")?;
+    if cells.is_empty() {
+        return Err(Failure::Usage(anyhow!("--http {}: this node has no cells_file", client.address())));
+    }
+    let layout =
+        Layout::new(cells.into_iter().map(|cell| Cell { name: cell.name, shards: cell.shards }).collect())?;
+    let clock = Clock::start();
+    let mut operator =
+        Operator { client, clock, step_began_at: clock.now().mono, new: Vec::new(), pending: None };
+    reshard(&layout, from, &mut operator).map_err(|error| match error {
+        ReshardError::Host(error) => {
+            Failure::Runtime(error.context("interrupted: run the same command again"))
+        }
+        error @ (ReshardError::NotListed(_)
+        | ReshardError::NoSuccessors(_)
+        | ReshardError::OtherPredecessor { .. }
+        | ReshardError::NotFilling(_)) => Failure::Usage(anyhow!("{error}")),
+    })?;
+    let old = from.join(", ");
+    print_line(format_args!(
+        "done. Back up {}. Remove {old} from cells_file of all nodes, then delete the nodes and disks of {old}",
+        operator.new.join(", ")
+    ))?;
+    Ok(())
+}
+
+/// Sends the steps to one node, and prints the progress.
+struct Operator {
+    client: Client,
+    clock: Clock,
+    step_began_at: Monotonic,
+    /// The new cells.
+    new: Vec<String>,
+    /// When the next line about the current step is due. `None` until the step has taken a while.
+    pending: Option<Monotonic>,
+}
+
+impl Operator {
+    /// Runs a step. Repeats it while the cell, or the way to it, is down.
+    fn call<T: DeserializeOwned>(&mut self, cell: &str, step: &CellStep) -> anyhow::Result<T> {
+        let body = encode_named(STEP_FORMAT, step);
+        loop {
+            match self.client.post_bytes(&CellStep::path(cell), STEP_MEDIA_TYPE, &body) {
+                Ok(result) => {
+                    let hint = "unknown response: use a playmark binary of the same version as the node";
+                    return decode(STEP_FORMAT, &result).context(hint);
+                }
+                Err(error) if is_refusal(&error) => return Err(error),
+                Err(error) => self.print_if_due(&[format!("waiting for {cell}: {error:#}")]),
+            }
+            sleep(RETRY_INTERVAL);
+        }
+    }
+
+    /// Prints the lines about a step that takes long.
+    fn print_if_due(&mut self, lines: &[String]) {
+        let now = self.now();
+        if now >= self.pending.unwrap_or(self.step_began_at.plus(PATIENCE)) {
+            self.pending = Some(now.plus(PROGRESS_INTERVAL));
+            lines.iter().for_each(|line| print(line));
+        }
+    }
+
+    /// Prints the line that ends a step.
+    fn finish_step(&mut self, line: &str) {
+        print(line);
+        self.step_began_at = self.now();
+        self.pending = None;
+    }
+
+    fn describe_copy(&self, cell: &str, pass: Pass, registers: u64, percent: u16) -> String {
+        let line = format!("{} of {cell}: {percent} %, {} registers", name_of(pass), HumanCount(registers));
+        let elapsed = self.now().since(self.step_began_at);
+        match (elapsed * u32::from(100 - percent)).checked_div(percent.into()) {
+            Some(left) => format!("{line}, about {} left", HumanDuration(left)),
+            None => line,
+        }
+    }
+}
+
+impl ReshardHost for Operator {
+    type Error = anyhow::Error;
+
+    fn status(&mut self, cell: &str, writes: &VersionVector) -> anyhow::Result<CellStatus> {
+        self.call(cell, &CellStep::Status { writes: writes.clone() })
+    }
+
+    fn read(&mut self, cell: &str, from: &ReadFrom, pass: Pass) -> anyhow::Result<CopyPage> {
+        self.call(cell, &CellStep::Read { from: from.clone(), pass })
+    }
+
+    fn merge(&mut self, cell: &str, writes: Vec<Write>, horizon: WallTime) -> anyhow::Result<Merged> {
+        self.call(cell, &CellStep::Merge { writes, horizon })
+    }
+
+    fn retire(&mut self, cell: &str, layout: u64) -> anyhow::Result<()> {
+        self.call(cell, &CellStep::Retire { layout })
+    }
+
+    fn serve(&mut self, cell: &str) -> anyhow::Result<()> {
+        self.call(cell, &CellStep::Serve)
+    }
+
+    fn now(&self) -> Monotonic {
+        self.clock.now().mono
+    }
+
+    fn pause(&mut self) -> anyhow::Result<()> {
+        sleep(POLL_INTERVAL);
+        Ok(())
+    }
+
+    fn show(&mut self, progress: ReshardProgress) {
+        match progress {
+            ReshardProgress::Planned { old, new } => {
+                self.finish_step(&format!("replacing {} by {}", old.join(", "), new.join(", ")));
+                self.new = new;
+            }
+            ReshardProgress::Copying { cell, pass, registers, percent } => {
+                self.print_if_due(&[self.describe_copy(&cell, pass, registers, percent)]);
+            }
+            ReshardProgress::Copied { cell, pass, registers, missing } => self.finish_step(&format!(
+                "{} of {cell}: {} registers, {} were missing",
+                name_of(pass),
+                HumanCount(registers),
+                HumanCount(missing)
+            )),
+            ReshardProgress::Waiting(obstacles) => {
+                let mut lines: Vec<_> =
+                    obstacles.iter().map(|obstacle| format!("waiting for {obstacle}")).collect();
+                if obstacles.iter().any(|obstacle| matches!(obstacle, Obstacle::LacksCopy(_))) {
+                    lines.push("if a new node has lost its disk meanwhile, run the command again".to_owned());
+                }
+                self.print_if_due(&lines);
+            }
+            ReshardProgress::Confirmed { nodes } => {
+                self.finish_step(&format!("all nodes of {} have the copy: {nodes}", self.new.join(", ")));
+            }
+            ReshardProgress::Retired { cell, successors } => {
+                self.finish_step(&format!(
+                    "{cell} is retired, and forwards to {}. This is final",
+                    successors.join(", ")
+                ));
+            }
+        }
+    }
+}
+
+const fn name_of(pass: Pass) -> &'static str {
+    match pass {
+        Pass::First => "first pass",
+        Pass::Last => "last pass",
+    }
+}
+
+/// The change continues if nobody reads the output any more.
+fn print(line: &str) {
+    let _ = print_line(line);
+}

@@ -1,0 +1,99 @@
+//! The node as a member of a cell: its mark, and its part in a change of cells.
+
+use std::sync::Arc;
+
+use arc_swap::Guard;
+use tokio::task::spawn_blocking;
+
+use crate::{
+    cells::{CellMark, CellStatus, CopyPage, Merged, PAGE_BYTES_MAX, ReadFrom},
+    crdt::{VersionVector, WallTime, WriteResult},
+    node::{CellNote, DurabilityLevel, Handle, ReadError, WriteError},
+    playback::Write,
+};
+
+impl Handle {
+    /// The mark of the node's cell. After the answer to a write, it is at least as new as that write.
+    pub fn mark(&self) -> Guard<Arc<CellMark>> {
+        self.shared.context.mark.load()
+    }
+
+    /// Advances the mark of the cell, and syncs it.
+    ///
+    /// # Errors
+    /// See [`WriteError`].
+    pub async fn write_mark(&self, mark: &CellMark) -> Result<(), WriteError> {
+        self.write_unchecked(vec![mark.to_write()], DurabilityLevel::Synced).await.map(|_| ())
+    }
+
+    /// Sets what the node tells the other members of its cell.
+    ///
+    /// # Errors
+    /// The driver is not running.
+    pub async fn set_note(&self, note: CellNote) -> Result<(), WriteError> {
+        self.upkeep(move |replica| {
+            replica.set_note(note);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Returns the status of the cell, with the members that have synced `writes`.
+    ///
+    /// # Errors
+    /// The driver is not running, or the store has failed.
+    pub async fn cell_status(&self, writes: VersionVector) -> Result<CellStatus, WriteError> {
+        // While it restarts, a node lists no members, and would speak for the whole cell.
+        let incarnations = self.counters().incarnations.total();
+        let was_ready = self.is_ready();
+        let name = self.name().to_string();
+        let mut others = Vec::new();
+        for peer in self.peers() {
+            others.push((peer.name.to_string(), peer.replica.map(|(replica, _)| replica)));
+        }
+        let status = self.query(move |replica| CellStatus::read(replica, name, others, &writes)).await?;
+        if !was_ready || self.counters().incarnations.total() != incarnations {
+            return Err(WriteError::Restarting);
+        }
+        status.map_err(|_| WriteError::Restarting)
+    }
+
+    /// Reads registers for a successor of the cell, on a blocking thread.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    ///
+    /// # Panics
+    /// Panics if the read panics.
+    pub async fn read_copy(&self, from: ReadFrom) -> Result<CopyPage, ReadError> {
+        let reader = self.read(|store| Ok(store.clone()))?;
+        let read = spawn_blocking(move || CopyPage::read(&reader, from, PAGE_BYTES_MAX));
+        Ok(read.await.expect("reading does not panic")?)
+    }
+
+    /// Stores registers of a predecessor with its GC horizon, and syncs them.
+    ///
+    /// # Errors
+    /// See [`WriteError`].
+    pub async fn merge_copy(&self, writes: Vec<Write>, horizon: WallTime) -> Result<Merged, WriteError> {
+        let now = self.now();
+        let origin = self.origin();
+        self.upkeep(move |replica| {
+            replica.inherit_horizon(horizon, now);
+            Ok(())
+        })
+        .await?;
+        let written = if writes.is_empty() {
+            self.sync().await?
+        } else {
+            self.write(writes, DurabilityLevel::Synced).await?
+        };
+        let vector = self.vector();
+        // The vector of a store that has failed meanwhile could lack these writes.
+        if self.origin() != origin {
+            return Err(WriteError::OutcomeUnknown);
+        }
+        let stored = written.outcomes.iter().filter(|outcome| outcome.result == WriteResult::Stored).count();
+        Ok(Merged { stored: stored as u64, vector })
+    }
+}

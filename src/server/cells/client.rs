@@ -1,0 +1,235 @@
+//! Sends requests to other cells.
+//!
+//! A failed cell must not slow down the requests for others. So each cell has its own limit of waiting requests,
+//! and an address that does not answer its health check gets no requests.
+
+use std::{error::Error, fmt, path::PathBuf, sync::Arc, time::Duration};
+
+use axum::{
+    body::{Body, Bytes, HttpBody},
+    http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header, uri::PathAndQuery},
+    response::Response,
+};
+use futures_util::future::join_all;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::{
+    client::legacy::{self, Client, connect::HttpConnector},
+    rt::{TokioExecutor, TokioTimer},
+};
+use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::ServerName};
+use thread_local::ThreadLocal;
+use tokio::time::timeout;
+
+use super::{
+    directory::{Address, AddressHealth, RemoteCell},
+    signature::FORWARDED,
+};
+use crate::{pem, server::problems::Problem};
+
+/// Maximum number of requests that wait for one cell. Further ones are rejected.
+pub const FORWARDS_MAX: usize = 1_024;
+
+/// Maximum time for the response of a cell. Shorter than the timeout of the client's request, so that the
+/// client gets the results of the other cells.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(12);
+
+/// Maximum time for a connection, or for the response to a health check.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Maximum number of connections that a request tries. A Service can have several nodes behind one address.
+const ATTEMPTS_MAX: usize = 3;
+
+/// Time after which an idle connection is closed, before the other node does that.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Maximum size of a response that is not streamed. No page of a list is as large.
+const RESPONSE_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// Headers of a response that are about its connection, or that this node sets itself.
+const OWN_HEADERS: [HeaderName; 4] =
+    [header::CONNECTION, header::DATE, header::TRANSFER_ENCODING, header::VARY];
+
+/// How a node verifies the `https` addresses of other cells.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct CellTls {
+    /// CA certificates, by default the system's.
+    pub ca: Option<PathBuf>,
+    /// The name in the certificates of the nodes, by default the host of the address.
+    pub server_name: Option<String>,
+}
+
+/// A request with its whole body, which can be sent several times.
+#[derive(Clone, Debug)]
+pub(crate) struct Outgoing {
+    pub(crate) method: Method,
+    pub(crate) path: PathAndQuery,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
+}
+
+/// Marks the response of another node, as an extension.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Relayed;
+
+type Connector = HttpsConnector<HttpConnector>;
+
+/// The connections to other cells.
+pub(super) struct CellClient {
+    connector: Connector,
+    /// A connection runs on the thread that has opened it. With a shared pool, most requests would wake a second
+    /// thread twice.
+    pools: ThreadLocal<Client<Connector, Full<Bytes>>>,
+}
+
+impl CellClient {
+    pub(super) fn new(CellTls { ca, server_name }: &CellTls) -> Result<Self, String> {
+        let mut authorities = RootCertStore::empty();
+        // A system without any is no error, because most cells use plain HTTP.
+        authorities.add_parsable_certificates(match ca {
+            Some(path) => pem::read_certificates(path).map_err(|error| format!("cells_tls.ca: {error}"))?,
+            None => rustls_native_certs::load_native_certs().certs,
+        });
+        let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .expect("the provider supports them")
+            .with_root_certificates(authorities)
+            .with_no_client_auth();
+        let mut builder = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http();
+        if let Some(name) = server_name {
+            let name = ServerName::try_from(name.clone())
+                .map_err(|_| format!("cells_tls.server_name: \"{name}\" must be a host name"))?;
+            builder = builder.with_server_name_resolver(FixedServerNameResolver::new(name));
+        }
+        let mut tcp = HttpConnector::new();
+        tcp.enforce_http(false);
+        tcp.set_nodelay(true);
+        tcp.set_connect_timeout(Some(SILENCE_TIMEOUT));
+        Ok(Self { connector: builder.enable_http1().wrap_connector(tcp), pools: ThreadLocal::new() })
+    }
+
+    /// Sends a request to a cell. If a connection fails, it tries the next address, as a client would.
+    pub(super) async fn send(
+        &self,
+        cell: &RemoteCell,
+        request: &Outgoing,
+        signature: HeaderValue,
+    ) -> Result<Response, Problem> {
+        let name = &cell.name;
+        let addresses = cell.choose();
+        if addresses.is_empty() {
+            return Err(Problem::UNAVAILABLE.because(format!("the cell {name} does not answer; retry later")));
+        }
+        let Ok(_place) = cell.places.try_acquire() else {
+            let detail = format!("{FORWARDS_MAX} requests already wait for the cell {name}; retry later");
+            return Err(Problem::UNAVAILABLE.because(detail));
+        };
+        let attempts = async {
+            let mut problem = Problem::UNAVAILABLE;
+            for address in addresses.iter().cycle().take(ATTEMPTS_MAX) {
+                let error = match self.send_to(address, request, &signature).await {
+                    Ok(response) => return Ok(response),
+                    Err(error) => error,
+                };
+                tracing::debug!(cell = name, url = %address.url, error = describe(&*error), "cannot forward request");
+                // After the first attempt that may have arrived, the outcome stays unknown.
+                if !error.downcast_ref().is_some_and(legacy::Error::is_connect) {
+                    problem = Problem::OUTCOME_UNKNOWN;
+                }
+            }
+            Err(problem
+                .because(format!("the connection to the cell {name} has failed; send the request again")))
+        };
+        timeout(RESPONSE_TIMEOUT, attempts).await.unwrap_or_else(|_| {
+            let detail = format!(
+                "the cell {name} has not answered within {RESPONSE_TIMEOUT:?}; send the request again"
+            );
+            Err(Problem::OUTCOME_UNKNOWN.because(detail))
+        })
+    }
+
+    async fn send_to(
+        &self,
+        address: &Address,
+        Outgoing { method, path, headers, body }: &Outgoing,
+        signature: &HeaderValue,
+    ) -> Result<Response, axum::BoxError> {
+        let mut request = Request::new(Full::new(body.clone()));
+        *request.method_mut() = method.clone();
+        *request.uri_mut() = with_path(&address.url, path.clone());
+        *request.headers_mut() = headers.clone();
+        request.headers_mut().insert(FORWARDED, signature.clone());
+        let (mut head, body) = self.pool().request(request).await?.into_parts();
+        for name in OWN_HEADERS {
+            head.headers.remove(name);
+        }
+        head.extensions.insert(Relayed);
+        // Streams and exports have no length.
+        let body = match body.size_hint().exact() {
+            Some(_) => Body::from(Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes()),
+            None => Body::new(body),
+        };
+        Ok(Response::from_parts(head, body))
+    }
+
+    /// Checks the health of all addresses of a cell.
+    pub(super) async fn check(&self, cell: &RemoteCell) {
+        join_all(cell.addresses.iter().map(|address| self.check_address(&cell.name, address))).await;
+    }
+
+    async fn check_address(&self, cell: &str, address: &Address) {
+        let url = &address.url;
+        let check = async {
+            let response = self.pool().get(with_path(url, PathAndQuery::from_static("/readyz"))).await?;
+            let status = response.status();
+            // To the end, so that the connection can be used again.
+            Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await?;
+            Ok::<_, axum::BoxError>(status)
+        };
+        let (health, reason) = match timeout(SILENCE_TIMEOUT, check).await {
+            Ok(Ok(status)) if status.is_success() => (AddressHealth::Ready, String::new()),
+            Ok(Ok(status)) => (AddressHealth::NotReady, format!("/readyz answers {status}")),
+            Ok(Err(error)) => (AddressHealth::NotReady, describe(&*error)),
+            Err(_) => (AddressHealth::Silent, format!("no answer within {SILENCE_TIMEOUT:?}")),
+        };
+        if health == address.health() {
+            return;
+        }
+        address.set_health(health);
+        if health == AddressHealth::Ready {
+            tracing::info!(cell, %url, "address of another cell is ready");
+        } else {
+            tracing::warn!(cell, %url, reason, "address of another cell is not ready");
+        }
+    }
+
+    fn pool(&self) -> &Client<Connector, Full<Bytes>> {
+        self.pools.get_or(|| {
+            Client::builder(TokioExecutor::new())
+                .pool_timer(TokioTimer::new())
+                .pool_idle_timeout(IDLE_TIMEOUT)
+                .pool_max_idle_per_host(FORWARDS_MAX)
+                .build(self.connector.clone())
+        })
+    }
+}
+
+impl fmt::Debug for CellClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CellClient").finish_non_exhaustive()
+    }
+}
+
+fn with_path(url: &Uri, path: PathAndQuery) -> Uri {
+    let mut parts = url.clone().into_parts();
+    parts.path_and_query = Some(path);
+    Uri::from_parts(parts).expect("an address has a scheme and a host")
+}
+
+/// The innermost cause of an error. hyper's own messages name only the step.
+fn describe(mut error: &(dyn Error + 'static)) -> String {
+    while let Some(cause) = error.source() {
+        error = cause;
+    }
+    error.to_string()
+}

@@ -1,0 +1,119 @@
+//! One version of the file of cells, with what the node has learned about their addresses.
+
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicU8, AtomicUsize, Ordering::Relaxed},
+};
+
+use axum::http::Uri;
+use tokio::sync::Semaphore;
+
+use super::{CellsFile, FORWARDS_MAX};
+use crate::{cells::Layout, node::Counter};
+
+/// The cells with their addresses.
+#[derive(Debug)]
+pub(crate) struct Directory {
+    pub(crate) layout: Layout,
+    /// That of the layout.
+    pub(crate) fingerprint: u64,
+    remotes: BTreeMap<String, RemoteCell>,
+}
+
+/// A cell as the target of requests.
+#[derive(Debug)]
+pub(crate) struct RemoteCell {
+    pub(crate) name: String,
+    pub(super) addresses: Vec<Address>,
+    /// One for each request that waits for its response.
+    pub(super) places: Semaphore,
+    /// Number of requests so far, which take turns with the addresses.
+    turn: AtomicUsize,
+    /// Requests that the cell has answered, with any status.
+    pub(crate) answered: Counter,
+    /// Requests that have failed without an answer.
+    pub(crate) failed: Counter,
+}
+
+/// An address of a cell.
+#[derive(Debug)]
+pub(super) struct Address {
+    pub(super) url: Uri,
+    health: AtomicU8,
+}
+
+/// The result of the last health check. Requests prefer the first.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::FromRepr)]
+#[repr(u8)]
+pub(super) enum AddressHealth {
+    Ready,
+    /// It has refused the connection, or is not ready. That is found out at once, so a request may still try it.
+    NotReady,
+    /// It has not answered. A request would only wait.
+    Silent,
+}
+
+impl Directory {
+    pub(super) fn new(file: CellsFile) -> anyhow::Result<Self> {
+        let layout = file.layout()?;
+        let mut remotes = BTreeMap::new();
+        for entry in file.cells {
+            let urls = entry.parse_urls()?.into_iter();
+            let remote = RemoteCell {
+                name: entry.name.clone(),
+                addresses: urls
+                    .map(|url| Address { url, health: (AddressHealth::Ready as u8).into() })
+                    .collect(),
+                places: Semaphore::new(FORWARDS_MAX),
+                turn: AtomicUsize::new(0),
+                answered: Counter::default(),
+                failed: Counter::default(),
+            };
+            remotes.insert(entry.name, remote);
+        }
+        Ok(Self { fingerprint: layout.fingerprint(), layout, remotes })
+    }
+
+    /// A cell of the layout.
+    pub(super) fn remote(&self, name: &str) -> &RemoteCell {
+        self.remotes.get(name).expect("each cell of the layout has addresses")
+    }
+
+    /// All cells, by name.
+    pub(crate) fn remotes(&self) -> impl Iterator<Item = &RemoteCell> {
+        self.remotes.values()
+    }
+}
+
+impl RemoteCell {
+    /// The addresses that a request tries, in order.
+    pub(super) fn choose(&self) -> Vec<&Address> {
+        let with_health = |health| self.addresses.iter().filter(move |address| address.health() == health);
+        let mut chosen: Vec<_> = with_health(AddressHealth::Ready).collect();
+        if let Some(first) = self.turn.fetch_add(1, Relaxed).checked_rem(chosen.len()) {
+            chosen.rotate_left(first);
+        }
+        chosen.extend(with_health(AddressHealth::NotReady));
+        chosen
+    }
+
+    /// Whether an address has passed its last health check.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.addresses.iter().any(|address| address.health() == AddressHealth::Ready)
+    }
+
+    pub(super) fn count(&self, is_answered: bool) {
+        let counter = if is_answered { &self.answered } else { &self.failed };
+        counter.add(1);
+    }
+}
+
+impl Address {
+    pub(super) fn health(&self) -> AddressHealth {
+        AddressHealth::from_repr(self.health.load(Relaxed)).expect("only `set_health` writes it")
+    }
+
+    pub(super) fn set_health(&self, health: AddressHealth) {
+        self.health.store(health as u8, Relaxed);
+    }
+}

@@ -1,0 +1,218 @@
+//! The other cells of a service: their list, and the requests to them.
+//!
+//! [`crate::cells`] has the rules. `api::routing` finds the profiles of a request. A node without `cells_file` has
+//! none of this.
+
+mod client;
+mod directory;
+mod file;
+mod signature;
+
+pub use client::{CellTls, FORWARDS_MAX};
+pub use file::{CellEntry, CellsFile};
+
+pub(crate) use client::{Outgoing, Relayed};
+pub(crate) use directory::Directory;
+pub(crate) use signature::Forwarding;
+
+use std::{
+    path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use axum::{http::HeaderName, response::Response};
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use self::client::CellClient;
+use crate::{
+    cells::{CellMark, CellRouter, Contradiction},
+    file_watch::Reloaded,
+    node::{CellNote, Handle, Readiness},
+    playback::to_ms,
+    server::{problems::Problem, tokens::Tokens},
+};
+
+/// Names the cell that has answered a request.
+pub(crate) const CELL: HeaderName = HeaderName::from_static("playmark-cell");
+
+/// The only route for operators that other cells may use at the address for players.
+pub(crate) const STEPS_PATH: &str = "/v1/admin/cells/{cell}/steps";
+
+/// Interval between two health checks of an address, and between two notes to the members of the own cell.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// The settings of a node that is part of a service with cells.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CellsOptions {
+    /// The list of cells.
+    pub file: PathBuf,
+    /// How the node verifies `https` addresses.
+    pub tls: CellTls,
+}
+
+/// The cells of a service, as one node knows them.
+#[derive(Debug)]
+pub struct Cells {
+    directory: Reloaded<Directory>,
+    client: CellClient,
+    /// Set when the node has started. From then on, a new file must agree with its mark.
+    node: Arc<OnceLock<Handle>>,
+}
+
+impl Cells {
+    /// Reads the file for a node of this cluster, and again when it changes. Call it on a runtime.
+    ///
+    /// # Errors
+    /// Describes why the file or a setting is invalid.
+    pub fn start(CellsOptions { file, tls }: &CellsOptions, cluster: &str) -> Result<Self, String> {
+        let node = Arc::new(OnceLock::new());
+        let read = {
+            let file = file.clone();
+            let cluster = cluster.to_owned();
+            let node = Arc::clone(&node);
+            move || {
+                read_directory(&file, &cluster, node.get())
+                    .map_err(|error| format!("cells_file: {}: {error}", file.display()))
+            }
+        };
+        let directory = Reloaded::start([file.as_path()], read, || {})?;
+        Ok(Self { directory, client: CellClient::new(tls)?, node })
+    }
+
+    /// The current list of cells.
+    pub(crate) fn directory(&self) -> Arc<Directory> {
+        self.directory.current()
+    }
+
+    /// Sends a request to a cell of `directory`. Returns its response, which is streamed if it has no length.
+    ///
+    /// # Errors
+    /// The cell has not answered, or too many requests wait for it.
+    pub(crate) async fn send(
+        &self,
+        directory: &Directory,
+        tokens: &Tokens,
+        forwarding: Forwarding<'_>,
+        request: &Outgoing,
+    ) -> Result<Response, Problem> {
+        let cell = directory.remote(forwarding.cell);
+        let result = self.client.send(cell, request, forwarding.sign(tokens, request)).await;
+        cell.count(result.is_ok());
+        result
+    }
+
+    /// Writes the mark of a cluster that has just been initialised. Does nothing for any other.
+    pub async fn mark_new_cell(&self, node: &Handle) {
+        // The mark is the first write of a new cell, so a cluster with writes was whole before it had the file.
+        if !node.health().readiness.is_some_and(Readiness::is_caught_up) || !node.vector().is_empty() {
+            return;
+        }
+        let directory = self.directory();
+        if let Some(own) = directory.layout.find(node.name().cluster())
+            && let Some(mark) = CellMark::for_new_cell(&directory.layout, own)
+            && let Err(error) = node.write_mark(&mark).await
+        {
+            tracing::warn!(%error, "cannot write the mark of the new cell: retrying");
+        }
+    }
+
+    /// Checks the addresses of the other cells, and keeps the members of the own one informed. Never returns.
+    pub async fn run(&self, node: &Handle) {
+        self.node.get_or_init(|| node.clone());
+        tokio::join!(self.check_addresses(node), self.inform_members(node));
+    }
+
+    async fn check_addresses(&self, node: &Handle) {
+        loop {
+            let directory = self.directory();
+            let others = directory.remotes().filter(|cell| cell.name != node.name().cluster());
+            join_all(others.map(|cell| self.client.check(cell))).await;
+            sleep(INTERVAL).await;
+        }
+    }
+
+    async fn inform_members(&self, node: &Handle) {
+        let mut counted_at = Instant::now();
+        let mut heartbeats = node.counters().heartbeats.total();
+        let mut heartbeats_per_s = 0;
+        let mut logged = None;
+        loop {
+            self.mark_new_cell(node).await;
+            let contradiction = self.contradiction(node);
+            if let Some(error) = contradiction.as_ref().filter(|_| contradiction != logged) {
+                tracing::error!(%error, "cells_file contradicts the data of this cell: rejecting requests");
+            }
+            logged = contradiction;
+            let layout = self.directory().fingerprint;
+            // It fails while the store is reopened.
+            let _ = node
+                .set_note(CellNote { layout, heartbeats_per_s, driver_percent: node.driver_load_percent() })
+                .await;
+            sleep(INTERVAL).await;
+            let total = node.counters().heartbeats.total();
+            let elapsed_ms = to_ms(counted_at.elapsed());
+            heartbeats_per_s = (total - heartbeats) * 1_000 / elapsed_ms.max(1);
+            heartbeats = total;
+            counted_at = Instant::now();
+        }
+    }
+
+    /// Whether the cell of a node replaces others, or is being replaced.
+    pub(crate) fn is_changing(&self, node: &Handle) -> bool {
+        let layout = &self.directory().layout;
+        layout.find(node.name().cluster()).is_some_and(|own| layout.is_changing(own))
+    }
+
+    /// Whether the cell of a node is being replaced.
+    pub(crate) fn has_successors(&self, node: &Handle) -> bool {
+        let layout = &self.directory().layout;
+        layout.find(node.name().cluster()).is_some_and(|own| layout.successors(own).next().is_some())
+    }
+
+    /// Why the file does not fit the cell of a node that has caught up.
+    pub(crate) fn contradiction(&self, node: &Handle) -> Option<Contradiction> {
+        if !knows_mark(node) {
+            return None;
+        }
+        CellRouter::new(&self.directory().layout, node.name().cluster(), &node.mark()).err()
+    }
+}
+
+/// Whether the mark of a node is that of its cell. Before it has caught up, it can be old or missing.
+fn knows_mark(node: &Handle) -> bool {
+    node.health().readiness.is_some_and(Readiness::is_caught_up)
+}
+
+fn read_directory(file: &Path, cluster: &str, node: Option<&Handle>) -> anyhow::Result<Directory> {
+    let directory = Directory::new(CellsFile::read(file)?)?;
+    if directory.layout.find(cluster).is_none() {
+        return Err(Contradiction::NotListed(cluster.to_owned()).into());
+    }
+    // An empty cluster takes its mark from the file.
+    if let Some(node) = node.filter(|node| knows_mark(node) && !node.vector().is_empty()) {
+        CellRouter::new(&directory.layout, cluster, &node.mark())?;
+    }
+    Ok(directory)
+}
+
+/// The error of a node whose file contradicts its mark.
+impl From<Contradiction> for Problem {
+    fn from(error: Contradiction) -> Self {
+        Self::UNAVAILABLE.because(format!("the cells_file of this node is wrong; use another node: {error}"))
+    }
+}
+
+/// Returns an error if a node without `cells_file` needs one.
+pub(crate) fn check_whole_service(node: &Handle) -> Result<(), Problem> {
+    let mark = node.mark();
+    if mark.is_whole_service() {
+        return Ok(());
+    }
+    Err(Problem::UNAVAILABLE.because(format!(
+        "this node has no cells_file, but its cluster is a {} cell with the shards {}; use another node",
+        mark.state.as_str(),
+        mark.shards
+    )))
+}

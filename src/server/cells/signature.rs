@@ -1,0 +1,146 @@
+//! What a node asserts about a request that it forwards.
+//!
+//! ```text
+//! Playmark-Forwarded: CELL HOP TIME CLIENT SIGNATURE
+//! ```
+//!
+//! A client that could set this header could evade the limit of its address, or write into a cell that is not in
+//! use yet. So it is signed with the token secret, together with the method and the path. Nodes need not know
+//! each other's addresses. The body is not signed: who can read or change it can also read the credentials, and
+//! only TLS prevents that.
+
+use std::time::Duration;
+
+use axum::{
+    extract::Request,
+    http::{HeaderName, HeaderValue, Method, uri::PathAndQuery},
+};
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+
+use super::Outgoing;
+use crate::{
+    cells::Hop,
+    crdt::WallTime,
+    server::{client_network::ClientNetwork, problems::Problem, tokens::Tokens},
+};
+
+pub(super) const FORWARDED: HeaderName = HeaderName::from_static("playmark-forwarded");
+
+/// Maximum difference between the time of a signature and the clock of its receiver.
+const AGE_MAX: Duration = Duration::from_mins(5);
+
+/// The assertions of a forwarding node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Forwarding<'a> {
+    /// The cell for which the request is meant.
+    pub(crate) cell: &'a str,
+    pub(crate) hop: Hop,
+    /// When the node sent it.
+    pub(crate) time: WallTime,
+    /// The address that the limits count.
+    pub(crate) client: Option<ClientNetwork>,
+}
+
+impl<'a> Forwarding<'a> {
+    /// Creates the header for a request.
+    pub(super) fn sign(self, tokens: &Tokens, request: &Outgoing) -> HeaderValue {
+        let Self { cell, hop, time, client } = self;
+        let hop: &str = hop.into();
+        let time_ms = time.as_ms();
+        let mut text = match client {
+            Some(client) => format!("{cell} {hop} {time_ms} {client}"),
+            None => format!("{cell} {hop} {time_ms} -"),
+        };
+        let signature =
+            tokens.keys().sign_forwarding(&signed_text(&text, &request.method, request.path.as_str()));
+        text.push(' ');
+        URL_SAFE_NO_PAD.encode_string(signature, &mut text);
+        HeaderValue::try_from(text).expect("it is ASCII")
+    }
+
+    /// Verifies the header of a request at a node of the cell `own`. `None` if it has none.
+    ///
+    /// # Errors
+    /// Always 503, because the viewer gets the error and has made no mistake.
+    pub(crate) fn verify(
+        request: &'a Request,
+        tokens: &Tokens,
+        own: &str,
+        now: WallTime,
+    ) -> Result<Option<Self>, Problem> {
+        let Some(value) = request.headers().get(FORWARDED) else { return Ok(None) };
+        let reject = |reason: &str| {
+            Problem::UNAVAILABLE.because(format!("the cell {own} rejects the forwarded request: {reason}"))
+        };
+        let Some(forwarding) = Self::parse_signed(value, request, tokens) else {
+            return Err(reject("its signature is invalid; all cells need the same tokens.secret_file"));
+        };
+        if forwarding.cell != own {
+            return Err(reject(&format!(
+                "it is for the cell {}; correct `urls` in cells_file",
+                forwarding.cell
+            )));
+        }
+        if Duration::from_millis(forwarding.time.as_ms().abs_diff(now.as_ms())) > AGE_MAX {
+            return Err(reject("the clocks of the two nodes differ by minutes"));
+        }
+        Ok(Some(forwarding))
+    }
+
+    fn parse_signed(value: &'a HeaderValue, request: &Request, tokens: &Tokens) -> Option<Self> {
+        let (text, signature) = value.to_str().ok()?.rsplit_once(' ')?;
+        let path = request.uri().path_and_query().map_or("", PathAndQuery::as_str);
+        let signature = URL_SAFE_NO_PAD.decode(signature).ok()?;
+        if !tokens.keys().verify_forwarding(&signed_text(text, request.method(), path), &signature) {
+            return None;
+        }
+        let mut words = text.split(' ');
+        Some(Self {
+            cell: words.next()?,
+            hop: words.next()?.parse().ok()?,
+            time: WallTime::from_ms(words.next()?.parse().ok()?),
+            client: words.next()?.parse().ok().map(ClientNetwork::from_ip),
+        })
+    }
+}
+
+fn signed_text(assertions: &str, method: &Method, path: &str) -> String {
+    [assertions, "\n", method.as_str(), " ", path].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Body;
+
+    use super::*;
+    use crate::playback::TokenKeys;
+
+    #[test]
+    fn signature_is_valid_only_for_its_request_cell_time_and_secret() {
+        let tokens = |byte| Tokens::from(TokenKeys::new(&[byte; 32]).expect("it is long enough"));
+        let time = WallTime::from_ms(1_000_000);
+        let client = Some(ClientNetwork::from_ip("2001:db8::1".parse().expect("an address")));
+        let sent = Forwarding { cell: "a", hop: Hop::PassedOn, time, client };
+        let outgoing = Outgoing {
+            method: Method::POST,
+            path: PathAndQuery::from_static("/v1/heartbeats?cell=a"),
+            headers: axum::http::HeaderMap::new(),
+            body: "[]".into(),
+        };
+        let header = sent.sign(&tokens(1), &outgoing);
+        let request =
+            |path| Request::post(path).header(FORWARDED, &header).body(Body::empty()).expect("it is valid");
+        let same = request("/v1/heartbeats?cell=a");
+        assert_eq!(Forwarding::verify(&same, &tokens(1), "a", time), Ok(Some(sent)));
+        for (request, secret, cell, now, reason) in [
+            (&request("/v1/import"), 1, "a", time, "signature is invalid"),
+            (&same, 2, "a", time, "signature is invalid"),
+            (&same, 1, "b", time, "it is for the cell a"),
+            (&same, 1, "a", time.plus_ms(301_000), "the clocks"),
+        ] {
+            let error =
+                Forwarding::verify(request, &tokens(secret), cell, now).expect_err(reason).to_string();
+            assert!(error.contains(reason), "{error}");
+        }
+    }
+}
