@@ -327,9 +327,15 @@ impl<'a, H: ReshardHost> Run<'a, H> {
                 awaited_since = Some(now);
             }
             let mut obstacles = Vec::from_iter((lag > LAG_MAX).then_some(Obstacle::Lag));
-            for Source { cell, .. } in &self.sources {
-                let status = self.host.status(&cell.name, &nothing)?;
+            for source in &mut self.sources {
+                let status = self.host.status(&source.cell.name, &nothing)?;
+                source.is_retired |= status.mark.state == CellState::Retired;
                 obstacles.extend(find_obstacles(&status, check_layout));
+            }
+            // An earlier run has switched, and this one has at first asked a node that is cut off. The operator
+            // must not believe that the change can still be undone.
+            if self.sources.iter().all(|source| source.is_retired) {
+                return Ok(());
             }
             let mut nodes = 0;
             for (cell, copied) in &awaited {

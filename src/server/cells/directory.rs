@@ -2,10 +2,11 @@
 
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicU8, AtomicUsize, Ordering::Relaxed},
+    sync::atomic::{AtomicU8, Ordering::Relaxed},
 };
 
 use axum::http::Uri;
+use rand::seq::SliceRandom;
 use tokio::sync::Semaphore;
 
 use super::{CellsFile, FORWARDS_MAX};
@@ -27,8 +28,6 @@ pub(crate) struct RemoteCell {
     pub(super) addresses: Vec<Address>,
     /// One for each request that waits for its response.
     pub(super) places: Semaphore,
-    /// Number of requests so far, which take turns with the addresses.
-    turn: AtomicUsize,
     /// Requests that the cell has answered, with any status.
     pub(crate) answered: Counter,
     /// Requests that have failed without an answer.
@@ -65,7 +64,6 @@ impl Directory {
                     .map(|url| Address { url, health: (AddressHealth::Ready as u8).into() })
                     .collect(),
                 places: Semaphore::new(FORWARDS_MAX),
-                turn: AtomicUsize::new(0),
                 answered: Counter::default(),
                 failed: Counter::default(),
             };
@@ -90,9 +88,8 @@ impl RemoteCell {
     pub(super) fn choose(&self) -> Vec<&Address> {
         let with_health = |health| self.addresses.iter().filter(move |address| address.health() == health);
         let mut chosen: Vec<_> = with_health(AddressHealth::Ready).collect();
-        if let Some(first) = self.turn.fetch_add(1, Relaxed).checked_rem(chosen.len()) {
-            chosen.rotate_left(first);
-        }
+        // Not in turn: a client with a cycle of requests could then always reach the same node with one of them.
+        chosen.shuffle(&mut rand::rng());
         chosen.extend(with_health(AddressHealth::NotReady));
         chosen
     }
