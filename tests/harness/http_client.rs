@@ -6,6 +6,7 @@ use playmark::admin::StatusView;
 use reqwest::{Body, Client, Response, StatusCode, header};
 use serde_json::{Value, json};
 
+use super::wrong_cell::is_through_wrong_cell;
 use crate::wait::{wait_for, wait_until, with_timeout};
 
 /// Prefixes of the paths that only the address for operators has.
@@ -44,6 +45,11 @@ impl HttpClient {
 
     fn url(&self, path: &str) -> String {
         let is_for_operators = OPERATOR_PATHS.iter().any(|prefix| path.starts_with(prefix));
+        let mut path = path.to_owned();
+        // The only clients that must name a cell.
+        if is_through_wrong_cell() && path.starts_with("/v1/changes") {
+            path.push_str(if path.contains('?') { "&cell=local" } else { "?cell=local" });
+        }
         format!("http://{}{path}", if is_for_operators { self.admin_address } else { self.address })
     }
 
@@ -211,11 +217,20 @@ impl HttpClient {
         serde_json::from_value(self.status().await).expect("it is a status")
     }
 
+    /// Whether no incarnation of the node has ever written anything for a viewer.
+    pub(crate) async fn is_empty(&self) -> bool {
+        if is_through_wrong_cell() {
+            // Its vector has the mark of the cell.
+            return self.get_text("/v1/changes").await.is_empty();
+        }
+        self.status().await["vector"] == json!([])
+    }
+
     /// Checks that the node is ready, and that no incarnation of it has ever written anything.
     pub(crate) async fn assert_no_writes(&self, action: &str) {
         assert_eq!(self.get("/readyz").await.status(), StatusCode::OK, "after {action}");
+        assert!(self.is_empty().await, "after {action}");
         let status = self.status().await;
-        assert_eq!(status["vector"], json!([]), "after {action}");
         assert_eq!(status["heartbeats_total"], 0, "after {action}");
     }
 }

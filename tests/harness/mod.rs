@@ -4,7 +4,7 @@
 //! - [`playmark`] runs any other command.
 //! - [`TokenSigner`] signs session tokens, and [`Issuer`] bearer tokens.
 //! - [`expect_problem`] checks error responses.
-//! - [`ThreeRegions`] is a cluster.
+//! - [`ThreeRegions`] is a cluster, and [`Service`] has several cells.
 #![allow(dead_code, unused_imports, reason = "each test target uses a part of it")]
 
 mod authority;
@@ -19,8 +19,10 @@ mod load_generator;
 mod problem;
 mod process;
 mod raw_http;
+mod service;
 mod three_regions;
 mod tokens;
+mod wrong_cell;
 
 pub(crate) use authority::Authority;
 pub(crate) use certificate::{Certificate, trust};
@@ -37,5 +39,6 @@ pub(crate) use load_generator::LoadGenerator;
 pub(crate) use problem::{expect_invalid, expect_problem, parse_problem};
 pub(crate) use process::{Node, ServeCommand, send_signal};
 pub(crate) use raw_http::{RawConnection, raw_request, split_response};
+pub(crate) use service::{Cell, Service, cell_entry};
 pub(crate) use three_regions::{ThreeRegions, established_links, resume_point_after};
 pub(crate) use tokens::{TokenSigner, claims, days_ms};

@@ -18,7 +18,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::HttpClient;
+use super::{HttpClient, wrong_cell};
 use crate::wait::{wait_until, with_timeout};
 
 /// Time for a node to catch up. One that has all data needs a few milliseconds.
@@ -28,6 +28,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 #[derive(Clone)]
 pub(crate) struct ServeCommand {
     args: Vec<OsString>,
+    variables: Vec<(&'static str, OsString)>,
     home: PathBuf,
 }
 
@@ -35,14 +36,15 @@ impl ServeCommand {
     /// A single node on a free port, with its data in this directory.
     pub(crate) fn new(home: &Path) -> Self {
         let args = [env!("CARGO_BIN_EXE_playmark"), "serve", "--http-listen", "127.0.0.1:0"];
-        let serve = Self { args: args.map(Into::into).into(), home: home.to_owned() };
+        let serve = Self { args: args.map(Into::into).into(), variables: Vec::new(), home: home.to_owned() };
         serve.with_flag("--data-dir", home.join("data"))
     }
 
     /// A node that is configured only by this file.
     pub(crate) fn with_config_file(home: &Path, file: &Path) -> Self {
         let args = [env!("CARGO_BIN_EXE_playmark"), "serve"];
-        Self { args: args.map(Into::into).into(), home: home.to_owned() }.with_flag("--config", file)
+        Self { args: args.map(Into::into).into(), variables: Vec::new(), home: home.to_owned() }
+            .with_flag("--config", file)
     }
 
     /// A single node on a free port, with these lines of configuration.
@@ -62,6 +64,32 @@ impl ServeCommand {
         let index = self.args.iter().position(|arg| arg == flag).expect("it is given");
         value.as_ref().clone_into(&mut self.args[index + 1]);
         self
+    }
+
+    pub(crate) fn without_flag(mut self, flag: &str) -> Self {
+        let index = self.args.iter().position(|arg| arg == flag).expect("it is given");
+        self.args.drain(index..=index + 1);
+        self
+    }
+
+    /// The value of a flag, if it is given.
+    pub(super) fn flag(&self, flag: &str) -> Option<&OsString> {
+        self.args.iter().skip_while(|arg| *arg != flag).nth(1)
+    }
+
+    /// Sets a variable of the node's environment.
+    pub(crate) fn with_variable(mut self, name: &'static str, value: impl AsRef<OsStr>) -> Self {
+        self.variables.push((name, value.as_ref().to_owned()));
+        self
+    }
+
+    /// The directory of the log.
+    pub(super) fn home(&self) -> &Path {
+        &self.home
+    }
+
+    pub(super) fn in_home(self, home: &Path) -> Self {
+        Self { home: home.to_owned(), ..self }
     }
 
     /// The same node with another binary.
@@ -91,6 +119,7 @@ impl ServeCommand {
     fn command(&self) -> Command {
         let mut command = Command::new(&self.args[0]);
         command.args(&self.args[1..]).stdin(Stdio::null()).kill_on_drop(true);
+        command.envs(self.variables.iter().cloned());
         if self.args.iter().any(|arg| arg == env!("CARGO_BIN_EXE_playmark")) {
             // No load balancer has to notice the end, and any port may be in use.
             command.env("PLAYMARK_HTTP__DRAIN_S", "0").env("PLAYMARK_ADMIN__LISTEN", "127.0.0.1:0");
@@ -106,6 +135,28 @@ impl ServeCommand {
 
     /// The same for a node that may end instead. The error is its log.
     pub(crate) async fn try_start(&self) -> Result<Node, String> {
+        let Some(cell) = wrong_cell::as_cell(self) else { return self.try_start_process().await };
+        let mut node = cell.start_for_players().await;
+        let entry = wrong_cell::entry_for(&cell, node.address).start_for_players().await;
+        node.client.address = entry.address;
+        node.entry = Some(Box::new(entry));
+        Ok(node)
+    }
+
+    /// Starts the node, and waits until it listens for players, whether or not it is ready.
+    pub(crate) async fn start_for_players(&self) -> Node {
+        let mut process = self.spawn();
+        let mut lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();
+        let mut next_address = async || {
+            let printed = with_timeout(read_address(&mut lines)).await;
+            printed.unwrap_or_else(|| panic!("it ended: {}", read(&self.log()))).1
+        };
+        let admin = next_address().await;
+        let client = HttpClient::with_admin_address(next_address().await, admin);
+        Node { process, _stdout: lines, log: self.log(), client, entry: None }
+    }
+
+    async fn try_start_process(&self) -> Result<Node, String> {
         let mut process = self.spawn();
         let mut lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();
         let Some((name, admin)) = with_timeout(read_address(&mut lines)).await else {
@@ -113,7 +164,7 @@ impl ServeCommand {
         };
         let address = if name == "admin" { Self::find_address(admin, &mut lines).await } else { admin };
         let client = HttpClient::with_admin_address(address, admin);
-        Ok(Node { process, _stdout: lines, log: self.log(), client })
+        Ok(Node { process, _stdout: lines, log: self.log(), client, entry: None })
     }
 
     /// Waits until the node serves players, and returns their address. If the node says that it cannot
@@ -168,6 +219,8 @@ pub(crate) struct Node {
     _stdout: Lines<BufReader<ChildStdout>>,
     log: PathBuf,
     client: HttpClient,
+    /// The node of another cell in front of it, if the tests run through the [wrong cell](wrong_cell).
+    entry: Option<Box<Self>>,
 }
 
 impl Deref for Node {
@@ -253,6 +306,10 @@ impl Node {
 
     /// Sends a signal to the process, without waiting for its effect.
     pub(crate) async fn signal(&self, signal: &str) {
+        // Both nodes have the same files, and must reload them.
+        if let Some(entry) = self.entry.as_ref().filter(|_| signal == "HUP") {
+            send_signal(signal, entry.pid()).await;
+        }
         send_signal(signal, self.pid()).await;
     }
 

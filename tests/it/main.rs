@@ -2,6 +2,7 @@
 //!
 //! They need only what the build needs. Those with other programs are in `tests/programs` and `tests/browser`.
 
+mod cells;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod http;

@@ -168,6 +168,8 @@ impl Fixture {
             ("{group}", "0"),
             ("{shard}", "0"),
             ("{file}", "main.js"),
+            ("{cell}", "other"),
+            ("/v1/changes", "/v1/changes?cell=local"),
             ("{version}", "unknown"),
         ] {
             path = path.replace(parameter, value);
@@ -210,7 +212,7 @@ async fn classify(row: &Row, response: reqwest::Response) -> Outcome {
         404 if is_elsewhere => Outcome::Absent,
         200 if body["rejected"][0]["problem"]["status"] == 403 => Outcome::Denied,
         200 if body["rejected"] == json!([]) => Outcome::Allowed,
-        // The handler has run: a single node has no such backup, peer or version, and needs no `init`.
+        // The handler has run: a single node has no such backup, peer, cell or version, and needs no `init`.
         404 | 409 if row.is_for_operators || row.path.contains("{version}") => Outcome::Allowed,
         _ => panic!("{} {}: {status} {body}", row.method, row.path),
     }

@@ -31,7 +31,7 @@ async fn incognito_heartbeats_are_acknowledged_but_not_stored() {
     assert_eq!(reply["results"], json!(acknowledged));
     let unplayed = node.expect_no_position("metropolis").await;
     assert_eq!((&unplayed["watched"], &unplayed["plays"]), (&json!(false), &json!(0)));
-    assert_eq!(node.status().await["vector"], json!([]), "nothing was ever written");
+    assert!(node.is_empty().await, "nothing was ever written");
 }
 
 #[tokio::test]
@@ -65,7 +65,7 @@ async fn renewed_token_stays_incognito() {
     assert_eq!(reply["result"], "acknowledged");
     let response = node.post_heartbeat(&session_heartbeat(reply, 2, 3_600_000, "ended")).await;
     assert_eq!(response.status(), StatusCode::NO_CONTENT);
-    assert_eq!(node.status().await["vector"], json!([]));
+    assert!(node.is_empty().await);
 }
 
 #[tokio::test]

@@ -6,4 +6,4 @@ mod links;
 mod partitions;
 pub(crate) mod raw_client;
 mod rejections;
-mod relay;
+pub(crate) mod relay;

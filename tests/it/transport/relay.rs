@@ -30,6 +30,7 @@ pub(crate) struct Relay {
 struct Conditions {
     target: SetOnce<SocketAddr>,
     is_blocked: AtomicBool,
+    is_reverse_blocked: AtomicBool,
     // Further datagrams wait in the socket's buffer.
     ns_per_byte: AtomicU64,
 }
@@ -45,14 +46,24 @@ impl Relay {
         Self { address, conditions, _task: task }
     }
 
-    pub(crate) async fn in_front_of(node: &Node) -> Self {
+    pub(super) async fn in_front_of(node: &Node) -> Self {
         let relay = Self::bind().await;
         relay.set_target(node);
         relay
     }
 
-    pub(crate) fn set_target(&self, node: &Node) {
-        self.conditions.target.set(node.address()).expect("a relay has one target");
+    pub(super) fn set_target(&self, node: &Node) {
+        self.set_target_address(node.address());
+    }
+
+    pub(crate) fn set_target_address(&self, address: SocketAddr) {
+        self.conditions.target.set(address).expect("a relay has one target");
+    }
+
+    /// Sets whether packets in both directions are dropped.
+    pub(crate) fn set_cut(&self, is_cut: bool) {
+        self.set_blocked(is_cut);
+        self.conditions.is_reverse_blocked.store(is_cut, Ordering::Relaxed);
     }
 
     /// Sets whether packets to the node are dropped.
@@ -69,7 +80,10 @@ impl Relay {
 async fn relay(front: UdpSocket, conditions: Arc<Conditions>) {
     let back = UdpSocket::bind(LOOPBACK).await.expect("a socket");
     let client = front.peek_sender().await.expect("loopback does not fail");
-    tokio::join!(forward_to_node(&front, &back, &conditions), forward_to_client(&back, &front, client));
+    tokio::join!(
+        forward_to_node(&front, &back, &conditions),
+        forward_to_client(&back, &front, client, &conditions)
+    );
 }
 
 async fn forward_to_node(from: &UdpSocket, to: &UdpSocket, conditions: &Conditions) {
@@ -89,10 +103,13 @@ async fn forward_to_node(from: &UdpSocket, to: &UdpSocket, conditions: &Conditio
     }
 }
 
-async fn forward_to_client(from: &UdpSocket, to: &UdpSocket, client: SocketAddr) {
+async fn forward_to_client(from: &UdpSocket, to: &UdpSocket, client: SocketAddr, conditions: &Conditions) {
     let mut datagram = vec![0; 65_536];
     loop {
         let Ok(length) = from.recv(&mut datagram).await else { continue };
+        if conditions.is_reverse_blocked.load(Ordering::Relaxed) {
+            continue;
+        }
         let _ = to.send_to(&datagram[..length], client).await;
     }
 }

@@ -1,0 +1,74 @@
+//! Runs the tests of a single node through a node of another cell, if `PLAYMARK_TEST_WRONG_CELL` is set.
+//!
+//! The test's node becomes the cell `local`, with all shards but the last. A second node with the same
+//! configuration is the cell `entry`, and receives all requests of players. Operators still talk to the first.
+
+use std::{
+    env, fs,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    sync::LazyLock,
+};
+
+use playmark::transport::certs::make_secret;
+
+use super::{
+    ServeCommand,
+    service::{NO_URL, cell_entry},
+};
+
+/// Whether requests go through the wrong cell.
+#[expect(clippy::disallowed_methods, reason = "`tests/run` chooses")]
+pub(super) fn is_through_wrong_cell() -> bool {
+    static IS_SET: LazyLock<bool> = LazyLock::new(|| env::var_os("PLAYMARK_TEST_WRONG_CELL").is_some());
+    *IS_SET
+}
+
+/// The command for the test's node as a cell. `None` if the test has its own cluster or cells.
+pub(super) fn as_cell(serve: &ServeCommand) -> Option<ServeCommand> {
+    let has_flag = |flag| serve.flag(flag).is_some();
+    if !is_through_wrong_cell() || has_flag("--cluster") || has_flag("--cells-file") {
+        return None;
+    }
+    let data_dir = Path::new(serve.flag("--data-dir")?);
+    let mut cell = serve.clone().with_flag("--cells-file", write_file(serve.home(), "local.toml", NO_URL));
+    let config = serve.flag("--config").and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
+    if !has_flag("--tokens-secret-file") && !config.contains("[tokens]\nsecret_file") {
+        // Where a single node would create it.
+        let secret = data_dir.join("cluster.secret");
+        if !secret.exists() {
+            fs::create_dir_all(data_dir).expect("a directory can be made");
+            make_secret(&secret).expect("a secret can be made");
+        }
+        cell = cell.with_flag("--tokens-secret-file", secret);
+    }
+    Some(cell)
+}
+
+/// The command for a node of another cell, in front of the `cell` that listens at `address`.
+pub(super) fn entry_for(cell: &ServeCommand, address: SocketAddr) -> ServeCommand {
+    let home = cell.home().join("entry");
+    fs::create_dir_all(&home).expect("a directory can be made");
+    let certificate = cell.flag("--http-certificate");
+    let scheme = if certificate.is_some() { "https" } else { "http" };
+    let file = write_file(&home, "entry.toml", &format!("{scheme}://{address}"));
+    let mut entry = cell
+        .clone()
+        .in_home(&home)
+        .replace_flag("--data-dir", home.join("data"))
+        .replace_flag("--cells-file", file)
+        .with_flag("--cluster", "entry");
+    if let Some(certificate) = certificate {
+        entry = entry.with_variable("PLAYMARK_CELLS_TLS__CA", certificate);
+        entry = entry.with_variable("PLAYMARK_CELLS_TLS__SERVER_NAME", "localhost");
+    }
+    entry
+}
+
+fn write_file(home: &Path, name: &str, url: &str) -> PathBuf {
+    let file = home.join(name);
+    let cells =
+        [cell_entry("local", "0-4094", &[url.to_owned()]), cell_entry("entry", "4095", &[NO_URL.to_owned()])];
+    fs::write(&file, cells.concat()).expect("a file can be written");
+    file
+}

@@ -1,0 +1,114 @@
+//! Files of cells that are wrong.
+
+use std::fs;
+
+use playmark::{
+    cells::{CellMark, ShardRange},
+    crdt::{Stamp, TitleId},
+    node::{DurabilityLevel, ReadError, WriteError},
+    playback::{Write, slot::TOMBSTONE},
+};
+use reqwest::StatusCode;
+use tempfile::TempDir;
+
+use super::{TWO_CELLS, heartbeat, position};
+use crate::{
+    harness::{Node, ServeCommand, Service, cell_entry, expect_problem, start_in_process},
+    wait::wait_until,
+};
+
+const REJECTED: &str = "cannot reload file";
+
+/// A file with the entries `NAME=SHARDS`, which all lead to one node.
+fn file_for(cells: &str, node: &Node) -> String {
+    let urls = [format!("http://{}", node.address)];
+    let entries = cells.split_whitespace().map(|entry| entry.split_once('=').expect("a name and shards"));
+    entries.map(|(name, shards)| cell_entry(name, shards, &urls)).collect()
+}
+
+#[tokio::test]
+async fn running_node_rejects_a_wrong_file_and_keeps_the_old_one() {
+    let service = Service::start(TWO_CELLS).await;
+    let node = service.cell("a");
+    for (cells, reason) in [
+        ("a=0-2047 b=2049-4095", "no cell has shard 2048"),
+        ("x=0-2047 b=2048-4095", "no cell has the name of this node's cluster"),
+        ("a=0-999 b=1000-4095", "the cell has 0-2047, and keeps them for life"),
+        ("x=0-4095 a=0-2047 b=2048-4095", "it lists x before this cell"),
+    ] {
+        node.reload(&service.file(), &file_for(cells, node), reason).await;
+        let errors = node.status_view().await.reload_errors;
+        assert!(errors.len() == 1 && errors[0].contains("cells_file"), "{errors:?}");
+        node.store_heartbeat(&heartbeat(&service.cell("b").profile(), 70_000)).await;
+    }
+    assert!(node.log().contains(REJECTED));
+}
+
+#[tokio::test]
+async fn cluster_with_data_becomes_the_first_cell_only_with_all_shards() {
+    let home = TempDir::new().expect("a directory can be made");
+    let serve = ServeCommand::new(home.path()).with_flag("--cluster", "demo");
+    let node = serve.start().await;
+    node.store_heartbeat(&heartbeat("ada", 70_000)).await;
+    let [half, misordered, whole] = ["demo=0-2047 b=2048-4095", "a=0-4095 demo=0-4095", "demo=0-4095"]
+        .map(|cells| file_for(cells, &node));
+    node.stop().await;
+    let file = home.path().join("cells.toml");
+    let serve = serve.with_flag("--cells-file", &file);
+    fs::write(&file, &whole).expect("a file can be written");
+    assert!(serve.expect_failure(2).await.concat().contains("tokens.secret_file"));
+
+    let serve = serve.with_flag("--tokens-secret-file", home.path().join("data/cluster.secret"));
+    for (text, reason) in [(half, "the cell has 0-4095"), (misordered, "it lists a before this cell")] {
+        fs::write(&file, text).expect("a file can be written");
+        let node = serve.start_for_players().await;
+        expect_problem(node.post_heartbeat(&heartbeat("ada", 80_000)).await, 503, "unavailable", "").await;
+        assert_eq!(node.get("/readyz").await.status(), StatusCode::SERVICE_UNAVAILABLE);
+        assert!(node.status_view().await.cells_error.is_some_and(|error| error.contains(reason)), "{reason}");
+        node.reload(&file, &whole, "file reloaded").await;
+        node.wait_until_ready().await;
+        assert_eq!(position(&node, "ada").await, Some(70_000));
+        node.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn node_of_a_cell_does_not_serve_without_the_file() {
+    let mut service = Service::start(TWO_CELLS).await;
+    let cell = service.cell_mut("a");
+    cell.nodes.remove(0).stop().await;
+    let node = cell.commands[0].clone().without_flag("--cells-file").start_for_players().await;
+    expect_problem(node.post_heartbeat(&heartbeat(&cell.profile(), 70_000)).await, 503, "unavailable", "")
+        .await;
+    assert!(node.get_text("/readyz").await.contains("this node has no cells_file"));
+}
+
+#[tokio::test]
+async fn address_of_another_cell_is_reported_as_such() {
+    let service = Service::start("a=0-999 b=1000-1999 c=2000-4095").await;
+    let node = service.cell("a");
+    let text = file_for("a=0-999 b=1000-1999 c=2000-4095", service.cell("c"));
+    node.reload(&service.file(), &text, "file reloaded").await;
+    let to_b = heartbeat(&service.cell("b").profile(), 70_000);
+    wait_until(async || {
+        node.post_heartbeat(&to_b).await.text().await.expect("it is text").contains("it is for the cell b")
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn node_refuses_foreign_profiles_below_all_routing() {
+    let home = TempDir::new().expect("a directory can be made");
+    let node = start_in_process(&home);
+    let handle = node.handle();
+    let title = TitleId::parse("ada", "film").expect("both are ids");
+    let shard = title.profile.shard();
+    let shards = ShardRange::new(shard + 1, 4_095).expect("it is not the last shard");
+    handle.write_mark(&CellMark { shards, ..CellMark::default() }).await.expect("the store works");
+    let write = Write { key: title.key(TOMBSTONE), stamp: Stamp::default(), value: [].into() };
+    assert_eq!(handle.write(vec![write], DurabilityLevel::Process).await, Err(WriteError::ForeignProfile));
+    assert!(matches!(handle.title(&title), Err(ReadError::ForeignProfile)));
+    assert!(matches!(handle.titles(&title.profile, None, 1), Err(ReadError::ForeignProfile)));
+    assert!(matches!(handle.register(&title.key(TOMBSTONE)), Err(ReadError::ForeignProfile)));
+    node.shut_down().await.expect("it ends in order");
+}

@@ -1,0 +1,173 @@
+//! Requests for profiles of other cells, and of several.
+
+use playmark::{cells::home_shard, crdt::ProfileId};
+use reqwest::StatusCode;
+use serde_json::{Value, json};
+
+use super::{TWO_CELLS, heartbeat, position, stored_profiles};
+use crate::{
+    harness::{Service, expect_problem, resume_point_path, session_heartbeat},
+    wait::wait_until,
+};
+
+#[tokio::test]
+async fn mixed_batch_is_stored_in_the_cell_of_each_profile() {
+    let service = Service::start("a=0-1023 b=1024-2047 c=2048-3071 d=3072-4095").await;
+    let profiles: Vec<_> = (0..200).map(|number| format!("viewer-{number}")).collect();
+    let heartbeats: Vec<_> = (100_000..).zip(&profiles).map(|(ms, profile)| heartbeat(profile, ms)).collect();
+    let response = service.cell("a").post_heartbeat(&json!(heartbeats)).await;
+    assert_eq!(response.status(), StatusCode::OK);
+    assert_eq!(response.headers().get("playmark-cell"), None);
+    let body: Value = response.json().await.expect("it is JSON");
+    for (index, profile) in profiles.iter().enumerate() {
+        let point = service.cell("d").get_json(&resume_point_path(profile, "film")).await;
+        assert_eq!(point["position_ms"], 100_000 + index, "{profile}");
+        assert_eq!(
+            point["dot"], body["results"][index]["dot"],
+            "the results are in the order of the request"
+        );
+        assert_eq!(point["stamp"]["counter"], index, "`seq` is the place in the whole request");
+    }
+    for name in ["a", "b", "c", "d"] {
+        let mut own: Vec<_> = service.cell(name).profiles().take_while(|it| profiles.contains(it)).collect();
+        own.sort();
+        assert_eq!(stored_profiles(service.cell("b"), name).await, own);
+    }
+}
+
+#[tokio::test]
+async fn mixed_lines_keep_their_errors_tokens_and_headers() {
+    let service = Service::start(TWO_CELLS).await;
+    let node = service.cell("a");
+    let in_b = service.cell("b").profile();
+    let opened = node.post_json("/v1/sessions", &json!({ "profile": in_b, "content": "film" })).await;
+    assert_eq!(opened.headers()["playmark-cell"], "b");
+    let session: Value = opened.json().await.expect("it is JSON");
+    let mut with_bad_rate = heartbeat(&node.profile(), 70_000);
+    with_bad_rate["rate"] = json!("fast");
+    let lines = [
+        "not JSON".to_owned(),
+        session_heartbeat(&session, 1, 80_000, "playing").to_string(),
+        json!({ "token": "pm1.broken", "position_ms": 1 }).to_string(),
+        with_bad_rate.to_string(),
+    ];
+    let response =
+        node.post("/v1/heartbeats?durability=synced", "application/x-ndjson", lines.join("\n")).await;
+    assert_eq!(response.headers()["playmark-durability"], "synced");
+    assert_eq!(response.headers()["playmark-ignored"], "rate");
+    assert!(response.headers().contains_key("playmark-heartbeat-interval-ms"));
+    let body: Value = response.json().await.expect("it is JSON");
+    let results = body["results"].as_array().expect("a list").iter();
+    let outcomes: Vec<_> =
+        results.map(|it| it["problem"]["type"].as_str().or(it["result"].as_str())).collect();
+    assert_eq!(outcomes, ["/problems/invalid", "stored", "/problems/invalid-token", "stored"].map(Some));
+    assert_eq!(position(node, &in_b).await, Some(80_000));
+}
+
+#[tokio::test]
+async fn mixed_import_counts_all_rows_and_keeps_their_lines() {
+    let service = Service::start(TWO_CELLS).await;
+    let [in_a, in_b] = ["a", "b"].map(|name| service.cell(name).profile());
+    let row = |profile: &str, time_ms: u64| {
+        json!({ "profile": profile, "content": "film", "position_ms": 300_000, "time_ms": time_ms })
+            .to_string()
+    };
+    let past_ms = 1_700_000_000_000;
+    let future_ms = 4_000_000_000_000;
+    let lines = [row(&in_b, past_ms), String::new(), "{".into(), row(&in_a, past_ms), row(&in_b, future_ms)];
+    let response = service.cell("a").post("/v1/import", "application/x-ndjson", lines.join("\n")).await;
+    let result: Value = response.json().await.expect("it is JSON");
+    let rejected: Vec<_> =
+        result["rejected"].as_array().expect("a list").iter().map(|row| &row["line"]).collect();
+    assert_eq!((&result["stored"], rejected), (&json!(2), vec![&json!(3), &json!(5)]));
+    assert_eq!(stored_profiles(service.cell("a"), "b").await, [in_b]);
+}
+
+#[tokio::test]
+async fn both_spellings_of_an_id_reach_one_cell() {
+    let service = Service::start(TWO_CELLS).await;
+    let is_in_a = |text: &str| home_shard(&ProfileId::parse(text).expect("an id")) < 2_048;
+    // A router that did not normalise would send these two to different cells.
+    let (composed, decomposed) = (0..1_000)
+        .map(|number| (format!("zo\u{eb} {number}"), format!("zoe\u{308} {number}")))
+        .find(|(composed, decomposed)| is_in_a(composed) != is_in_a(decomposed))
+        .expect("every second one differs");
+    let others = ["a", "b"].map(|name| heartbeat(&service.cell(name).profile(), 61_000));
+    let batch = json!([others[0], heartbeat(&decomposed, 90_000), others[1]]);
+    for name in ["a", "b"] {
+        assert_eq!(service.cell(name).post_heartbeat(&batch).await.status(), StatusCode::OK);
+        assert_eq!(position(service.cell(name), &composed).await, Some(90_000));
+        assert_eq!(position(service.cell(name), &decomposed).await, Some(90_000));
+    }
+}
+
+#[tokio::test]
+async fn closed_account_stays_closed_at_every_cell_until_it_is_opened() {
+    let service = Service::start(TWO_CELLS).await;
+    let [a, b] = ["a", "b"].map(|name| service.cell(name));
+    // Its second generation is stored under a shard of the other cell.
+    let has_distant_generation =
+        |name: &String| ProfileId::parse(name).expect("an id").generation(2).shard() < 2_048;
+    let profile = b.profiles().find(has_distant_generation).expect("every second one has");
+    let account = format!("/v1/profiles/{profile}/account");
+    let closed = a.delete(&account).await;
+    let progress = closed.headers()["location"].to_str().expect("it is ASCII").to_owned();
+    for node in [a, b] {
+        expect_problem(node.post_heartbeat(&heartbeat(&profile, 70_000)).await, 410, "erased", "").await;
+        wait_until(async || node.get_json(&progress).await["complete"] == true).await;
+    }
+    assert!(a.put(&account, &json!({})).await.status().is_success());
+    a.store_heartbeat(&heartbeat(&profile, 80_000)).await;
+    assert_eq!(position(b, &profile).await, Some(80_000));
+    assert!(stored_profiles(a, "a").await.is_empty());
+    let unknown = format!("/v1/erasures/{}:1", "0".repeat(32));
+    expect_problem(a.get(&unknown).await, 404, "not-found", "").await;
+}
+
+#[tokio::test]
+async fn sync_rejects_only_the_items_of_another_profile() {
+    let service = Service::start(TWO_CELLS).await;
+    let node = service.cell("a");
+    let mut heartbeats = Vec::new();
+    for name in ["a", "b"] {
+        let request = json!({ "profile": service.cell(name).profile(), "content": "film" });
+        let session: Value = node.post_json("/v1/sessions", &request).await.json().await.expect("it is JSON");
+        heartbeats.push(session_heartbeat(&session, 1, 80_000, "playing"));
+    }
+    let request = json!({ "profile": service.cell("b").profile(), "heartbeats": heartbeats });
+    let result: Value = node.post_json("/v1/sync", &request).await.json().await.expect("it is JSON");
+    assert_eq!(result["heartbeats"][0]["problem"]["field"], "profile");
+    assert_eq!(result["heartbeats"][1]["result"], "stored");
+}
+
+#[tokio::test]
+async fn reader_of_all_changes_learns_the_cells_from_its_errors() {
+    let service = Service::start(TWO_CELLS).await;
+    for (query, kind) in [("", "/problems/invalid"), ("?cell=demo", "/problems/cell-retired")] {
+        let problem: Value = service.cell("b").get_json(&format!("/v1/changes{query}")).await;
+        assert_eq!((&problem["type"], &problem["cells"]), (&json!(kind), &json!(["a", "b"])));
+    }
+}
+
+#[tokio::test]
+async fn client_cannot_act_as_a_node() {
+    let service = Service::start(TWO_CELLS).await;
+    let node = service.cell("a");
+    let forged = format!("a passed-on {} - AAAA", node.status_view().await.now_ms);
+    let path = resume_point_path(&node.profile(), "film");
+    expect_problem(node.get_with_header(&path, "playmark-forwarded", &forged).await, 503, "unavailable", "")
+        .await;
+    let steps = format!("http://{}/v1/admin/cells/a/steps", node.address);
+    let response = reqwest::Client::new().post(steps).send().await.expect("the node answers");
+    expect_problem(response, 404, "not-found", "").await;
+}
+
+#[tokio::test]
+async fn cell_counts_the_address_of_the_client_and_not_of_the_node() {
+    let config = "[http]\ntrusted_proxies = [\"127.0.0.1\"]\n[log]\nfilter = \"info,access=debug\"";
+    let service = Service::start_with_config(TWO_CELLS, config).await;
+    let path = resume_point_path(&service.cell("b").profile(), "film");
+    let response = service.cell("a").get_with_header(&path, "x-forwarded-for", "203.0.113.9").await;
+    let request_id = response.headers()["x-request-id"].to_str().expect("it is ASCII");
+    service.cell("b").wait_until_logged(&[request_id, "client=203.0.113.9"]).await;
+}

@@ -1,0 +1,260 @@
+//! `playmark reshard` while viewers play.
+
+use std::{
+    collections::BTreeMap,
+    process::Stdio,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use playmark::{
+    admin::{CellStep, STEP_FORMAT, STEP_MEDIA_TYPE},
+    cells::CellState,
+    crdt::encode_named,
+    server::cells::CellsFile,
+};
+use reqwest::StatusCode;
+use serde_json::{Value, json};
+use tokio::{
+    io::{AsyncBufReadExt, BufReader},
+    process::Command,
+    task::JoinHandle,
+    time::{MissedTickBehavior, interval},
+};
+
+use super::{TWO_CELLS, heartbeat, position, stored_profiles};
+use crate::{
+    harness::{EventStream, HttpClient, Service, expect_problem, session_heartbeat},
+    transport::relay::Relay,
+    wait::{wait_until, with_timeout},
+};
+
+/// Number of profiles that play.
+const VIEWERS: usize = 12;
+
+/// Interval between two batches of their heartbeats.
+const BATCH_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Number of positions from before the change. They fill several pages.
+const OLD_POSITIONS: usize = 8 * ROWS_PER_IMPORT;
+const ROWS_PER_IMPORT: usize = 500;
+
+#[tokio::test]
+async fn one_cell_becomes_two_and_one_again_despite_kills_and_a_cut() {
+    let mut service = Service::start("demo=0-4095").await;
+    let link = Relay::bind().await;
+    link.set_target_address(service.cell("demo").commands[0].replication_address());
+    service.add_node("demo", link.address).await;
+    import_old_positions(service.cell("demo")).await;
+    let [first, second] = [0, 1].map(|index| HttpClient::clone(&service.cell("demo").nodes[index]));
+    for profile in ["erased early", "erased late"] {
+        let dot = first.store_heartbeat(&heartbeat(profile, 70_000)).await;
+        wait_until(async || first.get_json(&format!("/v1/erasures/{dot}")).await["complete"] == true).await;
+    }
+    assert_eq!(first.delete("/v1/profiles/closed/account").await.status(), StatusCode::ACCEPTED);
+    service.add_cells(TWO_CELLS).await;
+    let mut expected = BTreeMap::new();
+    let viewers = Viewers::start(&[&first, &second, service.cell("a"), service.cell("b")], 0).await;
+
+    // The command copies, but does not switch while a member is cut off.
+    link.set_cut(true);
+    wait_until(async || first.status_view().await.peers[0].state != "up").await;
+    wait_until(async || second.status_view().await.peers[0].state != "up").await;
+    reshard_until(service.cell("a"), ".eu.demo: it is down, cut off").await;
+    assert_eq!(first.delete("/v1/profiles/erased%20early").await.status(), StatusCode::ACCEPTED);
+
+    // As if the cut had begun in the moment of the switch. The second node still accepts writes.
+    retire(&service, &first).await;
+    second.store_heartbeat(&heartbeat("cut off", 90_000)).await;
+    expected.insert("cut off".to_owned(), 90_000);
+    let erased = second.delete("/v1/profiles/erased%20late").await;
+    assert_eq!(erased.headers()["playmark-cell"], "demo");
+    reshard_until(service.cell("b"), ".eu.demo: it may hold reports that no other node has").await;
+    assert!(service.view("a").await[1..].iter().all(|cell| cell.state == Some(CellState::Filling)));
+    let refusal = first.run_command(&["remove", "eu-2"]).await.expect_failure(1);
+    assert!(refusal.contains("give them up with `--force`"), "{refusal}");
+
+    link.set_cut(false);
+    let output = service.cell("a").run_command(&["reshard", "--from", "demo"]).await.expect_success();
+    assert!(output.contains("done. Back up a, b"), "{output}");
+    expected.extend(viewers.stop().await);
+    service.remove_cell("demo").await;
+    check_data(service.cell("a"), &expected).await;
+
+    service.add_cells("ab=0-4095").await;
+    let viewers = Viewers::start(&[service.cell("a"), service.cell("b"), service.cell("ab")], 1).await;
+    let command = ["reshard", "--from", "a", "--from", "b"];
+    service.cell("ab").run_command(&command).await.expect_success();
+    // A repeated command finds nothing to do.
+    assert!(!service.cell("b").run_command(&command).await.expect_success().contains("pass"));
+    expected.extend(viewers.stop().await);
+    service.remove_cells(&["a", "b"]).await;
+    check_data(service.cell("ab"), &expected).await;
+}
+
+#[tokio::test]
+async fn stream_and_reader_continue_at_the_new_cell() {
+    let mut service = Service::start("demo=0-4095").await;
+    service.cell("demo").store_position("film", 70_000).await;
+    let erased = service.cell("demo").delete("/v1/profiles/bob").await;
+    let progress = erased.headers()["location"].to_str().expect("it is ASCII");
+    service.add_cells(TWO_CELLS).await;
+    let node = service.cell("b");
+    assert_eq!(node.get_json(progress).await["complete"], false, "the new cells may get a copy");
+    let mut stream = EventStream::open(node, "").await;
+    node.run_command(&["reshard", "--from", "demo"]).await.expect_success();
+
+    assert!(stream.next().await.is_none());
+    let mut stream = EventStream::open_after(service.cell("demo"), &stream.cursor).await;
+    assert_eq!(stream.next().await.expect("it is open").kind, "reset");
+    node.store_position("film", 80_000).await;
+    assert_eq!(stream.expect_event("film").await.position_ms(), 80_000);
+
+    let problem = node.get_json("/v1/changes").await;
+    assert_eq!((&problem["type"], &problem["cells"]), (&json!("/problems/cell-retired"), &json!(["a", "b"])));
+    assert_eq!(stored_profiles(node, "a").await, ["ada"]);
+    assert_eq!(stored_profiles(node, "b").await, ["bob"], "the erasure is a change there, too");
+}
+
+#[tokio::test]
+async fn command_says_what_is_wrong_with_its_cells() {
+    let mut service = Service::start(TWO_CELLS).await;
+    let expect = async |service: &Service, from: &str, reason: &str| {
+        let output = service.cell("a").run_command(&["reshard", "--from", from]).await.expect_failure(2);
+        assert!(output.contains(reason), "{output}");
+    };
+    expect(&service, "x", "has no cell x").await;
+    expect(&service, "a", "no cell replaces a").await;
+    service.add_cells("ab=0-4095").await;
+    expect(&service, "a", "ab also replaces b").await;
+}
+
+#[tokio::test]
+async fn change_can_be_undone_before_the_switch() {
+    let mut service = Service::start("demo=0-4095").await;
+    service.add_cells(TWO_CELLS).await;
+    service.cell("a").store_position("film", 70_000).await;
+    service.remove_cells(&["a", "b"]).await;
+    assert_eq!(service.cell("demo").position("film").await, Some(70_000));
+}
+
+async fn import_old_positions(node: &HttpClient) {
+    for first in (0..OLD_POSITIONS).step_by(ROWS_PER_IMPORT) {
+        let rows = (first..first + ROWS_PER_IMPORT).map(|number| {
+            let time_ms = 1_700_000_000_000_u64;
+            json!({ "profile": format!("old {number}"), "content": "film", "position_ms": 300_000, "time_ms": time_ms }).to_string()
+        });
+        let response = node.post("/v1/import", "application/x-ndjson", Vec::from_iter(rows).join("\n")).await;
+        assert_eq!(response.json::<Value>().await.expect("it is JSON")["stored"], ROWS_PER_IMPORT);
+    }
+}
+
+/// Checks the positions, and that nothing has returned.
+async fn check_data(node: &HttpClient, expected: &BTreeMap<String, u64>) {
+    for (profile, position_ms) in expected {
+        assert_eq!(position(node, profile).await, Some(*position_ms), "{profile}");
+    }
+    for profile in ["erased early", "erased late"] {
+        assert_eq!(position(node, profile).await, None, "{profile}");
+    }
+    expect_problem(node.post_heartbeat(&heartbeat("closed", 70_000)).await, 410, "erased", "").await;
+    let mut old_positions = 0;
+    for cell in node.get_json("/v1/admin/cells").await["cells"].as_array().expect("a list") {
+        let name = cell["name"].as_str().expect("a text");
+        let mut cursor = String::new();
+        loop {
+            let response = node.get(&format!("/v1/changes?cell={name}&cursor={cursor}")).await;
+            response.headers()["playmark-cursor"].to_str().expect("it is ASCII").clone_into(&mut cursor);
+            let page = response.text().await.expect("it is text");
+            if page.is_empty() {
+                break;
+            }
+            old_positions += page.matches("\"profile\":\"old ").count();
+        }
+    }
+    assert_eq!(old_positions, OLD_POSITIONS);
+}
+
+/// Runs the command for the cell `demo`, and kills it when it prints a line with this text.
+async fn reshard_until(node: &HttpClient, text: &str) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_playmark"));
+    command.args(["reshard", "--from", "demo", "--http", &node.admin_address.to_string()]);
+    let mut process = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("it can be started");
+    let mut lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();
+    with_timeout(async {
+        while !lines.next_line().await.expect("it is text").expect("it waits").contains(text) {}
+    })
+    .await;
+    process.kill().await.expect("it is our child");
+}
+
+/// Runs only the switch, at this node of `demo`.
+async fn retire(service: &Service, node: &HttpClient) {
+    let layout = CellsFile::read(&service.file()).expect("it is valid").layout().expect("it is valid");
+    let step = encode_named(STEP_FORMAT, &CellStep::Retire { layout: layout.fingerprint() });
+    assert_eq!(node.post(&CellStep::path("demo"), STEP_MEDIA_TYPE, step).await.status(), StatusCode::OK);
+}
+
+/// Viewers who report in batches, without retries. Each batch goes to the next node.
+struct Viewers {
+    is_stopped: Arc<AtomicBool>,
+    task: JoinHandle<BTreeMap<String, u64>>,
+}
+
+impl Viewers {
+    async fn start(nodes: &[&HttpClient], round: u32) -> Self {
+        let nodes: Vec<_> = nodes.iter().copied().cloned().collect();
+        let mut sessions = Vec::new();
+        for number in 0..VIEWERS {
+            let profile = format!("viewer {round}-{number}");
+            let opened =
+                nodes[0].post_json("/v1/sessions", &json!({ "profile": profile, "content": "film" })).await;
+            sessions.push((profile, opened.json().await.expect("it is JSON")));
+        }
+        let is_stopped = Arc::default();
+        let task = tokio::spawn(play(nodes, sessions, round, Arc::clone(&is_stopped)));
+        Self { is_stopped, task }
+    }
+
+    /// Returns the last acknowledged position of each profile.
+    async fn stop(self) -> BTreeMap<String, u64> {
+        self.is_stopped.store(true, Relaxed);
+        self.task.await.expect("no request has failed")
+    }
+}
+
+async fn play(
+    nodes: Vec<HttpClient>,
+    sessions: Vec<(String, Value)>,
+    round: u32,
+    is_stopped: Arc<AtomicBool>,
+) -> BTreeMap<String, u64> {
+    let mut acknowledged = BTreeMap::new();
+    let mut pace = interval(BATCH_INTERVAL);
+    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    for (seq, node) in (1..).zip(nodes.iter().cycle()) {
+        pace.tick().await;
+        let position_ms = 100_000 + u64::from(seq);
+        let mut batch = Vec::new();
+        for (profile, session) in &sessions {
+            batch.push(session_heartbeat(session, seq, position_ms, "playing"));
+            acknowledged.insert(profile.clone(), position_ms);
+        }
+        // The next batch replaces the others, so only this one would show that the batch is lost.
+        let witness = format!("witness {round}-{seq}");
+        batch.push(heartbeat(&witness, position_ms));
+        acknowledged.insert(witness, position_ms);
+        let response = node.post_heartbeat(&json!(batch)).await;
+        let status = response.status();
+        let body = response.text().await.expect("it is text");
+        assert!(status == StatusCode::OK && !body.contains("refused"), "{status} {body}");
+        position(node, &sessions[0].0).await;
+        if is_stopped.load(Relaxed) {
+            break;
+        }
+    }
+    acknowledged
+}
