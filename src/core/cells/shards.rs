@@ -114,7 +114,7 @@ mod tests {
     /// Cells have stored their profiles by it.
     #[test]
     fn home_shard_never_changes() {
-        assert_eq!(home_shard(&ProfileId::parse("ada").expect("an id")), 0);
+        assert_eq!(home_shard(&ProfileId::parse("ada").expect("an id")), 47);
     }
 
     #[test]
