@@ -87,11 +87,11 @@ pub(crate) async fn get_backup(
 /// is a directory for backups.
 pub async fn run_backup_schedule(app: App) {
     let Some(options) = &app.backups else { return };
-    let node = app.node.name().name();
+    let node = app.node.name();
     loop {
         let dir = options.dir.clone();
-        let name = node.to_owned();
-        let backups = spawn_blocking(move || list_backups(&dir, &name)).await;
+        let name = node.clone();
+        let backups = spawn_blocking(move || list_backups(&dir, name.name(), name.cluster())).await;
         let now_ms = app.node.now().wall.as_ms();
         let mut last_ms = 0;
         // A backup from a clock that was ahead would stop the schedule until its time has come.

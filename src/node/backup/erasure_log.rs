@@ -240,7 +240,7 @@ pub(in crate::node) async fn log_erasures<S: Read + Clone + Send + 'static>(
 impl ErasureLog {
     /// Continues the log that the node has in this directory, or chooses the name of a new one.
     pub(in crate::node) fn new(directory: &Path, node: &str, cluster: &str) -> Self {
-        let file = find_log(directory, node).unwrap_or_else(|| {
+        let file = find_log(directory, node, cluster).unwrap_or_else(|| {
             let id: u64 = rand::random();
             directory.join(format!("{node}.{id:016x}.{ERASURES_EXTENSION}"))
         });
@@ -332,12 +332,29 @@ impl ErasureLog {
 }
 
 /// Returns the log of a node that was written last. That of an earlier build has no ID.
-fn find_log(directory: &Path, node: &str) -> Option<PathBuf> {
+fn find_log(directory: &Path, node: &str, cluster: &str) -> Option<PathBuf> {
     let prefix = format!("{node}.");
     let entries = fs::read_dir(directory).ok()?.flatten();
     let files = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix));
     let logs = files.filter(|entry| entry.path().extension().is_some_and(|it| it == ERASURES_EXTENSION));
-    Some(logs.max_by_key(|entry| entry.metadata().and_then(|it| it.modified()).ok())?.path())
+    let without_id = directory.join(format!("{node}.{ERASURES_EXTENSION}"));
+    let own = logs.filter(|entry| entry.path() == without_id || is_of_cluster(&entry.path(), cluster));
+    Some(own.max_by_key(|entry| entry.metadata().and_then(|it| it.modified()).ok())?.path())
+}
+
+/// Whether the marks of a log name this cluster. A node of another cell can have the same name and directory.
+///
+/// A log without marks may be anybody's. To leave it loses nothing, because a new log starts at the beginning.
+fn is_of_cluster(log: &Path, cluster: &str) -> bool {
+    let mut is_own = false;
+    // The marks before an invalid line decide.
+    let _ = visit_lines(log, |line, _| {
+        if let LogLine::Mark(mark) = line {
+            is_own = mark.cluster == cluster;
+        }
+        Ok(())
+    });
+    is_own
 }
 
 fn append_spans<S: Read>(log: &mut File, store: &S, spans: Vec<Span>) -> io::Result<()> {

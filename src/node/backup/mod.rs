@@ -143,6 +143,7 @@ impl Backup {
             && let Err(error) = remove_old_backups(
                 &self.options.dir,
                 &self.manifest.node,
+                &self.manifest.cluster,
                 self.options.keep,
                 self.manifest.made_at_ms,
             )

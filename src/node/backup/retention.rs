@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use super::MANIFEST;
+use super::{MANIFEST, Manifest};
 
 /// Where a node keeps its backups, when it makes them, and how many it keeps.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -21,9 +21,9 @@ pub struct BackupOptions {
 }
 
 /// Returns the complete backups of a node, by the Unix time in milliseconds of each.
-pub fn list_backups(directory: &Path, node: &str) -> io::Result<BTreeMap<u64, PathBuf>> {
+pub fn list_backups(directory: &Path, node: &str, cluster: &str) -> io::Result<BTreeMap<u64, PathBuf>> {
     let mut backups = BTreeMap::new();
-    for (made_at_ms, path) in list_own(directory, node)? {
+    for (made_at_ms, path) in list_own(directory, node, cluster)? {
         if path.extension().is_none() {
             backups.insert(made_at_ms, path);
         }
@@ -38,10 +38,11 @@ pub fn list_backups(directory: &Path, node: &str) -> io::Result<BTreeMap<u64, Pa
 pub(super) fn remove_old_backups(
     directory: &Path,
     node: &str,
+    cluster: &str,
     keep: usize,
     latest_ms: u64,
 ) -> io::Result<()> {
-    let mut kept = list_backups(directory, node)?;
+    let mut kept = list_backups(directory, node, cluster)?;
     while kept.len() > keep {
         let misdated = kept.range(latest_ms + 1..).next().map(|(&made_at_ms, _)| made_at_ms);
         match misdated {
@@ -49,7 +50,7 @@ pub(super) fn remove_old_backups(
             None => drop(kept.pop_first()),
         }
     }
-    for (_, path) in list_own(directory, node)? {
+    for (_, path) in list_own(directory, node, cluster)? {
         if !kept.values().any(|backup| *backup == path) {
             fs::remove_dir_all(path)?;
         }
@@ -58,7 +59,7 @@ pub(super) fn remove_old_backups(
 }
 
 /// Returns the complete and interrupted backups of a node.
-fn list_own(directory: &Path, node: &str) -> io::Result<Vec<(u64, PathBuf)>> {
+fn list_own(directory: &Path, node: &str, cluster: &str) -> io::Result<Vec<(u64, PathBuf)>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
@@ -71,9 +72,16 @@ fn list_own(directory: &Path, node: &str) -> io::Result<Vec<(u64, PathBuf)>> {
             && let Ok(made_at_ms) = made_at_ms.parse()
             && owner == node
             && is_backup
+            && !is_of_other_cluster(&path, cluster)
         {
             found.push((made_at_ms, path));
         }
     }
     Ok(found)
+}
+
+/// A node of another cell can have the same name and directory.
+fn is_of_other_cluster(backup: &Path, cluster: &str) -> bool {
+    let text = fs::read(backup.join(MANIFEST)).unwrap_or_default();
+    serde_json::from_slice::<Manifest>(&text).is_ok_and(|manifest| manifest.cluster != cluster)
 }
