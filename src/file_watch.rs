@@ -126,6 +126,15 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
         Arc::clone(&self.0.borrow().content)
     }
 
+    /// Waits until the current content is another than this one.
+    pub(crate) async fn wait_until_replaced(&self, content: &Arc<T>) {
+        let mut receiver = self.0.clone();
+        if receiver.wait_for(|loaded| !Arc::ptr_eq(&loaded.content, content)).await.is_err() {
+            // It never changes.
+            std::future::pending::<()>().await;
+        }
+    }
+
     /// Returns the number of reloads so far.
     pub(crate) fn generation(&self) -> u64 {
         self.0.borrow().generation

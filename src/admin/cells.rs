@@ -16,13 +16,13 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::{
-    cells::{Cell, CellRouter, CellState, CellStatus, CopyPage, Hop, Pass, ReadFrom, ShardRange},
+    cells::{Cell, CellState, CellStatus, CopyPage, Hop, Pass, ReadFrom, ShardRange},
     crdt::{VersionVector, WallTime, decode, encode_named},
     playback::Write,
     server::{
         App, Problem,
         body::{STEP_BYTES_MAX, read_step},
-        cells::{Cells, Directory, Forwarding, Outgoing},
+        cells::{BodyHash, Cells, Directory, Forwarding, Outgoing},
         guard::{check_caught_up, check_writable},
     },
 };
@@ -106,8 +106,13 @@ async fn fetch_status(
         headers: HeaderMap::new(),
         body: encode_named(STEP_FORMAT, &CellStep::Status { writes }).into(),
     };
-    let forwarding =
-        Forwarding { cell: &cell.name, hop: Hop::Forwarded, time: app.node.now().wall, client: None };
+    let forwarding = Forwarding {
+        cell: &cell.name,
+        hop: Hop::Forwarded,
+        time: app.node.now().wall,
+        client: None,
+        body: Some(BodyHash::of(&request.body)),
+    };
     let response =
         cells.send(directory, &app.tokens, forwarding, &request).await.map_err(|error| error.to_string())?;
     let status = response.status();
@@ -178,7 +183,7 @@ pub(crate) async fn run_cell_step(State(app): State<App>, body: Body) -> Result<
     check_caught_up(node)?;
     let directory = cells.directory();
     let mark = node.mark().clone();
-    let own = CellRouter::new(&directory.layout, node.name().cluster(), &mark)?.own();
+    let own = directory.router(node, &mark)?.own();
     match step {
         CellStep::Status { writes } => Ok(respond(&node.cell_status(writes).await?)),
         CellStep::Read { from, pass } => Ok(respond(&read_page(&app, from, pass).await?)),

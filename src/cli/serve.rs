@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, anyhow};
 use playmark::{
     VERSION, admin,
-    config::{Config, Log, LogFormat, MemoryLimit},
+    config::{Config, Log, LogFormat},
     file_watch::Reloaded,
     node::{Clock, Handle, Node, Readiness, StartError},
     routes,
@@ -79,7 +79,7 @@ pub(super) fn run(flags: &ServeFlags) -> Result<(), Failure> {
     let (filter, log_writer) = start_log(&config.log).map_err(Failure::Usage)?;
     let file = flags.config.as_deref().map(|file| tracing::field::display(file.display()));
     tracing::info!(version = VERSION, config = file, "playmark starts");
-    raise_files_limit();
+    raise_files_limit(files_per_connection(&config));
     let runtime = runtime::Builder::new_multi_thread().enable_all().build()?;
     let result = runtime.block_on(async {
         let _watch = watch_log_filter(flags, filter).map_err(Failure::Usage)?;
@@ -95,6 +95,7 @@ async fn serve(config: Config, pod: Option<Pod>) -> Result<(), Failure> {
     let credentials = retry(async || Credentials::load(&config)).await.map_err(Failure::Usage)?;
     // A time service may still correct the clock, so the service manager must try again.
     credentials.check_not_expired(Clock::wall()).map_err(Failure::Runtime)?;
+    let files_per_connection = files_per_connection(&config);
     let Credentials { guard, tls, cells, .. } = credentials;
     let Config {
         data_dir, node: options, memory, http, policy, secret, log, backups, clock_offset_ms, ..
@@ -130,10 +131,11 @@ async fn serve(config: Config, pod: Option<Pod>) -> Result<(), Failure> {
         files::write_atomically(&data_dir.join("replication.addr"), &format!("{address}\n"))?;
         announce(log.format, &format!("replication listens on {address}/udp"));
     }
-    let connections = Connections::new(connections_max(memory), http.trusted_proxies.clone());
+    let connections_max = connections_for_files(files_per_connection).min(memory.connections());
+    let connections = Connections::new(connections_max, http.trusted_proxies.clone());
     let mut state = AppState::new(handle.clone(), tokens, policy, guard);
     state.connections = connections.clone();
-    state.streams.max = streams_max(memory);
+    state.streams.max = streams_max(connections_max);
     state.budget = MemoryBudget::new(memory.body_bytes());
     state.backups = backups;
     state.tls = tls.clone();
@@ -345,12 +347,12 @@ fn start_failure(error: StartError) -> Failure {
 }
 
 /// Raises the soft limit of open files to the hard one, because each connection needs a file.
-fn raise_files_limit() {
+fn raise_files_limit(files_per_connection: usize) {
     let maximum = getrlimit(Resource::Nofile).maximum;
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
         tracing::warn!(%error, "cannot raise the limit of open files");
     }
-    let connections = connections_for_files();
+    let connections = connections_for_files(files_per_connection);
     if connections < server::CONNECTIONS_MAX {
         tracing::warn!(
             connections,
@@ -359,21 +361,22 @@ fn raise_files_limit() {
     }
 }
 
-/// Maximum number of connections.
-fn connections_max(memory: MemoryLimit) -> usize {
-    connections_for_files().min(memory.connections())
+/// Number of files for each connection of a player. To forward its request, a node needs a second connection.
+fn files_per_connection(config: &Config) -> usize {
+    if config.cells.is_some() { 2 } else { 1 }
 }
 
 /// Number of connections with which players never use up the store's file descriptors.
-fn connections_for_files() -> usize {
+fn connections_for_files(files_per_connection: usize) -> usize {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let files = usize::try_from(limit).unwrap_or(usize::MAX);
-    files.saturating_sub(FILES_RESERVED).clamp(FILES_RESERVED / 10, server::CONNECTIONS_MAX)
+    (files.saturating_sub(FILES_RESERVED) / files_per_connection)
+        .clamp(FILES_RESERVED / 10, server::CONNECTIONS_MAX)
 }
 
 /// Maximum number of event streams. A quarter of the connections is reserved for other requests.
-fn streams_max(memory: MemoryLimit) -> usize {
-    server::STREAMS_MAX.min(connections_max(memory) / 4 * 3)
+fn streams_max(connections_max: usize) -> usize {
+    server::STREAMS_MAX.min(connections_max / 4 * 3)
 }
 
 /// Replaces the filter of the log.

@@ -444,6 +444,11 @@ impl Handle {
         self.incarnation().vector.borrow().clone()
     }
 
+    /// Whether no replica that this one knows has ever written anything.
+    pub fn is_empty(&self) -> bool {
+        self.incarnation().vector.borrow().is_empty()
+    }
+
     /// Creates the cursor of a client that has received all changes up to `delivered`.
     pub fn cursor(
         &self,

@@ -5,8 +5,8 @@
 //! time. At the limit for addresses, that is a connection of the same address. If the server is
 //! full, it is one of the address with the most connections.
 //!
-//! A trusted proxy speaks for many clients, so each of its connections counts as a client. The
-//! limit for addresses does not apply to loopback either, where a proxy or a sidecar may run.
+//! A trusted proxy speaks for many clients, so each of its connections counts as a client. So does that of
+//! another cell, from its first signed request. The limit for addresses does not apply to loopback either, where a proxy or a sidecar may run.
 
 use std::{
     collections::BTreeMap,
@@ -98,6 +98,10 @@ enum Client {
 /// State that an open connection shares with the server.
 #[derive(Debug)]
 pub(super) struct Activity {
+    id: u64,
+    /// The client at the time of the connection. It can become [`Client::Proxied`] later.
+    first_client: Client,
+    is_from_node: AtomicBool,
     last_ns: AtomicU64,
     is_lingering: AtomicBool,
     connections: Connections,
@@ -106,8 +110,6 @@ pub(super) struct Activity {
 /// The place of an open connection. Dropping it frees the place.
 #[derive(Debug)]
 pub(super) struct ConnectionGuard {
-    id: u64,
-    client: Client,
     activity: Arc<Activity>,
     permit: Option<OwnedSemaphorePermit>,
 }
@@ -171,6 +173,9 @@ impl Connections {
             table.close_quietest(None, "server", &inner.counts.over_server);
         }
         let activity = Arc::new(Activity {
+            id,
+            first_client: client,
+            is_from_node: AtomicBool::default(),
             last_ns: AtomicU64::default(),
             is_lingering: AtomicBool::default(),
             connections: self.clone(),
@@ -179,7 +184,7 @@ impl Connections {
         let open = OpenConnection { activity: Arc::clone(&activity), task: None };
         table.clients.entry(client).or_default().insert(id, open);
         table.count += 1;
-        ConnectionGuard { id, client, activity, permit: None }
+        ConnectionGuard { activity, permit: None }
     }
 }
 
@@ -235,7 +240,7 @@ impl Table {
 impl ConnectionGuard {
     /// Whether the connection is from a trusted proxy.
     pub(super) fn is_proxied(&self) -> bool {
-        matches!(self.client, Client::Proxied(_))
+        matches!(self.activity.first_client, Client::Proxied(_))
     }
 
     pub(super) fn activity(&self) -> &Arc<Activity> {
@@ -244,13 +249,13 @@ impl ConnectionGuard {
 
     /// Returns a function that registers the task of the connection.
     pub(super) fn task_setter(&self) -> impl FnOnce(AbortHandle) + use<> {
-        let connections = self.activity.connections.clone();
-        let client = self.client;
-        let id = self.id;
+        let activity = Arc::clone(&self.activity);
         move |task| {
-            let mut table = connections.0.table.lock();
+            let mut table = activity.connections.0.table.lock();
             // The entry is gone if the connection has already ended.
-            if let Some(open) = table.clients.get_mut(&client).and_then(|open| open.get_mut(&id)) {
+            if let Some(open) =
+                table.clients.get_mut(&activity.client()).and_then(|open| open.get_mut(&activity.id))
+            {
                 open.task = Some(task);
             }
         }
@@ -259,11 +264,30 @@ impl ConnectionGuard {
 
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
-        self.activity.connections.0.table.lock().remove(self.client, self.id);
+        let mut table = self.activity.connections.0.table.lock();
+        table.remove(self.activity.client(), self.activity.id);
     }
 }
 
 impl Activity {
+    /// The client under which the table has the connection. Call it with the lock of the table.
+    fn client(&self) -> Client {
+        if self.is_from_node.load(Relaxed) { Client::Proxied(self.id) } else { self.first_client }
+    }
+
+    /// Records that the client is a node of another cell, which speaks for many viewers.
+    pub(super) fn record_node(&self) {
+        if self.is_from_node.load(Relaxed) {
+            return;
+        }
+        let mut table = self.connections.0.table.lock();
+        if let Some(open) = table.remove(self.client(), self.id) {
+            self.is_from_node.store(true, Relaxed);
+            table.clients.entry(self.client()).or_default().insert(self.id, open);
+            table.count += 1;
+        }
+    }
+
     /// Records that the client sent or accepted data.
     pub(super) fn touch(&self) {
         let since_start = u64::try_from(self.connections.0.started.elapsed().as_nanos()).unwrap_or(u64::MAX);
@@ -309,7 +333,13 @@ mod tests {
     }
 
     fn is_open(connections: &Connections, guard: &ConnectionGuard) -> bool {
-        connections.0.table.lock().clients.get(&guard.client).is_some_and(|open| open.contains_key(&guard.id))
+        connections
+            .0
+            .table
+            .lock()
+            .clients
+            .get(&guard.activity.client())
+            .is_some_and(|open| open.contains_key(&guard.activity.id))
     }
 
     #[test]
@@ -351,5 +381,19 @@ mod tests {
         assert!(remaining.into_iter().all(|guard| is_open(&connections, guard)));
         drop(check);
         assert_eq!((connections.count(), connections.counts().over_server.total()), (7, 2));
+    }
+
+    #[tokio::test]
+    async fn connections_of_another_cell_do_not_count_against_its_address() {
+        let connections = Connections::new(8, Vec::new());
+        let mut guards = Vec::new();
+        for _ in 0..8 {
+            let guard = connections.acquire(([192, 0, 2, 1], 1).into()).await;
+            guard.activity().record_node();
+            guards.push(guard);
+        }
+        assert_eq!((connections.count(), connections.counts().over_address.total()), (8, 0));
+        drop(guards);
+        assert_eq!(connections.count(), 0);
     }
 }

@@ -21,7 +21,7 @@ use crate::{
         app::App,
         auth::{Purpose, RequestAuth},
         budget,
-        cells::{Forwarding, Relayed, check_whole_service},
+        cells::{BodyHash, Forwarding, Relayed, ToNode, check_whole_service},
         client_network::ClientNetwork,
         cors::{self, Origins},
         guard::{Listener, Route, check_node},
@@ -60,6 +60,8 @@ pub(crate) struct Checked {
     /// The address that the limits count.
     pub(crate) client: Option<ClientNetwork>,
     pub(crate) request_id: HeaderValue,
+    /// The body that another node has signed.
+    pub(crate) signed_body: Option<BodyHash>,
     purpose: Purpose,
 }
 
@@ -92,25 +94,37 @@ pub(crate) async fn handle_request<F: Future<Output = Response>>(
     let started = Instant::now();
     let mut route = Route::new(listener, request.method(), pattern, profile);
     let mut client = app.guard.client(peer, request.headers());
-    let hop = verify_forwarding(app, &request).map(|forwarding| {
-        let Some(forwarding) = forwarding else { return Hop::Client };
+    let forwarding = verify_forwarding(app, &request);
+    let mut hop = Hop::Client;
+    let mut signed_body = None;
+    if let Ok(Some(forwarding)) = &forwarding {
         route.is_forwarded = true;
         client = forwarding.client;
-        forwarding.hop
-    });
+        hop = forwarding.hop;
+        signed_body = forwarding.body;
+    }
     // Caches never store the responses to other methods by themselves (RFC 9110, 9.2.3).
     let is_cacheable = request.method() == Method::GET || request.method() == Method::HEAD;
     let is_head = request.method() == Method::HEAD;
     // Before the read: the node may catch up before it responds.
     let is_stale = route.purpose == Purpose::Read && app.node.is_behind();
     let mut logged = LoggedRequest::new(&request, client);
-    let admitted = hop.and_then(|hop| Ok((hop, app.guard.check(&app.node, route, peer, client, &request)?)));
+    let admitted = match forwarding {
+        Ok(_) => app.guard.check(&app.node, route, peer, client, &request),
+        Err(problem) => app.guard.limits.check_address(client).and(Err(problem)),
+    };
     let mut response = match admitted {
-        Ok((hop, auth)) => {
+        Ok(auth) => {
             let span = logged.start(&auth);
             let recheck = app.guard.recheck(&auth, request.headers());
-            let checked =
-                Checked { auth, hop, client, request_id: logged.id.clone(), purpose: route.purpose };
+            let checked = Checked {
+                auth,
+                hop,
+                client,
+                request_id: logged.id.clone(),
+                signed_body,
+                purpose: route.purpose,
+            };
             // In a box, so that an idle connection does not keep the memory of the largest handler.
             let running = Box::pin(handler(request, checked));
             let response = with_timeout(REQUEST_TIMEOUT, running.instrument(span)).await;
@@ -131,6 +145,9 @@ pub(crate) async fn handle_request<F: Future<Output = Response>>(
         && response.extensions().get::<Relayed>().is_none()
     {
         response.headers_mut().insert(STALE, HeaderValue::from_static("true"));
+    }
+    if route.is_forwarded {
+        response.extensions_mut().insert(ToNode);
     }
     if is_cacheable {
         response.headers_mut().entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));

@@ -34,6 +34,7 @@ use crate::{
     fairness::next_slice,
     server::{
         body::BODY_BYTES_MAX,
+        cells::ToNode,
         connections::{Activity, ConnectionGuard, Connections},
         socket::{Socket, WRITE_TIMEOUT},
         tls::{Tls, is_http2},
@@ -240,6 +241,9 @@ async fn route_request(
 ) -> Result<Response, Infallible> {
     let (request, unread) = Unread::split_request(request);
     let mut response = routes.respond(request, peer).await;
+    if response.extensions().get::<ToNode>().is_some() {
+        activity.record_node();
+    }
     if let Some(length) = response.body().size_hint().exact()
         && length > PIECE_BYTES as u64
     {

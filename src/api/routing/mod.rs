@@ -37,7 +37,7 @@ use crate::{
     playback::{self, json, members::Profile},
     server::{
         App, Problem, body,
-        cells::{CELL, Cells, Directory, Forwarding, Outgoing, STEPS_PATH},
+        cells::{BodyHash, CELL, Cells, Directory, Forwarding, Outgoing, STEPS_PATH},
         guard::check_caught_up,
         middleware::{Checked, REQUEST_ID},
     },
@@ -135,7 +135,13 @@ impl Routing<'_> {
         }
         headers.insert(REQUEST_ID, self.checked.request_id.clone());
         let body = match self.routed_by {
-            RoutedBy::Name(_) => body::read_step(body).await?,
+            RoutedBy::Name(_) => {
+                let step = body::read_step(body).await?;
+                if self.checked.hop != Hop::Client && self.checked.signed_body != Some(BodyHash::of(&step)) {
+                    return Err(Problem::FORBIDDEN.because("the signature is for another step"));
+                }
+                step
+            }
             RoutedBy::Path(_)
             | RoutedBy::Body
             | RoutedBy::Heartbeats
@@ -155,7 +161,7 @@ impl Routing<'_> {
     async fn try_route(&self, request: Outgoing) -> Result<Response, Problem> {
         let directory = self.cells.directory();
         let mark = self.app.node.mark().clone();
-        let router = match CellRouter::new(&directory.layout, self.app.node.name().cluster(), &mark) {
+        let router = match directory.router(&self.app.node, &mark) {
             Ok(router) => router,
             Err(contradiction) => {
                 // A node that has not caught up may only lack its mark.
@@ -254,9 +260,10 @@ impl<'a> Route<'a> {
     }
 
     async fn forward(&self, cell: &Cell, hop: Hop, request: &Outgoing) -> Result<Response, Problem> {
-        let Routing { app, cells, checked, .. } = self.routing;
+        let Routing { app, cells, checked, routed_by, .. } = self.routing;
+        let body = matches!(routed_by, RoutedBy::Name(_)).then(|| BodyHash::of(&request.body));
         let forwarding =
-            Forwarding { cell: &cell.name, hop, time: app.node.now().wall, client: checked.client };
+            Forwarding { cell: &cell.name, hop, time: app.node.now().wall, client: checked.client, body };
         cells.send(self.directory, &app.tokens, forwarding, request).await
     }
 

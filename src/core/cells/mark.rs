@@ -96,8 +96,7 @@ impl CellMark {
         }
         let predecessors = names(layout.predecessors(cell));
         let state = if predecessors.is_empty() { CellState::Serving } else { CellState::Filling };
-        let mark = Self { shards: cell.shards, state, predecessors, successors: Vec::new() };
-        (mark != Self::default()).then_some(mark)
+        Some(Self { shards: cell.shards, state, predecessors, successors: Vec::new() })
     }
 
     /// The mark after the copy is complete.
@@ -144,7 +143,7 @@ mod tests {
         for (text, expected) in [
             ("a=0-2047 b=2048-4095", Some(CellState::Serving)),
             ("demo=0-4095 a=0-2047 b=2048-4095", Some(CellState::Filling)),
-            ("a=0-4095", None),
+            ("a=0-4095", Some(CellState::Serving)),
             ("a=0-2047 b=2048-4095 demo=0-4095", None),
         ] {
             let layout = layout(text).expect("it is valid");

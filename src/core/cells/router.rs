@@ -103,6 +103,11 @@ pub enum Contradiction {
     #[error("it lists {0} before this cell, which was not created to replace it: list old cells first")]
     NoSuccessorOf(String),
     #[error(
+        "it lists this cell as the old one, but this cell has never stored anything: list old cells first; an \
+         empty cluster needs no `playmark reshard`"
+    )]
+    NewBeforeOld,
+    #[error(
         "this cell has not received all data of {0} yet: list that before it until `playmark reshard` is done"
     )]
     PredecessorMissing(String),

@@ -3,14 +3,13 @@
 //! A failed cell must not slow down the requests for others. So each cell has its own limit of waiting requests,
 //! and an address that does not answer its health check gets no requests.
 
-use std::{error::Error, fmt, path::PathBuf, sync::Arc, time::Duration};
+use std::{error::Error, fmt, io, path::PathBuf, sync::Arc, time::Duration};
 
 use axum::{
     body::{Body, Bytes, HttpBody},
     http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header, uri::PathAndQuery},
     response::Response,
 };
-use futures_util::future::join_all;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::{
@@ -19,7 +18,7 @@ use hyper_util::{
 };
 use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::ServerName};
 use thread_local::ThreadLocal;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{
     directory::{Address, AddressHealth, RemoteCell},
@@ -34,8 +33,17 @@ pub const FORWARDS_MAX: usize = 1_024;
 /// client gets the results of the other cells.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// Maximum time for a connection, or for the response to a health check.
+/// Maximum time for the response to a health check.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Maximum time for a connection. It allows for one lost packet, and leaves time for other addresses.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Interval between two health checks of an address.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Maximum number of idle connections of a thread to one address. Those of a burst are closed after it.
+const IDLE_MAX: usize = 64;
 
 /// Maximum number of connections that a request tries. A Service can have several nodes behind one address.
 const ATTEMPTS_MAX: usize = 3;
@@ -72,6 +80,10 @@ pub(crate) struct Outgoing {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Relayed;
 
+/// Marks the response to a request that another node has signed, as an extension.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ToNode;
+
 type Connector = HttpsConnector<HttpConnector>;
 
 /// The connections to other cells.
@@ -104,7 +116,7 @@ impl CellClient {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(SILENCE_TIMEOUT));
+        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
         Ok(Self { connector: builder.enable_http1().wrap_connector(tcp), pools: ThreadLocal::new() })
     }
 
@@ -128,10 +140,17 @@ impl CellClient {
             let mut problem = Problem::UNAVAILABLE;
             for address in addresses.iter().cycle().take(ATTEMPTS_MAX) {
                 let error = match self.send_to(address, request, &signature).await {
+                    // The viewer has made no mistake, and must not get the 403.
+                    Ok(response) if response.headers().contains_key(FORWARDED) => {
+                        return Err(Problem::UNAVAILABLE.because(format!(
+                            "the cell {name} rejects the signature of this node: all cells need the same \
+                             tokens.secret_file, and clocks that agree"
+                        )));
+                    }
                     Ok(response) => return Ok(response),
                     Err(error) => error,
                 };
-                tracing::debug!(cell = name, url = %address.url, error = describe(&*error), "cannot forward request");
+                tracing::debug!(cell = name, url = %address.url, error = %innermost(&*error), "cannot forward request");
                 // After the first attempt that may have arrived, the outcome stays unknown.
                 if !error.downcast_ref().is_some_and(legacy::Error::is_connect) {
                     problem = Problem::OUTCOME_UNKNOWN;
@@ -172,9 +191,12 @@ impl CellClient {
         Ok(Response::from_parts(head, body))
     }
 
-    /// Checks the health of all addresses of a cell.
-    pub(super) async fn check(&self, cell: &RemoteCell) {
-        join_all(cell.addresses.iter().map(|address| self.check_address(&cell.name, address))).await;
+    /// Checks the health of an address again and again. Never returns.
+    pub(super) async fn watch(&self, cell: &str, address: &Address) {
+        loop {
+            self.check_address(cell, address).await;
+            sleep(CHECK_INTERVAL).await;
+        }
     }
 
     async fn check_address(&self, cell: &str, address: &Address) {
@@ -189,7 +211,10 @@ impl CellClient {
         let (health, reason) = match timeout(SILENCE_TIMEOUT, check).await {
             Ok(Ok(status)) if status.is_success() => (AddressHealth::Ready, String::new()),
             Ok(Ok(status)) => (AddressHealth::NotReady, format!("/readyz answers {status}")),
-            Ok(Err(error)) => (AddressHealth::NotReady, describe(&*error)),
+            Ok(Err(error)) if is_timeout(&*error) => {
+                (AddressHealth::Silent, "no answer to the connection".into())
+            }
+            Ok(Err(error)) => (AddressHealth::NotReady, innermost(&*error).to_string()),
             Err(_) => (AddressHealth::Silent, format!("no answer within {SILENCE_TIMEOUT:?}")),
         };
         if health == address.health() {
@@ -208,7 +233,7 @@ impl CellClient {
             Client::builder(TokioExecutor::new())
                 .pool_timer(TokioTimer::new())
                 .pool_idle_timeout(IDLE_TIMEOUT)
-                .pool_max_idle_per_host(FORWARDS_MAX)
+                .pool_max_idle_per_host(IDLE_MAX)
                 .build(self.connector.clone())
         })
     }
@@ -227,9 +252,15 @@ fn with_path(url: &Uri, path: PathAndQuery) -> Uri {
 }
 
 /// The innermost cause of an error. hyper's own messages name only the step.
-fn describe(mut error: &(dyn Error + 'static)) -> String {
+fn innermost<'a>(mut error: &'a (dyn Error + 'static)) -> &'a (dyn Error + 'static) {
     while let Some(cause) = error.source() {
         error = cause;
     }
-    error.to_string()
+    error
+}
+
+fn is_timeout(error: &(dyn Error + 'static)) -> bool {
+    let mut causes = std::iter::successors(Some(error), |error| (*error).source());
+    causes
+        .any(|cause| cause.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == io::ErrorKind::TimedOut))
 }

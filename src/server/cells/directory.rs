@@ -10,7 +10,10 @@ use rand::seq::SliceRandom;
 use tokio::sync::Semaphore;
 
 use super::{CellsFile, FORWARDS_MAX};
-use crate::{cells::Layout, node::Counter};
+use crate::{
+    cells::{CellMark, CellRouter, Contradiction, Layout},
+    node::{Counter, Handle},
+};
 
 /// The cells with their addresses.
 #[derive(Debug)]
@@ -70,6 +73,20 @@ impl Directory {
             remotes.insert(entry.name, remote);
         }
         Ok(Self { fingerprint: layout.fingerprint(), layout, remotes })
+    }
+
+    /// Creates the router of a node with this mark.
+    pub(crate) fn router<'a>(
+        &'a self,
+        node: &Handle,
+        mark: &'a CellMark,
+    ) -> Result<CellRouter<'a>, Contradiction> {
+        let router = CellRouter::new(&self.layout, node.name().cluster(), mark)?;
+        // A new cell with all shards has the default mark. If it is listed first by mistake, that mark fits.
+        if self.layout.successors(router.own()).next().is_some() && node.is_empty() {
+            return Err(Contradiction::NewBeforeOld);
+        }
+        Ok(router)
     }
 
     /// A cell of the layout.

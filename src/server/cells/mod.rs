@@ -11,23 +11,24 @@ mod signature;
 pub use client::{CellTls, FORWARDS_MAX};
 pub use file::{CellEntry, CellsFile};
 
-pub(crate) use client::{Outgoing, Relayed};
+pub(crate) use client::{Outgoing, Relayed, ToNode};
 pub(crate) use directory::Directory;
-pub(crate) use signature::Forwarding;
+pub(crate) use signature::{BodyHash, Forwarding};
 
 use std::{
+    future::pending,
     path::{Path, PathBuf},
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use axum::{http::HeaderName, response::Response};
-use futures_util::future::join_all;
+use futures_util::{FutureExt, future::join_all};
 use tokio::time::{Instant, sleep};
 
 use self::client::CellClient;
 use crate::{
-    cells::{CellMark, CellRouter, Contradiction},
+    cells::{CellMark, Contradiction},
     file_watch::Reloaded,
     node::{CellNote, Handle, Readiness},
     playback::to_ms,
@@ -40,7 +41,7 @@ pub(crate) const CELL: HeaderName = HeaderName::from_static("playmark-cell");
 /// The only route for operators that other cells may use at the address for players.
 pub(crate) const STEPS_PATH: &str = "/v1/admin/cells/{cell}/steps";
 
-/// Interval between two health checks of an address, and between two notes to the members of the own cell.
+/// Interval between two notes to the members of the own cell.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The settings of a node that is part of a service with cells.
@@ -106,7 +107,7 @@ impl Cells {
     /// Writes the mark of a cluster that has just been initialised. Does nothing for any other.
     pub async fn mark_new_cell(&self, node: &Handle) {
         // The mark is the first write of a new cell, so a cluster with writes was whole before it had the file.
-        if !node.health().readiness.is_some_and(Readiness::is_caught_up) || !node.vector().is_empty() {
+        if !node.health().readiness.is_some_and(Readiness::is_caught_up) || !node.is_empty() {
             return;
         }
         let directory = self.directory();
@@ -128,8 +129,14 @@ impl Cells {
         loop {
             let directory = self.directory();
             let others = directory.remotes().filter(|cell| cell.name != node.name().cluster());
-            join_all(others.map(|cell| self.client.check(cell))).await;
-            sleep(INTERVAL).await;
+            // Each at its own pace, so that a silent address does not delay the checks of the others.
+            let checks = others
+                .flat_map(|cell| cell.addresses.iter().map(|address| self.client.watch(&cell.name, address)));
+            let checks = join_all(checks).then(|_| pending::<()>());
+            tokio::select! {
+                () = checks => {}
+                () = self.directory.wait_until_replaced(&directory) => {}
+            }
         }
     }
 
@@ -176,7 +183,7 @@ impl Cells {
         if !knows_mark(node) {
             return None;
         }
-        CellRouter::new(&self.directory().layout, node.name().cluster(), &node.mark()).err()
+        self.directory().router(node, &node.mark()).err()
     }
 }
 
@@ -191,8 +198,8 @@ fn read_directory(file: &Path, cluster: &str, node: Option<&Handle>) -> anyhow::
         return Err(Contradiction::NotListed(cluster.to_owned()).into());
     }
     // An empty cluster takes its mark from the file.
-    if let Some(node) = node.filter(|node| knows_mark(node) && !node.vector().is_empty()) {
-        CellRouter::new(&directory.layout, cluster, &node.mark())?;
+    if let Some(node) = node.filter(|node| knows_mark(node) && !node.is_empty()) {
+        directory.router(node, &node.mark())?;
     }
     Ok(directory)
 }

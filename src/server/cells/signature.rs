@@ -1,13 +1,15 @@
 //! What a node asserts about a request that it forwards.
 //!
 //! ```text
-//! Playmark-Forwarded: CELL HOP TIME CLIENT SIGNATURE
+//! Playmark-Forwarded: CELL HOP TIME CLIENT BODY SIGNATURE
 //! ```
 //!
 //! A client that could set this header could evade the limit of its address, or write into a cell that is not in
 //! use yet. So it is signed with the token secret, together with the method and the path. Nodes need not know
-//! each other's addresses. The body is not signed: who can read or change it can also read the credentials, and
-//! only TLS prevents that.
+//! each other's addresses.
+//!
+//! The request of a viewer needs its own credential, so its body is not signed. A step of an operator has no other
+//! credential than this signature. So `BODY` is the hash of its body, and a header that leaks is good for no other step.
 
 use std::time::Duration;
 
@@ -16,6 +18,7 @@ use axum::{
     http::{HeaderName, HeaderValue, Method, uri::PathAndQuery},
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use sha2::{Digest, Sha256};
 
 use super::Outgoing;
 use crate::{
@@ -39,18 +42,39 @@ pub(crate) struct Forwarding<'a> {
     pub(crate) time: WallTime,
     /// The address that the limits count.
     pub(crate) client: Option<ClientNetwork>,
+    /// The body of a step.
+    pub(crate) body: Option<BodyHash>,
+}
+
+/// The SHA-256 of a body.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct BodyHash([u8; 32]);
+
+impl BodyHash {
+    pub(crate) fn of(body: &[u8]) -> Self {
+        Self(Sha256::digest(body).into())
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        URL_SAFE_NO_PAD.decode(text).ok()?.try_into().ok().map(Self)
+    }
 }
 
 impl<'a> Forwarding<'a> {
     /// Creates the header for a request.
     pub(super) fn sign(self, tokens: &Tokens, request: &Outgoing) -> HeaderValue {
-        let Self { cell, hop, time, client } = self;
+        let Self { cell, hop, time, client, body } = self;
         let hop: &str = hop.into();
         let time_ms = time.as_ms();
         let mut text = match client {
             Some(client) => format!("{cell} {hop} {time_ms} {client}"),
             None => format!("{cell} {hop} {time_ms} -"),
         };
+        text.push(' ');
+        match body {
+            Some(BodyHash(hash)) => URL_SAFE_NO_PAD.encode_string(hash, &mut text),
+            None => text.push('-'),
+        }
         let signature =
             tokens.keys().sign_forwarding(&signed_text(&text, &request.method, request.path.as_str()));
         text.push(' ');
@@ -61,7 +85,7 @@ impl<'a> Forwarding<'a> {
     /// Verifies the header of a request at a node of the cell `own`. `None` if it has none.
     ///
     /// # Errors
-    /// Always 503, because the viewer gets the error and has made no mistake.
+    /// 403 for an invalid signature, which any client can send. 503 if the sender has a wrong address.
     pub(crate) fn verify(
         request: &'a Request,
         tokens: &Tokens,
@@ -69,20 +93,19 @@ impl<'a> Forwarding<'a> {
         now: WallTime,
     ) -> Result<Option<Self>, Problem> {
         let Some(value) = request.headers().get(FORWARDED) else { return Ok(None) };
-        let reject = |reason: &str| {
-            Problem::UNAVAILABLE.because(format!("the cell {own} rejects the forwarded request: {reason}"))
-        };
-        let Some(forwarding) = Self::parse_signed(value, request, tokens) else {
-            return Err(reject("its signature is invalid; all cells need the same tokens.secret_file"));
+        let is_recent = |time: WallTime| Duration::from_millis(time.as_ms().abs_diff(now.as_ms())) <= AGE_MAX;
+        let Some(forwarding) = Self::parse_signed(value, request, tokens).filter(|it| is_recent(it.time))
+        else {
+            let problem =
+                Problem::FORBIDDEN.because("the signature of the forwarded request is invalid or old");
+            // It lets the sender tell this error from those of its viewer.
+            return Err(problem.with_header(FORWARDED, HeaderValue::from_static("invalid")));
         };
         if forwarding.cell != own {
-            return Err(reject(&format!(
-                "it is for the cell {}; correct `urls` in cells_file",
+            return Err(Problem::UNAVAILABLE.because(format!(
+                "the cell {own} rejects the forwarded request: it is for the cell {}; correct `urls` in cells_file",
                 forwarding.cell
             )));
-        }
-        if Duration::from_millis(forwarding.time.as_ms().abs_diff(now.as_ms())) > AGE_MAX {
-            return Err(reject("the clocks of the two nodes differ by minutes"));
         }
         Ok(Some(forwarding))
     }
@@ -100,6 +123,7 @@ impl<'a> Forwarding<'a> {
             hop: words.next()?.parse().ok()?,
             time: WallTime::from_ms(words.next()?.parse().ok()?),
             client: words.next()?.parse().ok().map(ClientNetwork::from_ip),
+            body: BodyHash::parse(words.next()?),
         })
     }
 }
@@ -120,7 +144,8 @@ mod tests {
         let tokens = |byte| Tokens::from(TokenKeys::new(&[byte; 32]).expect("it is long enough"));
         let time = WallTime::from_ms(1_000_000);
         let client = Some(ClientNetwork::from_ip("2001:db8::1".parse().expect("an address")));
-        let sent = Forwarding { cell: "a", hop: Hop::PassedOn, time, client };
+        let sent =
+            Forwarding { cell: "a", hop: Hop::PassedOn, time, client, body: Some(BodyHash::of(b"[]")) };
         let outgoing = Outgoing {
             method: Method::POST,
             path: PathAndQuery::from_static("/v1/heartbeats?cell=a"),
@@ -133,10 +158,10 @@ mod tests {
         let same = request("/v1/heartbeats?cell=a");
         assert_eq!(Forwarding::verify(&same, &tokens(1), "a", time), Ok(Some(sent)));
         for (request, secret, cell, now, reason) in [
-            (&request("/v1/import"), 1, "a", time, "signature is invalid"),
-            (&same, 2, "a", time, "signature is invalid"),
+            (&request("/v1/import"), 1, "a", time, "invalid or old"),
+            (&same, 2, "a", time, "invalid or old"),
             (&same, 1, "b", time, "it is for the cell a"),
-            (&same, 1, "a", time.plus_ms(301_000), "the clocks"),
+            (&same, 1, "a", time.plus_ms(301_000), "invalid or old"),
         ] {
             let error =
                 Forwarding::verify(request, &tokens(secret), cell, now).expect_err(reason).to_string();

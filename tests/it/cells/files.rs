@@ -1,6 +1,6 @@
 //! Files of cells that are wrong.
 
-use std::fs;
+use std::{fs, path::Path};
 
 use playmark::{
     cells::{CellMark, ShardRange},
@@ -70,6 +70,45 @@ async fn cluster_with_data_becomes_the_first_cell_only_with_all_shards() {
         assert_eq!(position(&node, "ada").await, Some(70_000));
         node.stop().await;
     }
+}
+
+#[tokio::test]
+async fn new_cell_that_is_listed_before_the_old_ones_does_not_serve() {
+    let service = Service::start("ab=0-4095 a=0-2047 b=2048-4095").await;
+    let node = service.cell("ab");
+    expect_problem(node.post_heartbeat(&heartbeat("ada", 70_000)).await, 503, "unavailable", "ab").await;
+    assert!(node.get_text("/readyz").await.contains("list old cells first"));
+    node.reload(&service.file(), &file_for("a=0-2047 b=2048-4095 ab=0-4095", node), "cells.toml").await;
+    node.wait_until_logged(&["cell has a new mark", "filling"]).await;
+}
+
+#[tokio::test]
+async fn cell_with_another_secret_is_an_error_of_the_service_and_not_of_the_viewer() {
+    let mut service = Service::start(TWO_CELLS).await;
+    let secret = service.home().join("other.secret");
+    fs::write(&secret, "ab".repeat(32)).expect("a file can be written");
+    let cell = service.cell_mut("a");
+    cell.nodes.remove(0).stop().await;
+    let node = cell.commands[0].clone().replace_flag("--tokens-secret-file", secret).start().await;
+    let response = node.post_heartbeat(&heartbeat(&service.cell("b").profile(), 70_000)).await;
+    let problem = expect_problem(response, 503, "unavailable", "another secret").await;
+    assert!(problem["detail"].as_str().is_some_and(|detail| detail.contains("tokens.secret_file")));
+}
+
+#[tokio::test]
+async fn nodes_with_the_same_name_can_share_a_directory_for_backups() {
+    let backups = TempDir::new().expect("a directory can be made");
+    let config = format!("[backup]\ndir = \"{}\"\ninterval_h = 24\nkeep = 1", backups.path().display());
+    let mut service = Service::start_with_config("a=0-4095", &config).await;
+    let count = |is_wanted: fn(&Path) -> bool| {
+        let entries = fs::read_dir(backups.path()).expect("it exists").flatten();
+        entries.filter(|entry| is_wanted(&entry.path())).count()
+    };
+    let is_backup: fn(&Path) -> bool = |path| path.is_dir() && path.extension().is_none();
+    wait_until(async || count(is_backup) == 1).await;
+    service.add_cells("b=0-4095").await;
+    wait_until(async || count(is_backup) == 2).await;
+    assert_eq!(count(|path| path.extension().is_some_and(|it| it == "erasures")), 2);
 }
 
 #[tokio::test]

@@ -1,13 +1,21 @@
 //! Requests for profiles of other cells, and of several.
 
-use playmark::{cells::home_shard, crdt::ProfileId};
+use playmark::{
+    admin::{CellStep, STEP_FORMAT},
+    cells::{Pass, ReadFrom, home_shard},
+    crdt::{ProfileId, VersionVector, encode_named},
+};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
+use tokio::{
+    io::{AsyncBufReadExt, BufReader},
+    net::TcpListener,
+};
 
 use super::{TWO_CELLS, heartbeat, position, stored_profiles};
 use crate::{
-    harness::{Service, expect_problem, resume_point_path, session_heartbeat},
-    wait::wait_until,
+    harness::{Service, cell_entry, expect_problem, resume_point_path, session_heartbeat},
+    wait::{wait_until, with_timeout},
 };
 
 #[tokio::test]
@@ -153,9 +161,9 @@ async fn reader_of_all_changes_learns_the_cells_from_its_errors() {
 async fn client_cannot_act_as_a_node() {
     let service = Service::start(TWO_CELLS).await;
     let node = service.cell("a");
-    let forged = format!("a passed-on {} - AAAA", node.status_view().await.now_ms);
+    let forged = format!("a passed-on {} - - AAAA", node.status_view().await.now_ms);
     let path = resume_point_path(&node.profile(), "film");
-    expect_problem(node.get_with_header(&path, "playmark-forwarded", &forged).await, 503, "unavailable", "")
+    expect_problem(node.get_with_header(&path, "playmark-forwarded", &forged).await, 403, "forbidden", "")
         .await;
     let steps = format!("http://{}/v1/admin/cells/a/steps", node.address);
     let response = reqwest::Client::new().post(steps).send().await.expect("the node answers");
@@ -170,4 +178,41 @@ async fn cell_counts_the_address_of_the_client_and_not_of_the_node() {
     let response = service.cell("a").get_with_header(&path, "x-forwarded-for", "203.0.113.9").await;
     let request_id = response.headers()["x-request-id"].to_str().expect("it is ASCII");
     service.cell("b").wait_until_logged(&[request_id, "client=203.0.113.9"]).await;
+}
+
+#[tokio::test]
+async fn signature_of_a_step_is_valid_for_no_other() {
+    let service = Service::start(TWO_CELLS).await;
+    // It receives what is meant for the cell `b`.
+    let eavesdropper = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
+    let urls = [format!("http://{}", eavesdropper.local_addr().expect("it is bound"))];
+    let file = cell_entry("a", "0-2047", &urls) + &cell_entry("b", "2048-4095", &urls);
+    service.cell("a").reload(&service.file(), &file, "cells.toml").await;
+    let header = tokio::select! {
+        header = with_timeout(overhear_signature(&eavesdropper)) => header,
+        () = async { loop { service.view("a").await; } } => unreachable!(),
+    };
+    let url = format!("http://{}{}", service.cell("b").address, CellStep::path("b"));
+    let status = CellStep::Status { writes: VersionVector::default() };
+    let read = CellStep::Read { from: ReadFrom::Titles(None), pass: Pass::First };
+    for (step, expected) in [(status, StatusCode::OK), (read, StatusCode::FORBIDDEN)] {
+        let request = reqwest::Client::new().post(&url).header("playmark-forwarded", &header);
+        let response = request.body(encode_named(STEP_FORMAT, &step)).send().await.expect("the node answers");
+        assert_eq!(response.status(), expected, "{step:?}");
+    }
+}
+
+/// Returns the header of the first signed request. Closes each connection without a response.
+async fn overhear_signature(listener: &TcpListener) -> String {
+    loop {
+        let (stream, _) = listener.accept().await.expect("loopback does not fail");
+        let mut lines = BufReader::new(stream).lines();
+        while let Ok(Some(line)) = lines.next_line().await
+            && !line.is_empty()
+        {
+            if let Some(header) = line.strip_prefix("playmark-forwarded: ") {
+                return header.to_owned();
+            }
+        }
+    }
 }
