@@ -29,6 +29,14 @@ storage:
   # By default, the default class of Kubernetes.
   className: ""
 
+# For a service that is too large for one cluster: docs/operations/kubernetes.md#cells has the steps to change this list.
+# Each cell is a StatefulSet. The one with the name in `cluster` is the StatefulSet of a release without cells.
+# - { name: a, shards: 0-2047 }
+# - { name: b, shards: 2048-4095 }
+# A cell can have its own replicas, resources, storage, nodeSelector, tolerations, affinity, replication and
+# certificates. With `retired: true`, it still runs, but the other cells no longer list it.
+cells: []
+
 auth:
   # URL of the OpenID provider that signs the viewers' tokens, and the `aud` of those for Playmark.
   issuer: ""

@@ -6,7 +6,7 @@ out=/run/playmark
 rm -f $out/*
 
 if [ "$SIGN_CERTIFICATE" = true ]; then
-  playmark certs node --ca $secret --name "$PLAYMARK_NAME" --region "$PLAYMARK_REGION" --out $out
+  playmark certs node --ca $secret --name "$PLAYMARK_NAME" --region "$PLAYMARK_REGION" ${CELL:+--cluster "$CELL"} --out $out
   mv "$out/$PLAYMARK_NAME.crt" $out/tls.crt
   mv "$out/$PLAYMARK_NAME.key" $out/tls.key
 fi

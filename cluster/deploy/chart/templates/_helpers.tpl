@@ -1,8 +1,9 @@
-{{/* The name of the StatefulSet. The node derives those of the Service for peers and of its volume from it. */}}
+{{/* The name of the Service for players. The names of all other objects begin with it. */}}
 {{- define "playmark.name" -}}
 {{ contains "playmark" .Release.Name | ternary .Release.Name (print .Release.Name "-playmark") | trunc 48 | trimSuffix "-" }}
 {{- end }}
 
+{{/* Selects the pods of all cells. */}}
 {{- define "playmark.selector" -}}
 app.kubernetes.io/name: playmark
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
@@ -19,9 +20,9 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{ .Values.existingSecret | default (print (include "playmark.name" .) "-cluster") }}
 {{- end }}
 
-{{/* The name of the Secret with the certificate of the region. Empty if each pod signs its own. */}}
+{{/* The name of the Secret with the certificate of a cell in this region. Empty if each pod signs its own. */}}
 {{- define "playmark.certificateSecret" -}}
-{{ .Values.certificates.secret | default (empty .Values.certificates.issuerRef | ternary "" (print (include "playmark.name" .) "-nodes")) }}
+{{ .Values.certificates.secret | default (empty .Values.certificates.issuerRef | ternary "" (print .Cell.set "-nodes")) }}
 {{- end }}
 
 {{/* A table as TOML with dotted keys. Helm's toToml would write the number 7 as 7.0. */}}
@@ -35,11 +36,14 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 {{- end }}
 
-{{/* The settings of all nodes, as YAML. */}}
+{{/* The settings of all nodes of a cell, as YAML. */}}
 {{- define "playmark.settings" -}}
 {{- $certificates := include "playmark.certificateSecret" . | empty | ternary "/run/playmark" "/etc/playmark/secrets" }}
 cluster: {{ .Values.cluster | quote }}
 data_dir: /var/lib/playmark/playmark-data
+{{- if .Values.cells }}
+cells_file: /etc/playmark/config/cells.toml
+{{- end }}
 http:
   listen: 0.0.0.0:7080
   {{- with .Values.origins }}
@@ -61,7 +65,7 @@ auth:
   {{- end }}
 replication:
   listen: 0.0.0.0:7090
-  join: {{ prepend .Values.replication.join (print (include "playmark.name" .) "-peers:7090") | toJson }}
+  join: {{ prepend .Values.replication.join (print .Cell.set "-peers:7090") | toJson }}
   ca: /etc/playmark/secrets/ca.crt
   certificate: {{ $certificates }}/tls.crt
   key: {{ $certificates }}/tls.key
@@ -75,7 +79,7 @@ backup:
 {{- end }}
 {{- end }}
 
-{{/* The files of the ConfigMap. */}}
+{{/* The files of a cell's ConfigMap that pods read only at their start. */}}
 {{- define "playmark.files" -}}
 {{- $settings := mergeOverwrite (include "playmark.settings" . | fromYaml) .Values.config }}
 playmark.toml: |
@@ -95,12 +99,23 @@ env:
   - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
   - { name: ORDINAL, valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } } }
   - { name: SIGN_CERTIFICATE, value: "{{ include "playmark.certificateSecret" . | empty }}" }
+  {{- if .Values.cells }}
+  - { name: CELL, value: {{ quote .Cell.name }} }
+  {{- end }}
   - { name: PLAYMARK_REGION, value: {{ .Values.region | quote }} }
   # A pod that leaves finds the remaining nodes by this pattern.
   - { name: PLAYMARK_NAME, value: "$(PLAYMARK_REGION)-$(ORDINAL)" }
   - { name: PLAYMARK_REPLICATION__ADVERTISE, value: "$(POD_IP):7090" }
+{{ include "playmark.containerSecurity" . }}
+{{- end }}
+
+{{- define "playmark.containerSecurity" -}}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: { drop: [ALL] }
+{{- end }}
+
+{{- define "playmark.image" -}}
+{{ required "set image.repository" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
 {{- end }}

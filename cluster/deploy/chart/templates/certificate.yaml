@@ -1,3 +1,6 @@
+{{- include "playmark.forEachCell" (list . "playmark.certificate") }}
+
+{{- define "playmark.certificate" }}
 {{- with .Values.certificates.issuerRef }}
 {{- if $.Values.certificates.secret }}
 {{- fail "set only one of certificates.secret and certificates.issuerRef" }}
@@ -14,4 +17,5 @@ spec:
   # A node is a server when it is dialled, and a client when it dials.
   usages: [digital signature, server auth, client auth]
   privateKey: { algorithm: ECDSA, encoding: PKCS8, rotationPolicy: Always }
+{{- end }}
 {{- end }}

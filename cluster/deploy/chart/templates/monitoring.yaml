@@ -1,13 +1,27 @@
 {{- if .Values.monitoring.enabled }}
-{{- $labels := mergeOverwrite (include "playmark.labels" . | fromYaml) .Values.monitoring.labels }}
+{{- include "playmark.forEachCell" (list . "playmark.podMonitor") }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ include "playmark.name" . }}
+  labels: {{ include "playmark.monitoringLabels" . }}
+spec: {{- .Files.Get "alerts.yaml" | fromYaml | toYaml | nindent 2 }}
+{{- end }}
+
+{{- define "playmark.monitoringLabels" -}}
+{{ mergeOverwrite (include "playmark.labels" . | fromYaml) .Values.monitoring.labels | toJson }}
+{{- end }}
+
+{{- define "playmark.podMonitor" }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: {{ include "playmark.name" . }}
-  labels: {{ toJson $labels }}
+  name: {{ .Cell.set }}
+  labels: {{ include "playmark.monitoringLabels" . }}
 spec:
   selector:
-    matchLabels: {{- include "playmark.selector" . | nindent 6 }}
+    matchLabels: {{- include "playmark.cellSelector" . | nindent 6 }}
   podMetricsEndpoints:
     - port: admin
       authorization:
@@ -20,11 +34,4 @@ spec:
           sourceLabels: [__meta_kubernetes_pod_label_apps_kubernetes_io_pod_index]
           targetLabel: instance
           replacement: "{{ .Values.region }}-${1}.{{ .Values.cluster }}"
----
-apiVersion: monitoring.coreos.com/v1
-kind: PrometheusRule
-metadata:
-  name: {{ include "playmark.name" . }}
-  labels: {{ toJson $labels }}
-spec: {{- .Files.Get "alerts.yaml" | fromYaml | toYaml | nindent 2 }}
 {{- end }}

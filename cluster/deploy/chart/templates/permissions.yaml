@@ -1,4 +1,7 @@
-{{- $name := include "playmark.name" . -}}
+{{- include "playmark.forEachCell" (list . "playmark.permissions") }}
+
+{{- define "playmark.permissions" }}
+{{- $name := .Cell.set }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -29,3 +32,4 @@ metadata:
   labels: {{- include "playmark.labels" . | nindent 4 }}
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }} }
 subjects: [{ kind: ServiceAccount, name: {{ $name }}, namespace: {{ .Release.Namespace | quote }} }]
+{{- end }}

@@ -1,9 +1,8 @@
-{{- $name := include "playmark.name" . -}}
 # For players.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $name }}
+  name: {{ include "playmark.name" . }}
   labels: {{- include "playmark.labels" . | nindent 4 }}
   annotations: {{ toJson .Values.service.annotations }}
 spec:
@@ -14,17 +13,31 @@ spec:
   {{- end }}
   selector: {{- include "playmark.selector" . | nindent 4 }}
   ports: [{ name: http, port: 7080, targetPort: http }]
+{{- include "playmark.forEachCell" (list . "playmark.cellServices") }}
+
+{{- define "playmark.cellServices" }}
+{{- if .Values.cells }}
+# For the requests that other cells forward, and for those with a hint.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Cell.service }}
+  labels: {{- include "playmark.labels" . | nindent 4 }}
+spec:
+  selector: {{- include "playmark.cellSelector" . | nindent 4 }}
+  ports: [{ name: http, port: 7080, targetPort: http }]
 ---
+{{- end }}
 # The pods of this region find each other by this name, also before they are ready.
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $name }}-peers
+  name: {{ $.Cell.set }}-peers
   labels: {{- include "playmark.labels" . | nindent 4 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {{- include "playmark.selector" . | nindent 4 }}
+  selector: {{- include "playmark.cellSelector" . | nindent 4 }}
   ports: [{ name: replication, port: 7090, protocol: UDP }]
 {{- with .Values.replication.service }}
 {{- if .type }}
@@ -33,12 +46,12 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ $name }}-replication
+  name: {{ $.Cell.set }}-replication
   labels: {{- include "playmark.labels" $ | nindent 4 }}
   annotations: {{ toJson .annotations }}
 spec:
   type: {{ .type }}
-  selector: {{- include "playmark.selector" $ | nindent 4 }}
+  selector: {{- include "playmark.cellSelector" $ | nindent 4 }}
   ports:
     - name: replication
       port: 7090
@@ -46,5 +59,6 @@ spec:
       {{- with .nodePort }}
       nodePort: {{ int . }}
       {{- end }}
+{{- end }}
 {{- end }}
 {{- end }}

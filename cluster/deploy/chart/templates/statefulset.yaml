@@ -1,7 +1,10 @@
-{{- $name := include "playmark.name" . }}
-{{- $image := printf "%s:%s" (required "set image.repository" .Values.image.repository) (.Values.image.tag | default .Chart.AppVersion) }}
+{{- include "playmark.forEachCell" (list . "playmark.statefulSet") }}
+
+{{- define "playmark.statefulSet" }}
+{{- $name := .Cell.set }}
+{{- $image := include "playmark.image" . }}
 {{- $certificateSecret := include "playmark.certificateSecret" . }}
-{{- $files := include "playmark.files" . -}}
+{{- $files := include "playmark.files" . }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -15,10 +18,11 @@ spec:
   # A pod deletes its volume itself, after the remaining pods have its data (src/cli/kubernetes.rs).
   persistentVolumeClaimRetentionPolicy: { whenDeleted: Retain, whenScaled: Retain }
   selector:
-    matchLabels: {{- include "playmark.selector" . | nindent 6 }}
+    {{- /* A selector cannot change. That of the original cell matches all pods, but a StatefulSet ignores those of others. */}}
+    matchLabels: {{- include (.Cell.isOriginal | ternary "playmark.selector" "playmark.podLabels") . | nindent 6 }}
   template:
     metadata:
-      labels: {{ merge (include "playmark.selector" . | fromYaml) .Values.podLabels | toJson }}
+      labels: {{ merge (include "playmark.podLabels" . | fromYaml) .Values.podLabels | toJson }}
       annotations:
         # A change restarts the pods in turn.
         checksum/config: {{ sha256sum $files }}
@@ -53,7 +57,7 @@ spec:
           topologyKey: {{ . }}
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: {{- include "playmark.selector" $ | nindent 14 }}
+            matchLabels: {{- include "playmark.podLabels" $ | nindent 14 }}
         {{- end }}
       securityContext:
         runAsNonRoot: true
@@ -120,9 +124,11 @@ spec:
         {{- if not $.Values.backups.intervalHours }}
         {{- fail "backups.upload needs backups.intervalHours" }}
         {{- end }}
+        {{- /* The nodes of all cells have the same names, so each new cell gets a folder. */}}
+        {{- $destination := $.Cell.isOriginal | ternary .destination (print .destination "/" $.Cell.name) }}
         - name: upload
           image: {{ quote .image }}
-          command: [sh, /etc/playmark/config/upload.sh, {{ quote .destination }}]
+          command: [sh, /etc/playmark/config/upload.sh, {{ quote $destination }}]
           {{- include "playmark.container" $ | nindent 10 }}
           {{- with .secret }}
           envFrom: [{ secretRef: { name: {{ quote . }} } }]
@@ -177,4 +183,5 @@ spec:
   # Pods that are not ready do not block `kubectl drain`.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
-    matchLabels: {{- include "playmark.selector" . | nindent 6 }}
+    matchLabels: {{- include "playmark.cellSelector" . | nindent 6 }}
+{{- end }}
