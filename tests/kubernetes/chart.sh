@@ -8,6 +8,102 @@ after_start() (
     sed '1,/^cd /d' "$chart/scripts/prepare.sh" | bash -eu && echo playmark-data/*
 )
 
+# with_cells 'NAME=SHARDS[,MORE-JSON] …' ARGUMENT…: renders the chart with these cells.
+with_cells() {
+  local list
+  list=$(sed -E 's/([^ =]+)=([^ ,]+)([^ ]*)/{"name":"\1","shards":"\2"\3}/g; s/ /,/g' <<<"$1")
+  render --set-json "cells=[$list]" "${@:2}"
+}
+
+# object KIND NAME COMMAND…: prints one of the objects that a command renders.
+object() { "${@:3}" | awk -v RS='\n---\n' "/\nkind: $1\nmetadata:\n  name: $2\n/" | grep .; }
+
+# lacks PATTERN COMMAND…: whether a command succeeds, and no line of its output matches.
+lacks() {
+  local output
+  output=$("${@:2}") && ! grep -E -- "$1" <<<"$output" >&2
+}
+
+# check_with CELLS CALL…: runs a check of the chart's hook, as if a node had answered with these cells.
+check_with() (
+  answer="{\"cells\":[$1]}"
+  . "$chart/check-cells.sh"
+  list_cells() { echo "$answer"; }
+  "${@:2}" && echo accepted
+)
+
+expect_objects_of_cells() {
+  local split='playmark=0-4095 a=0-2047 b=2048-4095' retired='playmark=0-4095,"retired":true a=0-2047 b=2048-4095'
+  local values=(
+    --set 'httpRoute.parentRefs[0].name=public' --set certificates.issuerRef.name=ca --set monitoring.enabled=true
+    --set 'replication.join={us:30790}' --set replication.service.type=NodePort,replication.service.nodePort=30790
+    --set backups.intervalHours=1,backups.upload.destination=s3:bucket,backups.upload.image=rclone
+  )
+  local own='"replicas":0,"replication":{"join":["us:30791"],"service":{"nodePort":30791}}'
+  # Rendered once, because each run of Helm takes a while.
+  with_cells "$split,$own" "${values[@]}" >"$work/split.yaml"
+  of_split() { object "$1" "$2" cat "$work/split.yaml"; }
+
+  expect lacks 'cells|playmark/cell' object StatefulSet playmark render
+  expect lacks 'cells' object ConfigMap playmark render
+  expect is "$(object Service playmark render)" of_split Service playmark
+  expect is "$(object StatefulSet playmark with_cells playmark=0-4095 "${values[@]}")" of_split StatefulSet playmark
+  expect is "$(object StatefulSet playmark-a with_cells 'a=0-2047 c=2048-4095' "${values[@]}")" of_split StatefulSet playmark-a
+  expect lacks playmark/cell object Service playmark-peers with_cells playmark=0-4095
+  expect has 'playmark/cell: "playmark"' of_split Service playmark-peers
+  expect has 'playmark/cell: "playmark"' of_split PodDisruptionBudget playmark
+  expect has 'playmark/cell: "a"' of_split Service playmark-a
+
+  expect has 'join = \["playmark-peers:7090","us:30790"\]' of_split ConfigMap playmark
+  expect has 'join = \["playmark-a-peers:7090"\]' of_split ConfigMap playmark-a
+  expect has 'join = \["playmark-b-peers:7090","us:30791"\]' of_split ConfigMap playmark-b
+  expect lacks nodePort of_split Service playmark-a-replication
+  expect has 'nodePort: 30791' of_split Service playmark-b-replication
+  expect has 'replicas: 0' of_split StatefulSet playmark-b
+  expect has '"s3:bucket"' of_split StatefulSet playmark
+  expect has '"s3:bucket/a"' of_split StatefulSet playmark-a
+  expect has 'dnsNames: \["\*\.local\.a"\]' of_split Certificate playmark-a-nodes
+  expect has 'replacement: "local-\$\{1\}\.a"' of_split PodMonitor playmark-a
+  expect has 'queryParams: \[\{ name: cell, value: "a" \}\]' of_split HTTPRoute playmark-a
+  expect has 'backendRefs: \[\{ name: playmark-a,' of_split HTTPRoute playmark-a
+  expect lacks matches of_split HTTPRoute playmark
+
+  expect has 'name = "playmark"' object ConfigMap playmark with_cells "$retired"
+  expect lacks 'name = "playmark"' object ConfigMap playmark-a with_cells "$retired"
+  expect lacks 'value: "playmark"' with_cells "$retired" "${values[@]}" --show-only templates/routes.yaml
+}
+
+expect_errors_of_cells() {
+  local list reason a='{"name":"a","state":"serving","nodes_with_other_file":[]}'
+  for list in 'b=2048-4095 a=0-2047' 'a=0-2047 b=2048-4095 ab=0-4095' 'a=0-2047 a1=0-0 a2=1-2047 b=2048-4095'; do
+    expect with_cells "$list" >/dev/null
+  done
+  while IFS='|' read -r list reason; do expect has "$reason" with_cells "$list"; done <<'END'
+A=0-4095|at '/cells/0/name'
+a=0-4095,"urls":[]|'urls' not allowed
+a=0-4096|must be the first and the last one
+a=all|must be the first and the last one
+a=1-4095|no cell has shard 0
+a=0-2046 b=2048-4095|no cell has shard 2047
+a=0-2048 b=2048-4095|a is the only cell of shard 0, but the old cell of shard 2048
+old=0-4095 a=0-2047|old is the old cell of shard 0, but the only cell of shard 2048
+a=0-2047 old=0-4095 b=2048-4095|old is the new cell of shard 0, but the old cell of shard 2048
+x=0-4095 y=0-4095 z=0-4095|shard 0 is in x, y, z
+a=0-2047 a=2048-4095|two cells have the name a
+a=0-2047 a-peers=2048-4095|choose another name than a-peers
+a=0-4095,"retired":true|a is retired, but no later cell
+a=0-2047,"retired":true b=2048-4095 ab=0-4095|ab is the only cell of shard 0
+END
+  expect has 'set certificates.secret of a' with_cells a=0-4095 --set certificates.secret=nodes
+  expect has 'would start a second cluster' with_cells 'a=0-4095,"replication":{"join":["us:7090"]}' --set existingSecret=
+
+  # A real cluster gives no certain moment at which a node still has the old file.
+  expect is accepted check_with "$a" expect_unlisted host old
+  for list in '{"name":"old"}' '{"name":"b","nodes_with_other_file":["us-1"]}' '{"name":"b","error":"no answer"}'; do
+    expect has 'may still list the cell old' check_with "$a,$list" expect_unlisted host old
+  done
+}
+
 test_chart() {
   local all=(
     --set 'httpRoute.parentRefs[0].name=public' --set certificates.issuerRef.name=ca --set monitoring.enabled=true
@@ -27,6 +123,9 @@ test_chart() {
   expect has "at '/replication/join/0'" render --set 'replication.join={us.example}'
   expect has 'would start a second cluster' render --set existingSecret= --set 'replication.join={us.example:7090}'
   expect has "at '/config/init_cluster'" render --set config.init_cluster=true
+
+  expect_objects_of_cells
+  expect_errors_of_cells
 
   expect is playmark-data/store after_start restored/store
   expect is playmark-data/old after_start restored/restore.partial

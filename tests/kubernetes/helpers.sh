@@ -46,7 +46,7 @@ expect() { "$@" || fail "$scenario: failed: $*"; }
 paste_block() {
   local block
   block=$(awk -v text="$1" '
-    /^```/ { if (index(block, text)) printf "%s", block; block = ""; is_shell = /^```sh/; next }
+    /^ *```/ { if (index(block, text)) printf "%s", block; block = ""; is_shell = /```sh/; next }
     is_shell { block = block $0 "\n" }' "$playmark_root/docs/operations/kubernetes.md")
   [ -n "$block" ] || fail "no block of the page has $1"
   [ $# = 1 ] || block=${block/"$2"/"$3"}
