@@ -22,7 +22,7 @@ use crate::{
     server::{
         App, Problem,
         body::{STEP_BYTES_MAX, read_step},
-        cells::{BodyHash, Cells, Directory, Forwarding, Outgoing},
+        cells::{BodyHash, Cells, Directory, Forwarding, Outgoing, describe_error},
         guard::{check_caught_up, check_writable},
     },
 };
@@ -98,6 +98,8 @@ async fn fetch_status(
 ) -> Result<CellStatus, String> {
     let writes = VersionVector::default();
     if cell.name == app.node.name().cluster() {
+        // Before that, the node may lack the mark.
+        check_caught_up(&app.node).and_then(|()| app.check_cell()).map_err(|problem| problem.to_string())?;
         return app.node.cell_status(writes).await.map_err(|error| error.to_string());
     }
     let request = Outgoing {
@@ -115,13 +117,11 @@ async fn fetch_status(
     };
     let response =
         cells.send(directory, &app.tokens, forwarding, &request).await.map_err(|error| error.to_string())?;
-    let status = response.status();
-    let body = to_bytes(response.into_body(), STEP_BYTES_MAX).await.map_err(|error| error.to_string())?;
-    if status.is_success() {
-        return decode(STEP_FORMAT, &body).map_err(|error| error.to_string());
+    if !response.status().is_success() {
+        return Err(describe_error(response).await);
     }
-    let document: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
-    Err(document["detail"].as_str().map_or_else(|| format!("the response is {status}"), str::to_owned))
+    let body = to_bytes(response.into_body(), STEP_BYTES_MAX).await.map_err(|error| error.to_string())?;
+    decode(STEP_FORMAT, &body).map_err(|error| error.to_string())
 }
 
 fn view(cell: &Cell, status: Result<CellStatus, String>, fingerprint: u64) -> CellView {

@@ -96,7 +96,7 @@ impl App {
     /// Keeps in touch with the other cells, if there are any.
     pub async fn watch_cells(self) {
         if let Some(cells) = &self.cells {
-            cells.run(&self.node).await;
+            cells.run(&self.node, &self.tokens).await;
         }
     }
 }

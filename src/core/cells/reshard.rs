@@ -1,7 +1,8 @@
 //! Replaces cells by their successors while viewers play.
 //!
 //! 1. Copy all registers, then follow the changes.
-//! 2. Wait until the copy hardly lags, and has reached every new node. All nodes must have the same layout.
+//! 2. Wait until the copy hardly lags, and has reached every new node. All nodes must have the same layout,
+//!    and all old ones must reach the new cells.
 //! 3. Retire the old cells. **That one write is the switch:** their nodes pass all requests on.
 //! 4. Follow the changes until the old cells are drained.
 //! 5. Copy all registers again, from drained nodes. Then the new cells serve by themselves.
@@ -107,6 +108,8 @@ pub enum Obstacle {
     Down(String),
     #[error("{0}: it has no cells_file, or lists other cells")]
     OtherLayout(String),
+    #[error("{0}: it does not reach all new cells; its log has the addresses")]
+    NoRoute(String),
     #[error("{0}: it has not confirmed the copy")]
     LacksCopy(String),
     #[error("{0}: it may hold reports that no other node has")]
@@ -309,11 +312,16 @@ impl<'a, H: ReshardHost> Run<'a, H> {
 
     fn follow_until_ready(&mut self) -> Result<(), H::Error> {
         let fingerprint = self.layout.fingerprint();
-        let check_layout = |member: &MemberStatus| -> Option<NodeObstacle> {
+        let check_member = |member: &MemberStatus| -> Option<NodeObstacle> {
             if !member.is_up {
                 return Some(Obstacle::Down);
             }
-            member.note.is_none_or(|note| note.layout != fingerprint).then_some(Obstacle::OtherLayout)
+            match member.note {
+                Some(note) if note.layout == fingerprint => {
+                    note.misses_successor.then_some(Obstacle::NoRoute)
+                }
+                Some(_) | None => Some(Obstacle::OtherLayout),
+            }
         };
         let nothing = VersionVector::default();
         // Viewers keep writing, so the nodes never have the latest copy. They confirm an earlier one.
@@ -330,7 +338,7 @@ impl<'a, H: ReshardHost> Run<'a, H> {
             for source in &mut self.sources {
                 let status = self.host.status(&source.cell.name, &nothing)?;
                 source.is_retired |= status.mark.state == CellState::Retired;
-                obstacles.extend(find_obstacles(&status, check_layout));
+                obstacles.extend(find_obstacles(&status, check_member));
             }
             // An earlier run has switched, and this one has at first asked a node that is cut off. The operator
             // must not believe that the change can still be undone.
@@ -342,7 +350,7 @@ impl<'a, H: ReshardHost> Run<'a, H> {
                 let status = self.host.status(&cell.name, copied)?;
                 nodes += status.members.len();
                 obstacles.extend(find_obstacles(&status, |member| {
-                    check_layout(member).or((!member.has_writes).then_some(Obstacle::LacksCopy))
+                    check_member(member).or((!member.has_writes).then_some(Obstacle::LacksCopy))
                 }));
             }
             if obstacles.is_empty() {

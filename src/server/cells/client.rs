@@ -192,25 +192,29 @@ impl CellClient {
     }
 
     /// Checks the health of an address again and again. Never returns.
-    pub(super) async fn watch(&self, cell: &str, address: &Address) {
+    ///
+    /// The checks are signed, so they also fail for a node of another cell, or with another secret.
+    pub(super) async fn watch(&self, cell: &str, address: &Address, sign: impl Fn(&Outgoing) -> HeaderValue) {
+        let path = PathAndQuery::from_static("/readyz");
+        let request = Outgoing { method: Method::GET, path, headers: HeaderMap::new(), body: Bytes::new() };
         loop {
-            self.check_address(cell, address).await;
+            self.check_address(cell, address, &request, &sign(&request)).await;
             sleep(CHECK_INTERVAL).await;
         }
     }
 
-    async fn check_address(&self, cell: &str, address: &Address) {
+    async fn check_address(
+        &self,
+        cell: &str,
+        address: &Address,
+        request: &Outgoing,
+        signature: &HeaderValue,
+    ) {
         let url = &address.url;
-        let check = async {
-            let response = self.pool().get(with_path(url, PathAndQuery::from_static("/readyz"))).await?;
-            let status = response.status();
-            // To the end, so that the connection can be used again.
-            Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await?;
-            Ok::<_, axum::BoxError>(status)
-        };
+        let check = self.send_to(address, request, signature);
         let (health, reason) = match timeout(SILENCE_TIMEOUT, check).await {
-            Ok(Ok(status)) if status.is_success() => (AddressHealth::Ready, String::new()),
-            Ok(Ok(status)) => (AddressHealth::NotReady, format!("/readyz answers {status}")),
+            Ok(Ok(response)) if response.status().is_success() => (AddressHealth::Ready, String::new()),
+            Ok(Ok(response)) => (AddressHealth::NotReady, describe_error(response).await),
             Ok(Err(error)) if is_timeout(&*error) => {
                 (AddressHealth::Silent, "no answer to the connection".into())
             }
@@ -249,6 +253,14 @@ fn with_path(url: &Uri, path: PathAndQuery) -> Uri {
     let mut parts = url.clone().into_parts();
     parts.path_and_query = Some(path);
     Uri::from_parts(parts).expect("an address has a scheme and a host")
+}
+
+/// The detail of an error response, or its status if it comes from a proxy.
+pub(crate) async fn describe_error(response: Response) -> String {
+    let status = response.status();
+    let body = axum::body::to_bytes(response.into_body(), RESPONSE_BYTES_MAX).await.unwrap_or_default();
+    let document: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+    document["detail"].as_str().map_or_else(|| format!("the response is {status}"), str::to_owned)
 }
 
 /// The innermost cause of an error. hyper's own messages name only the step.

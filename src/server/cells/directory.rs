@@ -49,6 +49,8 @@ pub(super) struct Address {
 #[repr(u8)]
 pub(super) enum AddressHealth {
     Ready,
+    /// The file is new.
+    Unchecked,
     /// It has refused the connection, or is not ready. That is found out at once, so a request may still try it.
     NotReady,
     /// It has not answered. A request would only wait.
@@ -64,7 +66,7 @@ impl Directory {
             let remote = RemoteCell {
                 name: entry.name.clone(),
                 addresses: urls
-                    .map(|url| Address { url, health: (AddressHealth::Ready as u8).into() })
+                    .map(|url| Address { url, health: (AddressHealth::Unchecked as u8).into() })
                     .collect(),
                 places: Semaphore::new(FORWARDS_MAX),
                 answered: Counter::default(),
@@ -94,6 +96,12 @@ impl Directory {
         self.remotes.get(name).expect("each cell of the layout has addresses")
     }
 
+    /// Whether all cells that replace this one have passed their last health check.
+    pub(super) fn reaches_successors(&self, name: &str) -> bool {
+        let Some(cell) = self.layout.find(name) else { return false };
+        self.layout.successors(cell).all(|successor| self.remote(&successor.name).is_ready())
+    }
+
     /// All cells, by name.
     pub(crate) fn remotes(&self) -> impl Iterator<Item = &RemoteCell> {
         self.remotes.values()
@@ -104,7 +112,8 @@ impl RemoteCell {
     /// The addresses that a request tries, in order.
     pub(super) fn choose(&self) -> Vec<&Address> {
         let with_health = |health| self.addresses.iter().filter(move |address| address.health() == health);
-        let mut chosen: Vec<_> = with_health(AddressHealth::Ready).collect();
+        let mut chosen: Vec<_> =
+            with_health(AddressHealth::Ready).chain(with_health(AddressHealth::Unchecked)).collect();
         // Not in turn: a client with a cycle of requests could then always reach the same node with one of them.
         chosen.shuffle(&mut rand::rng());
         chosen.extend(with_health(AddressHealth::NotReady));

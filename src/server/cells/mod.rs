@@ -11,7 +11,7 @@ mod signature;
 pub use client::{CellTls, FORWARDS_MAX};
 pub use file::{CellEntry, CellsFile};
 
-pub(crate) use client::{Outgoing, Relayed, ToNode};
+pub(crate) use client::{Outgoing, Relayed, ToNode, describe_error};
 pub(crate) use directory::Directory;
 pub(crate) use signature::{BodyHash, Forwarding};
 
@@ -26,9 +26,9 @@ use axum::{http::HeaderName, response::Response};
 use futures_util::{FutureExt, future::join_all};
 use tokio::time::{Instant, sleep};
 
-use self::client::CellClient;
+use self::{client::CellClient, directory::RemoteCell};
 use crate::{
-    cells::{CellMark, Contradiction},
+    cells::{CellMark, Contradiction, Hop},
     file_watch::Reloaded,
     node::{CellNote, Handle, Readiness},
     playback::to_ms,
@@ -120,18 +120,25 @@ impl Cells {
     }
 
     /// Checks the addresses of the other cells, and keeps the members of the own one informed. Never returns.
-    pub async fn run(&self, node: &Handle) {
+    pub async fn run(&self, node: &Handle, tokens: &Tokens) {
         self.node.get_or_init(|| node.clone());
-        tokio::join!(self.check_addresses(node), self.inform_members(node));
+        tokio::join!(self.check_addresses(node, tokens), self.inform_members(node));
     }
 
-    async fn check_addresses(&self, node: &Handle) {
+    async fn check_addresses(&self, node: &Handle, tokens: &Tokens) {
         loop {
             let directory = self.directory();
             let others = directory.remotes().filter(|cell| cell.name != node.name().cluster());
             // Each at its own pace, so that a silent address does not delay the checks of the others.
-            let checks = others
-                .flat_map(|cell| cell.addresses.iter().map(|address| self.client.watch(&cell.name, address)));
+            let mut checks = Vec::new();
+            for RemoteCell { name: cell, addresses, .. } in others {
+                let sign = move |request: &Outgoing| {
+                    let time = node.now().wall;
+                    Forwarding { cell, hop: Hop::Forwarded, time, client: None, body: None }
+                        .sign(tokens, request)
+                };
+                checks.extend(addresses.iter().map(|address| self.client.watch(cell, address, sign)));
+            }
             let checks = join_all(checks).then(|_| pending::<()>());
             tokio::select! {
                 () = checks => {}
@@ -152,11 +159,15 @@ impl Cells {
                 tracing::error!(%error, "cells_file contradicts the data of this cell: rejecting requests");
             }
             logged = contradiction;
-            let layout = self.directory().fingerprint;
+            let directory = self.directory();
+            let note = CellNote {
+                layout: directory.fingerprint,
+                heartbeats_per_s,
+                driver_percent: node.driver_load_percent(),
+                misses_successor: !directory.reaches_successors(node.name().cluster()),
+            };
             // It fails while the store is reopened.
-            let _ = node
-                .set_note(CellNote { layout, heartbeats_per_s, driver_percent: node.driver_load_percent() })
-                .await;
+            let _ = node.set_note(note).await;
             sleep(INTERVAL).await;
             let total = node.counters().heartbeats.total();
             let elapsed_ms = to_ms(counted_at.elapsed());

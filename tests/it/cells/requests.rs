@@ -202,13 +202,14 @@ async fn signature_of_a_step_is_valid_for_no_other() {
     }
 }
 
-/// Returns the header of the first signed request. Closes each connection without a response.
+/// Returns the header of the first signed step. Closes each connection without a response.
 async fn overhear_signature(listener: &TcpListener) -> String {
     loop {
         let (stream, _) = listener.accept().await.expect("loopback does not fail");
         let mut lines = BufReader::new(stream).lines();
         while let Ok(Some(line)) = lines.next_line().await
             && !line.is_empty()
+            && !line.starts_with("GET /readyz")
         {
             if let Some(header) = line.strip_prefix("playmark-forwarded: ") {
                 return header.to_owned();

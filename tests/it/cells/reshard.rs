@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    fs,
     process::Stdio,
     sync::{
         Arc,
@@ -27,7 +28,7 @@ use tokio::{
 
 use super::{TWO_CELLS, heartbeat, position, stored_profiles};
 use crate::{
-    harness::{EventStream, HttpClient, Service, expect_problem, session_heartbeat},
+    harness::{EventStream, HttpClient, Service, cell_entry, expect_problem, session_heartbeat},
     transport::relay::Relay,
     wait::{wait_until, with_timeout},
 };
@@ -130,6 +131,23 @@ async fn command_says_what_is_wrong_with_its_cells() {
     expect(&service, "a", "no cell replaces a").await;
     service.add_cells("ab=0-4095").await;
     expect(&service, "a", "ab also replaces b").await;
+}
+
+#[tokio::test]
+async fn command_does_not_switch_while_an_old_node_has_a_wrong_address() {
+    let mut service = Service::start("demo=0-4095").await;
+    service.add_cells(TWO_CELLS).await;
+    let url_of = |name| [format!("http://{}", service.cell(name).address)];
+    let entries = [("demo", "0-4095", "demo"), ("a", "0-2047", "a"), ("b", "2048-4095", "a")];
+    let file = service.home().join("wrong-cells.toml");
+    let text = entries.map(|(name, shards, target)| cell_entry(name, shards, &url_of(target))).concat();
+    fs::write(&file, text).expect("a file can be written");
+    // Only this node has the wrong file, as if it were the only one of its region.
+    let old = service.cell_mut("demo");
+    old.nodes.remove(0).stop().await;
+    old.nodes.push(old.commands[0].clone().replace_flag("--cells-file", file).start().await);
+    service.distribute_file().await;
+    reshard_until(service.cell("a"), "eu-1.eu.demo: it does not reach all new cells").await;
 }
 
 #[tokio::test]

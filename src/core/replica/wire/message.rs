@@ -94,6 +94,9 @@ pub struct CellNote {
     /// The share of the last second for which its driver was busy.
     #[serde(rename = "3")]
     pub driver_percent: u64,
+    /// Whether a cell that replaces its own fails its health checks.
+    #[serde(rename = "4")]
+    pub misses_successor: bool,
 }
 
 impl Status {
