@@ -31,9 +31,9 @@ pub(crate) struct RemoteCell {
     pub(super) addresses: Vec<Address>,
     /// One for each request that waits for its response.
     pub(super) places: Semaphore,
-    /// Requests that the cell has answered, with any status.
+    /// Requests of clients that the cell has answered with a status below 500.
     pub(crate) answered: Counter,
-    /// Requests that have failed without an answer.
+    /// Requests of clients that got no answer, or a server error.
     pub(crate) failed: Counter,
 }
 
@@ -92,7 +92,7 @@ impl Directory {
     }
 
     /// A cell of the layout.
-    pub(super) fn remote(&self, name: &str) -> &RemoteCell {
+    pub(crate) fn remote(&self, name: &str) -> &RemoteCell {
         self.remotes.get(name).expect("each cell of the layout has addresses")
     }
 

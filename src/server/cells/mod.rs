@@ -100,7 +100,10 @@ impl Cells {
     ) -> Result<Response, Problem> {
         let cell = directory.remote(forwarding.cell);
         let result = self.client.send(cell, request, forwarding.sign(tokens, request)).await;
-        cell.count(result.is_ok());
+        // An operator's view asks all cells, also those that have not been started yet.
+        if !request.path.path().starts_with("/v1/admin/") {
+            cell.count(result.as_ref().is_ok_and(|response| !response.status().is_server_error()));
+        }
         result
     }
 
