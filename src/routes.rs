@@ -92,7 +92,14 @@ impl Routes {
         if let Some(cells) = &app.cells
             && let Some(routed_by) = RoutedBy::find(&endpoint.pattern, profile.as_deref(), cell.as_deref())
         {
-            let routing = Routing { app, cells, checked: &checked, routed_by, local: &handler };
+            let routing = Routing {
+                app,
+                cells,
+                checked: &checked,
+                routed_by,
+                local: &handler,
+                has_forwarded: false.into(),
+            };
             // In a box, so that the requests of a node without cells do not have its size.
             return Box::pin(routing.respond(request)).await;
         }

@@ -139,11 +139,9 @@ pub(crate) async fn handle_request<F: Future<Output = Response>>(
     if route.purpose != Purpose::Operate && budget::is_large(&response) {
         response = Box::pin(app.budget.count_response(response)).await;
     }
+    let is_relayed = app.cells.is_some() && response.extensions().get::<Relayed>().is_some();
     // Another cell says for itself whether it is behind.
-    if is_stale
-        && response.status() < StatusCode::BAD_REQUEST
-        && response.extensions().get::<Relayed>().is_none()
-    {
+    if is_stale && response.status() < StatusCode::BAD_REQUEST && !is_relayed {
         response.headers_mut().insert(STALE, HeaderValue::from_static("true"));
     }
     if route.is_forwarded {
@@ -164,7 +162,11 @@ pub(crate) async fn handle_request<F: Future<Output = Response>>(
     let duration = started.elapsed();
     let reason = response.extensions().get().map_or("", |Reason(reason)| reason);
     app.metrics.responses.record(pattern, status, reason);
-    app.metrics.latency.record(route.purpose, status, duration);
+    if is_relayed {
+        app.metrics.latency.record_forwarded(route.purpose, status, duration);
+    } else {
+        app.metrics.latency.record(route.purpose, status, duration);
+    }
     let may_take_long = route.purpose == Purpose::Operate;
     let slow_log = if may_take_long { None } else { Some(&app.metrics.slow_log) };
     let request_id = logged.finish(pattern, status, duration, slow_log);

@@ -14,6 +14,8 @@ mod heartbeats;
 mod imports;
 mod streams;
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
 use axum::{
     body::{Body, Bytes},
     extract::{Query, Request},
@@ -37,7 +39,7 @@ use crate::{
     playback::{self, json, members::Profile},
     server::{
         App, Problem, body,
-        cells::{BodyHash, CELL, Cells, Directory, Forwarding, Outgoing, STEPS_PATH},
+        cells::{BodyHash, CELL, Cells, Directory, Forwarding, Outgoing, Relayed, STEPS_PATH},
         guard::check_caught_up,
         middleware::{Checked, REQUEST_ID},
     },
@@ -98,6 +100,8 @@ pub(crate) struct Routing<'a> {
     pub(crate) checked: &'a Checked,
     pub(crate) routed_by: RoutedBy,
     pub(crate) local: &'a dyn LocalHandler,
+    /// Whether the node has sent the request, or a part of it, to another cell.
+    pub(crate) has_forwarded: AtomicBool,
 }
 
 /// A part of a request, for one cell.
@@ -117,10 +121,14 @@ impl playback::Request for WithProfile {}
 impl Routing<'_> {
     /// Answers a request, here or with the help of other cells.
     pub(crate) async fn respond(&self, request: Request) -> Response {
-        match self.receive(request).await {
+        let mut response = match self.receive(request).await {
             Ok(request) => self.route(request).await,
             Err(problem) => problem.into_response(),
+        };
+        if self.has_forwarded.load(Relaxed) {
+            response.extensions_mut().insert(Relayed);
         }
+        response
     }
 
     async fn receive(&self, request: Request) -> Result<Outgoing, Problem> {
@@ -260,7 +268,8 @@ impl<'a> Route<'a> {
     }
 
     async fn forward(&self, cell: &Cell, hop: Hop, request: &Outgoing) -> Result<Response, Problem> {
-        let Routing { app, cells, checked, routed_by, .. } = self.routing;
+        let Routing { app, cells, checked, routed_by, has_forwarded, .. } = self.routing;
+        has_forwarded.store(true, Relaxed);
         let body = matches!(routed_by, RoutedBy::Name(_)).then(|| BodyHash::of(&request.body));
         let forwarding =
             Forwarding { cell: &cell.name, hop, time: app.node.now().wall, client: checked.client, body };

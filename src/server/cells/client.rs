@@ -76,7 +76,7 @@ pub(crate) struct Outgoing {
     pub(crate) body: Bytes,
 }
 
-/// Marks the response of another node, as an extension.
+/// Marks a response that depends on another cell, as an extension.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Relayed;
 
@@ -182,7 +182,6 @@ impl CellClient {
         for name in OWN_HEADERS {
             head.headers.remove(name);
         }
-        head.extensions.insert(Relayed);
         // Streams and exports have no length.
         let body = match body.size_hint().exact() {
             Some(_) => Body::from(Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes()),

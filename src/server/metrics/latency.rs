@@ -19,6 +19,8 @@ const CLASSES: [u16; 4] = [2, 3, 4, 5];
 pub(crate) struct RequestLatency {
     reads: [Histogram; CLASSES.len()],
     writes: [Histogram; CLASSES.len()],
+    /// Apart from the others, so that a slow or failed cell does not look like a fault of every node.
+    forwarded: [Histogram; CLASSES.len()],
 }
 
 /// The counts of all histograms together, since the start or another moment.
@@ -37,15 +39,26 @@ impl RequestLatency {
             Purpose::Write => &self.writes,
             Purpose::Operate => return,
         };
-        if let Some(class) = CLASSES.iter().position(|class| status.as_u16() / 100 == *class) {
-            histograms[class].record(duration);
+        record_in(histograms, status, duration);
+    }
+
+    /// The same for a request that the node has forwarded to another cell, in whole or in part.
+    pub(in crate::server) fn record_forwarded(
+        &self,
+        purpose: Purpose,
+        status: StatusCode,
+        duration: Duration,
+    ) {
+        if purpose != Purpose::Operate {
+            record_in(&self.forwarded, status, duration);
         }
     }
 
     /// Adds up all histograms since the start.
     pub(super) fn counts(&self) -> RequestCounts {
         let mut counts = RequestCounts::default();
-        for (class, histogram) in CLASSES.iter().cycle().zip(self.reads.iter().chain(&self.writes)) {
+        let histograms = self.reads.iter().chain(&self.writes).chain(&self.forwarded);
+        for (class, histogram) in CLASSES.iter().cycle().zip(histograms) {
             for (count, bucket) in counts.buckets.iter_mut().zip(histogram.counts()) {
                 *count += bucket;
                 counts.errors += if *class == 5 { bucket } else { 0 };
@@ -56,11 +69,19 @@ impl RequestLatency {
 
     /// Writes the histograms that have data, in the text format of Prometheus.
     pub(crate) fn write(&self, name: &str, text: &mut String) {
-        for (kind, histograms) in [("read", &self.reads), ("write", &self.writes)] {
+        for (kind, histograms) in
+            [("read", &self.reads), ("write", &self.writes), ("forwarded", &self.forwarded)]
+        {
             for (class, histogram) in CLASSES.iter().zip(histograms) {
                 histogram.write(name, text, &format!("kind=\"{kind}\",status=\"{class}xx\""));
             }
         }
+    }
+}
+
+fn record_in(histograms: &[Histogram; CLASSES.len()], status: StatusCode, duration: Duration) {
+    if let Some(class) = CLASSES.iter().position(|class| status.as_u16() / 100 == *class) {
+        histograms[class].record(duration);
     }
 }
 
