@@ -81,17 +81,21 @@ pub(crate) async fn list_changes(
     Ok(response)
 }
 
-/// Tells a reader of a cell that is gone which cells to read instead.
+/// Returns an error unless the cell serves. The error of a cell that is gone names those to read instead.
 fn check_cell(app: &App, cell: Option<&str>) -> Result<(), Problem> {
     let own = app.node.name().cluster();
     if cell.is_some_and(|cell| cell != own) {
         return Err(no_such_cell(vec![own.to_owned()]));
     }
     let mark = app.node.mark();
-    if mark.state == CellState::Retired {
-        return Err(Problem::CELL_RETIRED.with("cells", mark.successors.clone()));
+    match mark.state {
+        CellState::Serving => Ok(()),
+        CellState::Retired => Err(Problem::CELL_RETIRED.with("cells", mark.successors.clone())),
+        // It may list a title whose erasure the reader has already received from the old cell.
+        CellState::Filling => Err(Problem::UNAVAILABLE.because(format!(
+            "the cell {own} does not have all its data until `playmark reshard` is done; retry later"
+        ))),
     }
-    Ok(())
 }
 
 /// Returns the vector to start from, and whether this node lacks data that the cursor covers.

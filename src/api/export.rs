@@ -13,23 +13,28 @@ use std::sync::Arc;
 
 use axum::{
     body::{Body, Bytes},
-    extract::State,
+    extract::{
+        Path, Query, State,
+        rejection::{PathRejection, QueryRejection},
+    },
     http::header,
     response::{IntoResponse, Response},
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures_util::stream::unfold;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::{
     api::{
-        params::ProfileParams,
-        schemas::lines,
+        generation::find_open_generation,
+        params::{ProfileParams, parse_profile},
+        schemas::{self, lines},
+        title_event::parse_cursor,
         views::{EffectiveSettings, ResumeView, StampView},
     },
     crdt::{ContentId, ProfileId, Register, Slot, TitleId},
     fairness::{SLICE_TITLES, next_slice},
-    node::ReadError,
+    node::{CursorStatus, ReadError},
     playback::{
         Completion, Deletion, DeletionScope, PlayerState, Sample, SessionId, Settings, SlotKind, TitleState,
         Watched, members, slot::TOMBSTONE,
@@ -158,6 +163,15 @@ struct SampleView {
     row: Option<bool>,
 }
 
+/// `?cursor=`
+#[derive(Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ExportQuery {
+    /// The cursor of a page of changes. The export then contains at least the changes up to it.
+    #[param(value_type = Option<schemas::Cursor>)]
+    cursor: Option<String>,
+}
+
 #[utoipa::path(
     get,
     path = "/v1/profiles/{profile}/export",
@@ -165,11 +179,20 @@ struct SampleView {
     summary = "Export a profile",
     description = "The first line has the profile, and each following one a title. The last line has the \
         number of titles. Without it, the export is incomplete.",
-    params(ProfileParams),
+    params(ProfileParams, ExportQuery),
     responses((status = 200, description = "The export.",
         content_type = "application/x-ndjson", body = ExportLines)),
+    extensions(("x-problems" = json!(["cursor-expired"]))),
 )]
-pub(crate) async fn export_profile(State(app): State<App>, profile: ProfileId) -> Result<Response, Problem> {
+pub(crate) async fn export_profile(
+    State(app): State<App>,
+    profile: Result<Path<String>, PathRejection>,
+    query: Result<Query<ExportQuery>, QueryRejection>,
+) -> Result<Response, Problem> {
+    let profile = parse_profile(&profile?)?;
+    wait_for_cursor(&app, query?.cursor.as_deref()).await?;
+    // After the wait, because the awaited changes may close or open the account.
+    let profile = find_open_generation(&app, profile)?;
     let mut lines = ExportStream { app, profile, section: Section::Profile, after: None, titles: 0 };
     // Reads the first piece now, while an error can still set the status.
     let first = lines.piece().await.transpose()?;
@@ -182,6 +205,21 @@ pub(crate) async fn export_profile(State(app): State<App>, profile: ProfileId) -
         Some((piece, (None, lines)))
     });
     Ok(([(header::CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(pieces)).into_response())
+}
+
+/// Returns an error unless the node has all changes up to a cursor.
+///
+/// A reader of all changes exports a profile after its erasure, and may reach another node or a new cell. An
+/// export from before the erasure would bring the erased titles back into its copy, for good.
+async fn wait_for_cursor(app: &App, cursor: Option<&str>) -> Result<(), Problem> {
+    let Some(text) = cursor.filter(|text| !matches!(*text, "" | "now")) else { return Ok(()) };
+    match app.node.locate(&parse_cursor(text)?).await {
+        CursorStatus::Covered(_) => Ok(()),
+        CursorStatus::Ahead(_) => {
+            Err(Problem::UNAVAILABLE.because("this node lacks changes that the cursor covers; retry later"))
+        }
+        CursorStatus::Expired => Err(Problem::CURSOR_EXPIRED),
+    }
 }
 
 /// The remaining lines of an export.
