@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     admin::status::PurgeView,
+    cells::CellState,
     node::{NodeName, Readiness, RemovalMode, RemoveError},
     server::{App, Problem, guard::check_caught_up},
 };
@@ -24,6 +25,9 @@ pub struct InitializedClusterView {
     pub cluster: String,
     /// The node that initialised it, as `name.region`.
     pub node: String,
+    /// The cells whose data it still needs, if it is a new cell that replaces them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replaces: Vec<String>,
 }
 
 /// `?force=`
@@ -87,7 +91,9 @@ pub(crate) async fn init_cluster(
         cells.mark_new_cell(&app.node).await;
     }
     let name = app.node.name();
-    Ok(Json(InitializedClusterView { cluster: name.cluster().to_owned(), node: short_name(name) }))
+    let mark = app.node.mark();
+    let replaces = if mark.state == CellState::Filling { mark.predecessors.clone() } else { Vec::new() };
+    Ok(Json(InitializedClusterView { cluster: name.cluster().to_owned(), node: short_name(name), replaces }))
 }
 
 /// A removed node.

@@ -14,6 +14,7 @@ use metrics_process::collector;
 
 use crate::{
     admin::status::{PeerStatusView, StatusView, collect_status},
+    cells::CellState,
     file_watch,
     node::{Counters, Readiness},
     server::{App, Problem, connections::Counts},
@@ -42,6 +43,27 @@ struct Source<'a> {
     /// Handler, status, reason and count.
     responses: Vec<(String, String, &'static str, u64)>,
     process: collector::Metrics,
+    /// `None` without `cells_file`.
+    cells: Option<CellFacts>,
+}
+
+/// What the node knows about the cells without asking them. So a failed cell never delays a scrape.
+struct CellFacts {
+    shards: String,
+    state: &'static str,
+    /// The fingerprint of the list of cells.
+    layout: String,
+    others: Vec<OtherCell>,
+}
+
+/// Another cell of the file.
+struct OtherCell {
+    name: String,
+    /// `first` or `successor` if the node forwards requests to it, else `standby`.
+    role: &'static str,
+    is_ready: bool,
+    answered: u64,
+    failed: u64,
 }
 
 /// Creates the list of metrics. A row has the name, type, labels and meaning, and reads the points.
@@ -63,7 +85,7 @@ metrics! {
     "playmark_setting_info" gauge "key, value" "settings that must be the same on every node; always 1"
         |s| s.status.settings.iter().map(|(key, value)| (vec![key.as_str(), value], 1.0)).collect();
     "playmark_ready" gauge "" "1 if the node has caught up and serves players"
-        |s| one(flag(s.status.readiness == Readiness::CaughtUp.as_str()));
+        |s| one(flag(s.status.readiness == Readiness::CaughtUp.as_str() && s.status.cells_error.is_none()));
     "playmark_requests_total" counter "handler, code, reason"
         "responses by endpoint and status, with the type of the error"
         |s| s.responses.iter().map(|(handler, code, reason, count)| {
@@ -142,6 +164,20 @@ metrics! {
     "playmark_certificate_expires_timestamp_seconds" gauge "listener"
         "expiry of the certificate for peers (`replication`) or players (`http`), as Unix time"
         |s| certificates(&s.status);
+    "playmark_cell_info" gauge "node_cluster, shards, state, layout"
+        "the cell of the node, and a hash of the cells in its `cells_file`; always 1"
+        |s| s.cells.iter().map(|own| (vec![&s.status.cluster, &own.shards, own.state, &own.layout], 1.0)).collect();
+    "playmark_cell_up" gauge "peer_cell, role" "1 if an address of another cell has passed its health check"
+        |s| s.other_cells().map(|cell| (vec![&cell.name, cell.role], flag(cell.is_ready))).collect();
+    "playmark_forwarded_requests_total" counter "peer_cell, result"
+        "requests that the node has sent to another cell; those that failed got no answer, or a server error"
+        |s| s.other_cells().flat_map(|cell| [
+            (vec![&cell.name, "answered"], to_f64(cell.answered)),
+            (vec![&cell.name, "failed"], to_f64(cell.failed)),
+        ]).collect();
+    "playmark_cells_error" gauge ""
+        "1 if `cells_file` is missing or contradicts the data of the cell: the node rejects requests"
+        |s| cells_error(s);
     // The names that all client libraries of Prometheus use.
     "process_cpu_seconds_total" counter "" "user and system CPU time"
         |s| s.process.cpu_seconds_total.map(one).unwrap_or_default();
@@ -168,8 +204,9 @@ metrics! {
 )]
 pub(crate) async fn get_metrics(State(app): State<App>) -> Result<Response, Problem> {
     let responses = app.metrics.responses.counts();
-    let source =
-        Source { app: &app, status: collect_status(&app).await?, responses, process: collector::collect() };
+    let status = collect_status(&app).await?;
+    let cells = CellFacts::collect(&app, &status);
+    let source = Source { app: &app, status, responses, process: collector::collect(), cells };
     let mut text = String::new();
     for metric in METRICS {
         metric.write(&source, &mut text);
@@ -225,6 +262,51 @@ impl<'a> Source<'a> {
         }
         points
     }
+
+    fn other_cells(&self) -> impl Iterator<Item = &OtherCell> {
+        self.cells.iter().flat_map(|cells| &cells.others)
+    }
+}
+
+impl CellFacts {
+    fn collect(app: &App, status: &StatusView) -> Option<Self> {
+        let directory = app.cells.as_ref()?.directory();
+        let layout = &directory.layout;
+        let own = layout.find(&status.cluster)?;
+        // Before the node has caught up, its mark can be old or missing.
+        let mark = Some(app.node.mark()).filter(|_| status.readiness == Readiness::CaughtUp.as_str());
+        let state = mark.as_ref().map(|mark| mark.state);
+        let mut others = Vec::new();
+        for cell in layout.cells().iter().filter(|cell| *cell != own) {
+            let role = if layout.predecessors(cell).next().is_none() {
+                "first"
+            } else if state == Some(CellState::Retired) && cell.shards.overlaps(own.shards) {
+                "successor"
+            } else {
+                "standby"
+            };
+            let remote = directory.remote(&cell.name);
+            others.push(OtherCell {
+                name: cell.name.clone(),
+                role,
+                is_ready: remote.is_ready(),
+                answered: remote.answered.total(),
+                failed: remote.failed.total(),
+            });
+        }
+        Some(Self {
+            shards: mark.map_or(own.shards, |mark| mark.shards).to_string(),
+            state: state.map_or("unknown", CellState::as_str),
+            layout: format!("{:016x}", directory.fingerprint),
+            others,
+        })
+    }
+}
+
+/// Absent in a service without cells.
+fn cells_error<'a>(source: &Source<'_>) -> Vec<Point<'a>> {
+    let has_error = source.status.cells_error.is_some();
+    if has_error || source.cells.is_some() { one(flag(has_error)) } else { Vec::new() }
 }
 
 /// A metric without labels.

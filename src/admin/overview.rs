@@ -43,6 +43,9 @@ pub(crate) struct ClusterOverview {
     conditions: [(); 0],
     /// How far this node is behind each of its peers.
     divergence: Vec<Divergence>,
+    /// Present and true if the node has `cells_file`. `GET /v1/admin/cells` lists the cells.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_cells: bool,
 }
 
 /// The known state of a node.
@@ -258,6 +261,7 @@ fn build_overview(app: &App, status: &StatusView, previous: Option<&StatusView>)
         links,
         conditions: [],
         divergence,
+        has_cells: app.cells.is_some(),
     }
 }
 

@@ -109,7 +109,7 @@ pub struct StatusView {
 impl StatusView {
     /// Describes conditions that should never occur.
     pub(super) fn alarms(&self) -> Vec<String> {
-        let mut alarms = Vec::new();
+        let mut alarms = Vec::from_iter(self.cells_error.clone());
         if let Some(offset_ms) = self.clock_offset_ms {
             alarms.push(format!(
                 "the clock differs from the peers' by {offset_ms} ms, and the node rejects writes"

@@ -5,6 +5,7 @@
 //!
 //! `tests/run browser` installs what they need. A plain `cargo test` does not build this target.
 
+mod cells_console;
 mod chromium;
 mod credentials;
 mod cross_region;

@@ -1,5 +1,6 @@
 // Answers whether all is well: the worst problem, with its reason and remedy.
 
+import { cellProblems } from "./cells.js";
 import { formatDuration, formatNumber } from "./text.js";
 
 const LAG_MAX_MS = 10_000;
@@ -14,13 +15,16 @@ const READINESS = {
 };
 
 // Returns the level (`good`, `warn` or `bad`), a short answer, and details or the remedy.
-// `metrics` is the latest snapshot of the metrics, if there is one.
-export function checkHealth(overview, metrics) {
+// `metrics` is the latest snapshot of the metrics, if there is one. `cells` is empty for a single cluster.
+export function checkHealth(overview, metrics, cells = []) {
   const problems = [
-    ...nodeProblems(overview), ...requestProblems(metrics), ...linkProblems(overview), ...dataProblems(overview),
+    ...nodeProblems(overview),
+    // Before the failed requests, which a failed cell explains.
+    ...cells.flatMap((cell) => cellProblems(cell, cells)),
+    ...requestProblems(metrics), ...linkProblems(overview), ...dataProblems(overview),
   ];
   const worst = problems.find(({ level }) => level === "bad") ?? problems[0];
-  if (!worst) return { level: "good", answer: "All is well", detail: describe(overview) };
+  if (!worst) return { level: "good", answer: "All is well", detail: describe(overview, cells) };
   const more = problems.length > 1 ? ` (${problems.length - 1} more below)` : "";
   return { ...worst, detail: worst.detail + more };
 }
@@ -39,6 +43,9 @@ function nodeProblems({ nodes, local_cluster }) {
     if (state === "starting") return { level: "warn", answer: `${name} is starting`, detail: "Wait a few seconds." };
     // Alarms about a peer repeat the error of its link.
     if (!alarms.length || !node.uptime_ms) return [];
+    if (alarms[0].includes("cells_file")) {
+      return { level: "bad", answer: `${name} rejects requests`, detail: "Correct its cells_file. Its alarm has the reason." };
+    }
     const clock = local_cluster ? `Run cluster/ctl skew ${name} 0.` : "Synchronise it with a time service.";
     const detail = alarms[0].includes("clock") ? clock : "Check its disk and its log.";
     return { level: "bad", answer: `${name}: ${alarms[0]}`, detail };
@@ -88,10 +95,14 @@ function dataProblems({ viewers, divergence, nodes, conditions }) {
   return problems;
 }
 
-function describe({ nodes, viewers }) {
+function describe({ nodes, viewers }, cells) {
+  const count = (number, word) => `${formatNumber(number)} ${word}${number === 1 ? "" : "s"}`;
+  if (cells.length > 1 && !viewers) {
+    const total = (member) => cells.reduce((sum, cell) => sum + cell[member], 0);
+    return `${count(total("nodes"), "node")} in ${cells.length} cells, ${count(total("heartbeats_per_s"), "heartbeat")} per second`;
+  }
   if (nodes.length === 1 && nodes[0].is_empty) return "1 node, no data yet";
   const regions = new Set(nodes.map((node) => node.region)).size;
-  const count = (number, word) => `${formatNumber(number)} ${word}${number === 1 ? "" : "s"}`;
   const size = `${count(nodes.length, "node")} in ${count(regions, "region")}`;
   if (viewers) return `${size}, ${count(viewers.watching, "viewer")}, ${formatNumber(viewers.wrong_resumes)} wrong resume points`;
   const rate = nodes.reduce((sum, node) => sum + (node.heartbeats_per_s ?? 0), 0);

@@ -1,5 +1,6 @@
 // The console: passes each cluster overview to its parts.
 
+import { Cells } from "./cells.js";
 import { checkHealth } from "./health.js";
 import { Inspector } from "./inspector.js";
 import { followOverview, hasCredential, setCredential } from "./live.js";
@@ -27,7 +28,9 @@ export function extend(newExtension) {
 const map = new ClusterMap(byId("map"), (from, to, state) => extension?.handleLineClick(from, to, state));
 const metrics = new Metrics(byId("plots"));
 const start = new Start(byId("start"));
+const cells = new Cells(byId("cells-section"), byId("cells"));
 const parts = [
+  cells,
   metrics,
   new Nodes(byId("nodes")),
   map,
@@ -51,7 +54,7 @@ function showOverview(overview) {
   }
   showSections(overview, reporter);
   setText(byId("cluster"), local_cluster ? "" : `${cluster}, ${reported_by}`);
-  showHealth(checkHealth(overview, metrics.latest));
+  showHealth(checkHealth(overview, metrics.latest, cells.list));
   // After the health, so that its announcement replaces that of the health.
   extension?.update(overview);
   for (const part of parts) part.update(overview);

@@ -15,7 +15,7 @@ use crate::server::{Problem, etag, openapi::params::IfNoneMatchHeader};
 const PAGE: &str = include_str!("console.html");
 
 /// Name, type and content of every file except the page.
-const FILES: [(&str, &str, &str); 13] = [
+const FILES: [(&str, &str, &str); 14] = [
     ("console.css", STYLE, include_str!("console.css")),
     ("main.js", SCRIPT, include_str!("main.js")),
     ("live.js", SCRIPT, include_str!("live.js")),
@@ -26,6 +26,7 @@ const FILES: [(&str, &str, &str); 13] = [
     ("plot.js", SCRIPT, include_str!("plot.js")),
     ("map.js", SCRIPT, include_str!("map.js")),
     ("tables.js", SCRIPT, include_str!("tables.js")),
+    ("cells.js", SCRIPT, include_str!("cells.js")),
     ("timeline.js", SCRIPT, include_str!("timeline.js")),
     ("start.js", SCRIPT, include_str!("start.js")),
     ("inspector.js", SCRIPT, include_str!("inspector.js")),

@@ -3,7 +3,7 @@
 import { NO_VALUE, formatBytes, formatDuration, formatNumber, html, setText } from "./text.js";
 
 // A table that adds, updates and removes rows by key. It hides columns without any value.
-class Table {
+export class Table {
   // Columns are pairs of a name and a CSS class.
   constructor(table, columns) {
     this.columns = columns;
