@@ -15,8 +15,9 @@ use playmark::{
 
 use super::{
     Failure,
+    cells::{backup_note, parse_cells, read_status},
     client::OneNode,
-    output::print_line,
+    output::{print_line, print_note},
     progress::{progress_bar, sleep},
     status::format_duration,
 };
@@ -27,6 +28,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Starts a backup on a node and waits until it is complete.
 pub(super) fn create(node: &OneNode) -> Result<(), Failure> {
     let node = node.connect()?;
+    // Before the backup, because a cell that is filling then can be complete afterwards.
+    let remark = read_status(&node).ok().and_then(|status| {
+        let cells = parse_cells(&status).ok()?;
+        backup_note(status["cluster"].as_str()?, &cells)
+    });
     let mut backup: BackupView = node.post("/v1/admin/backups")?;
     let bar = progress_bar(backup.bytes, "bytes");
     while backup.state == "running" {
@@ -39,6 +45,9 @@ pub(super) fn create(node: &OneNode) -> Result<(), Failure> {
         return Err(anyhow!("backup failed: {error}").into());
     }
     print_line(format_args!("{}: {} bytes", backup.path, backup.bytes))?;
+    if let Some(remark) = remark {
+        print_note(remark);
+    }
     Ok(())
 }
 

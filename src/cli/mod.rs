@@ -3,6 +3,7 @@
 //! Exit codes: 0 success, 1 a restart may help, 2 an operator must change something.
 
 mod backup;
+mod cells;
 mod certs;
 mod check;
 mod client;
@@ -78,7 +79,7 @@ enum Command {
     Reference,
     /// Show the status of a node. Fails if the node rejects requests.
     Status {
-        /// Print it as JSON, as `GET /v1/admin/status` returns it.
+        /// Print all of it as JSON, with the members of `GET /v1/admin/status`.
         #[arg(long)]
         json: bool,
         #[command(flatten)]
@@ -284,6 +285,12 @@ fn init(node: &OneNode, force: bool) -> Result<(), Failure> {
         "{} initialised the cluster {}: the other nodes join it now",
         cluster.node, cluster.cluster
     ))?;
+    if !cluster.replaces.is_empty() {
+        print_line(format_args!(
+            "The cell is empty, and forwards all requests. To fill it, run `playmark reshard --from {}`",
+            cluster.replaces.join(" --from ")
+        ))?;
+    }
     Ok(())
 }
 

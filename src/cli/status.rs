@@ -8,9 +8,13 @@ use playmark::{
     node::Readiness,
 };
 use serde::Deserialize;
-use serde_json::Value;
 
-use super::{Failure, client::OneNode, output::print};
+use super::{
+    Failure,
+    cells::{format_cells, parse_cells, read_status},
+    client::OneNode,
+    output::print,
+};
 
 /// Remaining validity below which an expiring certificate is reported: 30 days.
 const CERTIFICATE_WARNING_MS: u64 = 30 * 86_400_000;
@@ -26,11 +30,16 @@ pub(super) enum Format {
 }
 
 pub(super) fn run(node: &OneNode, format: Format) -> Result<(), Failure> {
-    // Keeps the members that a newer node has added.
-    let json: Value = node.connect()?.get("/v1/admin/status")?;
+    let json = read_status(&node.connect()?)?;
     let status = StatusView::deserialize(&json)?;
     match format {
-        Format::Text => print(format_status(&status))?,
+        Format::Text => {
+            print(format_status(&status))?;
+            let cells = parse_cells(&json)?;
+            if !cells.is_empty() {
+                print(format_args!("\n{}", format_cells(&cells)))?;
+            }
+        }
         Format::Json => print(format_args!("{json:#}\n"))?,
     }
     match rejection(&status) {
@@ -39,10 +48,13 @@ pub(super) fn run(node: &OneNode, format: Format) -> Result<(), Failure> {
     }
 }
 
-/// What a node rejects, and why.
+/// What a node rejects, and why. Other cells do not count, because the command is also a health check.
 fn rejection(status: &StatusView) -> Option<String> {
     if status.readiness != Readiness::CaughtUp.as_str() {
         return Some(format!("the node rejects all requests: {}", status.readiness));
+    }
+    if let Some(error) = &status.cells_error {
+        return Some(format!("the node rejects all requests: {error}"));
     }
     if let Some(offset_ms) = status.clock_offset_ms {
         return Some(format!(

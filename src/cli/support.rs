@@ -9,10 +9,10 @@ use std::{
 use anyhow::Context;
 use clap::Args;
 use playmark::VERSION;
-use serde_json::Value;
 
 use super::{
     Failure,
+    cells::read_status,
     client::{Client, OneNode},
     output::{print, print_note},
 };
@@ -45,7 +45,7 @@ pub(super) fn run(flags: &SupportFlags) -> Result<(), Failure> {
 }
 
 fn collect(node: &Client, config: Option<&Path>) -> anyhow::Result<String> {
-    let status: Value = node.get("/v1/admin/status")?;
+    let status = read_status(node)?;
     let mut text = format!("== playmark {VERSION}\n\n== status\n{status:#}\n\n");
     let _ = writeln!(text, "== metrics\n{}", node.get_text("/metrics")?);
     for file in MACHINE_FILES {

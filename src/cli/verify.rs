@@ -8,7 +8,7 @@ use std::{
 use anyhow::{anyhow, bail};
 use playmark::{
     admin::{SHARDS_PER_GROUP, ShardDigestsView, ShardRegisterView, ShardView, StatusView},
-    crdt::SHARDS,
+    crdt::{ProfileId, SHARDS},
 };
 use serde::de::DeserializeOwned;
 
@@ -42,13 +42,24 @@ pub(super) fn run(http: &[Address], credentials: &Credentials) -> Result<(), Fai
         return Err(Failure::Usage(anyhow!("nothing to compare: repeat --http for two or more nodes")));
     }
     let nodes = credentials.clients(http)?;
+    let statuses: Vec<StatusView> = get_all(&nodes, "/v1/admin/status")?;
+    check_one_cluster(&statuses).map_err(Failure::Usage)?;
     print_findings(&verify(&nodes)?)?;
-    Ok(compare_settings(&nodes)?)
+    Ok(compare_settings(&statuses)?)
+}
+
+/// Fails for nodes of several clusters. Neither has the writes of the other, so all would seem to be in flight.
+fn check_one_cluster(statuses: &[StatusView]) -> anyhow::Result<()> {
+    let clusters: BTreeSet<_> = statuses.iter().map(|status| status.cluster.as_str()).collect();
+    if clusters.len() > 1 {
+        let names = Vec::from_iter(clusters).join(", ");
+        bail!("these nodes belong to different clusters or cells ({names}): verify each one by itself");
+    }
+    Ok(())
 }
 
 /// Fails if a setting differs that must be the same on every node.
-fn compare_settings(nodes: &[Client]) -> anyhow::Result<()> {
-    let statuses: Vec<StatusView> = get_all(nodes, "/v1/admin/status")?;
+fn compare_settings(statuses: &[StatusView]) -> anyhow::Result<()> {
     for (key, value) in &statuses[0].settings {
         for other in &statuses[1..] {
             if other.settings.get(key) != Some(value) {
@@ -181,8 +192,13 @@ fn compare(one: &ShardView, other: &ShardView) -> (Vec<String>, usize) {
             continue;
         }
         let separator = if content.is_empty() { "" } else { " / " };
+        let register = if profile == ProfileId::of_cell().as_str() {
+            "the mark of the cell".to_owned()
+        } else {
+            format!("{profile}{separator}{content}, {slot}")
+        };
         differences.push(format!(
-            "{profile}{separator}{content}, {slot}: {} at {}; {} at {}",
+            "{register}: {} at {}; {} at {}",
             describe(first),
             one.name,
             describe(second),

@@ -3,6 +3,7 @@
 //! They need only what the build needs. Those with other programs are in `tests/programs` and `tests/browser`.
 
 mod cells;
+mod cells_view;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod http;

@@ -1,0 +1,119 @@
+//! The commands of operators.
+
+use std::{fmt::Write, fs};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::{TWO_CELLS, heartbeat};
+use crate::harness::{Node, Service, playmark};
+
+#[tokio::test]
+async fn status_lists_the_cells_and_succeeds_although_one_has_failed() {
+    let mut service = Service::start(TWO_CELLS).await;
+    service.cell_mut("b").nodes.remove(0).kill().await;
+    let node = service.cell("a");
+    let text = node.run_command(&["status"]).await.expect_success();
+    for part in [
+        "\ncell  shards",
+        "\na     0-2047     serving    1/1",
+        "\nb     2048-4095  no answer  -",
+        "\nno answer from b: ",
+    ] {
+        assert!(text.contains(part), "{part} is not in\n{text}");
+    }
+    let json = node.run_command(&["status", "--json"]).await.expect_success();
+    let json: Value = serde_json::from_str(&json).expect("it is JSON");
+    assert_eq!(json["cells"][0]["state"], "serving");
+    assert!(json["cells"][1]["error"].is_string(), "{json}");
+    let bundle = node.run_command(&["support-bundle"]).await.expect_success();
+    assert!(bundle.contains("\"shards\": \"2048-4095\""), "{bundle}");
+}
+
+#[tokio::test]
+async fn node_without_its_file_fails_the_status_and_raises_an_alarm() {
+    let mut service = Service::start(TWO_CELLS).await;
+    let cell = service.cell_mut("a");
+    cell.nodes.remove(0).stop().await;
+    let node = cell.commands[0].clone().without_flag("--cells-file").start_for_players().await;
+    let reason = "this node has no cells_file";
+    let [_, error] = node.run_command(&["status"]).await.expect_code(1);
+    assert!(error.contains(reason), "{error}");
+    let overview = node.get_json("/v1/admin/overview").await;
+    assert!(overview["nodes"][0]["alarms"].to_string().contains(reason), "{overview}");
+    let metrics = node.get_text("/metrics").await;
+    assert!(metrics.contains("\nplaymark_cells_error 1\n") && metrics.contains("\nplaymark_ready 0\n"));
+}
+
+#[tokio::test]
+async fn single_cluster_never_mentions_cells() {
+    let backups = TempDir::new().expect("a directory can be made");
+    let (_home, node) = Node::start_with_config(&backup_config(&backups)).await;
+    node.store_heartbeat(&heartbeat("ada")).await;
+    let mut texts = vec![node.get_text("/metrics").await, node.get_text("/v1/admin/overview").await];
+    for command in [&["status"][..], &["status", "--json"], &["init"]] {
+        texts.extend(node.run_command(command).await.expect_code(0));
+    }
+    let [_, notes] = node.run_command(&["backup"]).await.expect_code(0);
+    texts.push(notes);
+    for text in texts {
+        assert!(!text.contains("cell") && !text.contains("forward"), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn verify_rejects_nodes_of_different_cells() {
+    let service = Service::start(TWO_CELLS).await;
+    let [a, b] = ["a", "b"].map(|name| service.cell(name).admin_address.to_string());
+    let error = playmark(["verify", "--http", &a, "--http", &b]).await.expect_failure(2);
+    assert!(error.contains("different clusters or cells (a, b)"), "{error}");
+}
+
+#[tokio::test]
+async fn init_and_backup_say_what_a_new_cell_lacks() {
+    let backups = TempDir::new().expect("a directory can be made");
+    let mut service = Service::start_with_config("demo=0-4095", &backup_config(&backups)).await;
+    service.cell("demo").store_heartbeat(&heartbeat("ada")).await;
+    service.add_cells(TWO_CELLS).await;
+    let node = service.cell("a");
+    let output = node.run_command(&["init"]).await.expect_success();
+    assert!(output.contains("run `playmark reshard --from demo`"), "{output}");
+    let [_, warning] = node.run_command(&["backup"]).await.expect_code(0);
+    assert!(warning.contains("this backup is incomplete"), "{warning}");
+}
+
+#[tokio::test]
+async fn import_compare_and_export_work_through_any_node() {
+    let service = Service::start(TWO_CELLS).await;
+    let [a, b] = ["a", "b"].map(|name| service.cell(name));
+    let mut rows = "profile,content,position_s,duration_s,time\n".to_owned();
+    for profile in a.profiles().take(5).chain(b.profiles().take(5)) {
+        let _ = writeln!(rows, "{profile},film,600,5400,1700000000");
+    }
+    let path = service.home().join("old.csv");
+    let file = path.to_str().expect("temporary directories have plain names");
+    fs::write(file, &rows).expect("a file can be written");
+    a.run_command(&["import", file]).await.expect_success();
+    for node in [a, b] {
+        node.run_command(&["compare", file]).await.expect_success();
+    }
+
+    // A difference in one cell is found through the other.
+    b.delete(&format!("/v1/profiles/{}", b.profile())).await;
+    let output = a.run_command(&["compare", file]).await.expect_code(1).concat();
+    assert!(output.contains(&b.profile()), "{output}");
+
+    // An export of one cell goes into a profile of the other.
+    let path = service.home().join("export.ndjson");
+    let export = path.to_str().expect("temporary directories have plain names");
+    fs::write(export, b.get_text(&format!("/v1/profiles/{}/export", a.profile())).await)
+        .expect("it can be written");
+    let copy = b.profiles().nth(5).expect("there is no end");
+    a.run_command(&["import", export, "--profile", &copy]).await.expect_success();
+    let point = a.get_json(&format!("/v1/profiles/{copy}/resume-points/film")).await;
+    assert_eq!(point["position_ms"], 600_000);
+}
+
+fn backup_config(directory: &TempDir) -> String {
+    format!("backup.dir = '{}'", directory.path().display())
+}

@@ -1,0 +1,13 @@
+//! What operators and readers of all changes see of a service with cells, and that a single cluster shows none of it.
+
+mod commands;
+mod metrics;
+mod readers;
+
+use serde_json::{Value, json};
+
+const TWO_CELLS: &str = "a=0-2047 b=2048-4095";
+
+fn heartbeat(profile: &str) -> Value {
+    json!({ "profile": profile, "content": "film", "position_ms": 70_000, "played_ms": 60_000 })
+}
