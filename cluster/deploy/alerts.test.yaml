@@ -426,7 +426,7 @@ tests:
       - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
         eval_time: 15m
         exp_samples:
-          - { labels: '{alertname="PlaymarkReplicationLag",instance="us-0",peer_region="eu"}', value: 1 }
+          - { labels: '{alertname="PlaymarkReplicationLag",instance="us-0",node_cluster="demo",peer_region="eu"}', value: 1 }
 
   - name: A pod of `us` is gone, and is no target. Pods of `eu` that are only reached by a detour are no fault.
     interval: 1m
@@ -443,7 +443,7 @@ tests:
       - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
         eval_time: 40m
         exp_samples:
-          - { labels: '{alertname="PlaymarkMemberMissing",peer="us-1",peer_region="us"}', value: 1 }
+          - { labels: '{alertname="PlaymarkMemberMissing",node_cluster="demo",peer="us-1",peer_region="us"}', value: 1 }
 
   - name: Settings may differ between clusters, but not within one.
     interval: 1m

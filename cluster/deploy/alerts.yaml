@@ -1,5 +1,5 @@
 # Prometheus alerts. Page for `critical` ones, which affect players. `warning` can wait for the next day.
-# They work in one Prometheus for all regions, and in one for each region.
+# They work in one Prometheus for all regions, and in one for each region. The last ones need a service with cells.
 #
 # `runbook` names a section of Playmark's documentation. The Debian package has that in /usr/share/doc/playmark.
 # If you publish it for your team, make each one a `runbook_url` with that address.
@@ -15,7 +15,7 @@ groups:
           summary: "{{ $labels.instance }} does not respond. Players use other nodes."
           runbook: docs/operations/monitoring.md#alerts
       - alert: PlaymarkNotReady
-        expr: playmark_ready == 0
+        expr: playmark_ready == 0 unless on (instance) playmark_cells_error == 1
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -43,19 +43,25 @@ groups:
       - alert: PlaymarkMemberMissing
         # A pod that does not start, or was scaled away without leaving, is no target of Prometheus.
         expr: >-
-          max by (peer_region, peer) (
-            playmark_peer_up unless on (instance, peer_region) playmark_replication_lag_seconds
+          max by (node_cluster, peer_region, peer) (
+            (playmark_peer_up unless on (instance, peer_region) playmark_replication_lag_seconds)
+            * on (instance) group_left (node_cluster) max by (instance, node_cluster) (playmark_build_info)
           ) == 0
-          unless on () ALERTS{alertname="PlaymarkDown", alertstate="firing"}
+          unless on (node_cluster) (
+            max_over_time(playmark_build_info[1d]) and on (instance) ALERTS{alertname="PlaymarkDown", alertstate="firing"}
+          )
         for: 30m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.peer }} is a member, but no other node of {{ $labels.peer_region }} has a link to it."
+          summary: "{{ $labels.peer }} is a member of {{ $labels.node_cluster }}, but no other node of {{ $labels.peer_region }} has a link to it."
           runbook: docs/operations/monitoring.md#alerts
       - alert: PlaymarkReplicationLag
         expr: >-
-          playmark_replication_lag_seconds > 30 and on (peer_region) playmark_peer_up == 1
-          unless on () ALERTS{alertname="PlaymarkRegionDisconnected", alertstate="firing"}
+          (playmark_replication_lag_seconds > 30)
+          * on (instance) group_left (node_cluster) max by (instance, node_cluster) (playmark_build_info)
+          and on (node_cluster, peer_region) (playmark_peer_up == 1)
+          * on (instance) group_left (node_cluster) max by (instance, node_cluster) (playmark_build_info)
+          unless on (node_cluster) ALERTS{alertname="PlaymarkRegionDisconnected", alertstate="firing"}
           unless on (instance) playmark_disk_full == 1
         for: 10m
         labels: { severity: warning }
@@ -63,7 +69,10 @@ groups:
           summary: "{{ $labels.instance }} is {{ $value | humanizeDuration }} behind {{ $labels.peer_region }}."
           runbook: docs/operations/monitoring.md#alerts
       - alert: PlaymarkRequestErrors
-        expr: sum by (instance) (rate(playmark_request_duration_seconds_count{status="5xx"}[5m])) > 0.01 * sum by (instance) (rate(playmark_request_duration_seconds_count[5m]))
+        # Without the requests for other cells. Otherwise one failed cell would raise it for every node.
+        expr: >-
+          sum by (instance) (rate(playmark_request_duration_seconds_count{kind!="forwarded",status="5xx"}[5m]))
+          > 0.01 * sum by (instance) (rate(playmark_request_duration_seconds_count{kind!="forwarded"}[5m]))
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -106,7 +115,7 @@ groups:
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "At its current rate, the disk of {{ $labels.instance }} is full within a day. All nodes store the same data, so check the others too."
+          summary: "At its current rate, the disk of {{ $labels.instance }} is full within a day. All nodes of a cluster store the same data, so check the others too."
           runbook: docs/operations/disks.md#full-disk
       - alert: PlaymarkDiskFull
         expr: playmark_disk_full == 1
@@ -122,11 +131,14 @@ groups:
           summary: "{{ $labels.instance }} uses the previous version of an invalid file, and would not start again. `reload_errors` in its status shows the error."
           runbook: docs/reference/configuration.md
       - alert: PlaymarkSettingsDiffer
-        # Replacing a secret takes a while.
+        # Replacing a secret takes a while. It compares the nodes of a cluster, or all that list the same cells.
         expr: >-
-          count by (node_cluster, key) (count by (node_cluster, key, value) (
+          count by (node_cluster, layout, key) (count by (node_cluster, layout, key, value) (
             playmark_setting_info
-            * on (instance) group_left (node_cluster) max by (instance, node_cluster) (playmark_build_info)
+            * on (instance) group_left (node_cluster, layout) (
+              max by (instance, layout) (playmark_cell_info)
+              or on (instance) max by (instance, node_cluster) (playmark_build_info)
+            )
           )) > 1
         for: 30m
         labels: { severity: warning }
@@ -175,3 +187,72 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} ({{ $labels.listener }}) expires in {{ $value | humanizeDuration }}."
           runbook: docs/operations/nodes.md#renewing-certificates
+      - alert: PlaymarkCellUnreachable
+        # A cell on standby gets no requests yet, and need not run. Each region has its own addresses for a cell.
+        expr: >-
+          max by (node_region, peer_cell) (
+            playmark_cell_up{role!="standby"}
+            * on (instance) group_left (node_region) max by (instance, node_region) (playmark_build_info)
+          ) == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "No node in {{ $labels.node_region }} reaches a ready node of the cell {{ $labels.peer_cell }}. Requests for its profiles fail."
+          runbook: docs/operations/cells.md#alerts
+      - alert: PlaymarkForwardingFails
+        # The rates still contain an outage for five minutes after its end.
+        expr: >-
+          count by (node_region, peer_cell) (
+            (
+              sum by (instance, peer_cell) (rate(playmark_forwarded_requests_total{result="failed"}[5m]))
+              > 0.01 * sum by (instance, peer_cell) (rate(playmark_forwarded_requests_total[5m]))
+            )
+            * on (instance) group_left (node_region) max by (instance, node_region) (playmark_build_info)
+          )
+          unless on (node_region, peer_cell)
+          max_over_time(ALERTS{alertname="PlaymarkCellUnreachable", alertstate="firing"}[5m])
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "At {{ $value }} node(s) in {{ $labels.node_region }}, over 1 % of the requests to the cell {{ $labels.peer_cell }} fail."
+          runbook: docs/operations/cells.md#alerts
+      - alert: PlaymarkCellsFileWrong
+        expr: playmark_cells_error == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} rejects requests, because its cells_file is missing or contradicts its cell. `playmark status` shows the reason."
+          runbook: docs/operations/cells.md#alerts
+      - alert: PlaymarkCellsFilesDiffer
+        # All nodes that list a cell, or belong to it, need the same layout. One without the file has none.
+        # So it never compares two separate services.
+        expr: >-
+          max(count by (peer_cell) (count by (peer_cell, layout) (
+            playmark_cell_up * on (instance) group_left (layout) max by (instance, layout) (playmark_cell_info)
+            or label_replace(
+              playmark_cell_info or on (instance) playmark_build_info, "peer_cell", "$1", "node_cluster", "(.+)"
+            )
+          ))) > 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "The nodes of a service have {{ $value }} different lists of cells. `playmark status` names them."
+          runbook: docs/operations/cells.md#alerts
+      - alert: PlaymarkReshardUnfinished
+        # The last pass copies everything. Raise the limit if that takes longer for your cells.
+        expr: >-
+          count by (node_cluster) (playmark_cell_info{state="filling"})
+          and on (node_cluster)
+          label_replace(playmark_cell_up{role="successor"}, "node_cluster", "$1", "peer_cell", "(.+)")
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "The cell {{ $labels.node_cluster }} serves viewers, but may lack data of the cell that it replaces. Finish `playmark reshard`."
+          runbook: docs/operations/cells.md#alerts
+      - alert: PlaymarkRetiredCellRemains
+        expr: count by (node_cluster) (playmark_cell_info{state="retired"})
+        for: 1d
+        labels: { severity: warning }
+        annotations:
+          summary: "The cell {{ $labels.node_cluster }} was retired over a day ago. No erasure reaches its data."
+          runbook: docs/operations/cells.md#alerts

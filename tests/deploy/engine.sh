@@ -80,7 +80,7 @@ build_package() {
   if [ ! -d "$work/files" ]; then
     mkdir "$work/files"
     strip -o "$work/files/playmark" "$playmark"
-    cp "$playmark_root"/cluster/deploy/{playmark.service,playmark.toml,alerts.yaml,dashboard.json} "$work/files"
+    cp "$playmark_root"/cluster/deploy/{playmark.service,playmark.toml,alerts.yaml,dashboard.json,dashboard-cells.json} "$work/files"
     : >"$work/files/THIRD-PARTY-NOTICES"
     (cd "$playmark_root" && cp --parents -t "$work/files" README.md docs/*.md docs/operations/*.md)
   fi

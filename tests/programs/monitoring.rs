@@ -3,17 +3,18 @@
 use std::{collections::BTreeSet, fs, path::Path, process::Stdio, time::Duration};
 
 use reqwest::Client;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 use crate::{
-    harness::{HttpClient, ThreeRegions, percent_encode},
+    harness::{HttpClient, Service, ThreeRegions, percent_encode},
     wait::{wait_for, wait_until, with_timeout},
 };
 
 const ALERTS: &str = include_str!("../../cluster/deploy/alerts.yaml");
 const DASHBOARD: &str = include_str!("../../cluster/deploy/dashboard.json");
+const CELLS_DASHBOARD: &str = include_str!("../../cluster/deploy/dashboard-cells.json");
 
 /// A Prometheus that scrapes these nodes and evaluates the alerts.
 struct Prometheus {
@@ -57,9 +58,17 @@ impl Prometheus {
     }
 }
 
-/// The queries of the dashboard, and the metrics of the alerts.
+/// The queries of the dashboards, and the metrics of the alerts.
 fn queries() -> BTreeSet<String> {
-    let dashboard: Value = serde_json::from_str(DASHBOARD).expect("it is JSON");
+    let mut queries = dashboard_queries(DASHBOARD);
+    queries.extend(dashboard_queries(CELLS_DASHBOARD));
+    let words = ALERTS.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    queries.extend(words.filter(|word| word.starts_with("playmark_")).map(str::to_owned));
+    queries
+}
+
+fn dashboard_queries(json: &str) -> BTreeSet<String> {
+    let dashboard: Value = serde_json::from_str(json).expect("it is JSON");
     let mut queries = BTreeSet::new();
     for panel in dashboard["panels"].as_array().expect("there are panels") {
         for target in panel["targets"].as_array().expect("a panel has targets") {
@@ -75,8 +84,6 @@ fn queries() -> BTreeSet<String> {
         let selector = selector.replace("$cluster", ".+").replace("$region", ".+");
         queries.insert(format!("{selector} and {{{label}=~\".+\"}}"));
     }
-    let words = ALERTS.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
-    queries.extend(words.filter(|word| word.starts_with("playmark_")).map(str::to_owned));
     queries
 }
 
@@ -89,7 +96,9 @@ async fn all_queries_of_the_dashboard_and_the_alerts_return_data() {
     fs::write(&file, "backup.interval_h = 24\n").expect("a file can be written");
     let sa = serve_sa.with_flag("--config", file).with_flag("--backup-dir", backups.path()).start().await;
     let home = TempDir::new().expect("a directory can be made");
-    let nodes = [&cluster.eu, &cluster.us, &cluster.ap, &sa].map(|node| node.admin_address.to_string());
+    let service = Service::start("a=0-2047 b=2048-4095").await;
+    let [a, b] = ["a", "b"].map(|name| service.cell(name));
+    let nodes = [&cluster.eu, &cluster.us, &cluster.ap, &sa, a, b].map(|node| node.admin_address.to_string());
     let prometheus = Prometheus::start(home.path(), &nodes);
     let mut missing = queries();
     assert!(missing.len() > 30, "{missing:?}");
@@ -98,6 +107,8 @@ async fn all_queries_of_the_dashboard_and_the_alerts_return_data() {
         position_ms += 100;
         cluster.us.store_position("metropolis", position_ms).await;
         cluster.us.get("/nowhere").await;
+        a.store_heartbeat(&json!({ "profile": b.profile(), "content": "film", "position_ms": position_ms }))
+            .await;
         let Some(query) = missing.first().cloned() else { return Some(()) };
         if prometheus.has_data(&query).await {
             missing.remove(&query);
@@ -112,8 +123,17 @@ async fn all_queries_of_the_dashboard_and_the_alerts_return_data() {
 
 #[tokio::test]
 async fn recorded_faults_cause_only_the_right_alert() {
+    test_rules("cluster/deploy/alerts.test.yaml").await;
+}
+
+#[tokio::test]
+async fn faults_of_cells_cause_only_the_right_alert() {
+    test_rules("cluster/deploy/alerts-cells.test.yaml").await;
+}
+
+async fn test_rules(file: &str) {
     let mut command = Command::new("promtool");
-    command.args(["test", "rules", "cluster/deploy/alerts.test.yaml"]);
+    command.args(["test", "rules", file]).kill_on_drop(true);
     let result = with_timeout(command.output()).await.expect("Prometheus is installed");
     let output = [result.stdout, result.stderr].map(|text| String::from_utf8_lossy(&text).into_owned());
     assert!(result.status.success(), "{}", output.concat());
