@@ -3,8 +3,9 @@
     pip install nats-py
     python3 changes_to_nats.py http://127.0.0.1:7080 nats://127.0.0.1:4222 --key-file copy.key
 
+It needs playmark_changes.py in the same folder.
 The key needs the scopes `events` and `read` for all profiles. Without authentication, omit it.
-It saves the cursor after the changes. So start it again after any error, with any node.
+It saves the cursors after the changes. So start it again after any error, with any node.
 The key of a title is PROFILE.TITLE, in base64. The key PROFILE replaces all earlier ones of a profile.
 """
 import argparse
@@ -12,27 +13,14 @@ import asyncio
 import json
 from base64 import urlsafe_b64encode
 from pathlib import Path
-from urllib.error import HTTPError
-from urllib.parse import quote
-from urllib.request import Request, urlopen
 
 import nats
 from nats.js.errors import KeyNotFoundError
 
-def read(url):
-    with urlopen(Request(url, headers=headers), timeout=60) as response:
-        return [json.loads(line) for line in response], response.headers["Playmark-Cursor"]
+from playmark_changes import Service
 
-def read_profile(node, profile):
-    try:
-        titles, _ = read(f"{node}/v1/profiles/{quote(profile, safe='')}/export")
-    except HTTPError as error:
-        if error.code != 410:  # The profile is closed.
-            raise
-        return []
-    return [title["resume_point"] for title in titles if "resume_point" in title]
 
-async def main(node, server):
+async def main(service, server):
     jetstream = (await nats.connect(server)).jetstream()
     bucket = await jetstream.create_key_value(bucket="resume-points")
 
@@ -42,24 +30,24 @@ async def main(node, server):
         await bucket.put(key, json.dumps(change).encode())
 
     try:
-        cursor = (await bucket.get("cursor")).value.decode()
+        cursors = json.loads((await bucket.get("cursors")).value)
     except KeyNotFoundError:
-        cursor = ""
+        cursors = {}
+    pages = service.follow(cursors)
     while True:
-        changes, cursor = await asyncio.to_thread(read, f"{node}/v1/changes?cursor={cursor}")
-        for change in changes:
-            await put(change)
-            if "content" not in change:  # The profile may have been deleted. Read what is left.
-                for point in read_profile(node, change["profile"]):
-                    await put(point)
-        await bucket.put("cursor", cursor.encode())
-        if not changes:
-            await asyncio.sleep(1)
+        page = await asyncio.to_thread(next, pages)
+        if page.starts_again:
+            print("a cursor has expired: sending all titles again. Those that the service has lost stay", flush=True)
+        for profile in page.profiles:
+            await put({"profile": profile, "whole_profile": True})
+        for point in page.points:
+            await put(point)
+        await bucket.put("cursors", json.dumps(page.cursors).encode())
+
 
 parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
 parser.add_argument("node")
 parser.add_argument("server")
 parser.add_argument("--key-file", type=Path)
 arguments = parser.parse_args()
-headers = {"Authorization": f"Bearer {arguments.key_file.read_text().strip()}"} if arguments.key_file else {}
-asyncio.run(main(arguments.node, arguments.server))
+asyncio.run(main(Service(arguments.node, arguments.key_file), arguments.server))

@@ -86,8 +86,8 @@ def create_key(name, *scopes):
 class Node(Process):
     """A node with an empty store. With `key_file`, it requires the keys of `create_key`."""
 
-    def __init__(self, *flags, key_file=None):
-        self.address = f"127.0.0.1:{free_port()}"
+    def __init__(self, *flags, key_file=None, port=None):
+        self.address = f"127.0.0.1:{port or free_port()}"
         self.admin_address = f"127.0.0.1:{free_port()}"
         self.url = f"http://{self.address}"
         self.headers = {"Content-Type": "application/json"}
