@@ -352,6 +352,7 @@ fn raise_files_limit(files_per_connection: usize) {
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
         tracing::warn!(%error, "cannot raise the limit of open files");
     }
+    grow_files_table();
     let connections = connections_for_files(files_per_connection);
     if connections < server::CONNECTIONS_MAX {
         tracing::warn!(
@@ -359,6 +360,19 @@ fn raise_files_limit(files_per_connection: usize) {
             "the limit of open files allows few connections: raise it (`ulimit -Hn`)"
         );
     }
+}
+
+/// Makes the kernel allocate the table of file descriptors for all connections, which takes about 256 kB.
+///
+/// Linux doubles the table when it is full, and blocks the thread for an RCU grace period, often over 10 ms. That
+/// would delay other requests just when connections pile up, for example because another cell hangs.
+fn grow_files_table() {
+    // A forwarded request has two connections.
+    let wanted = 2 * server::CONNECTIONS_MAX as u64;
+    let files = getrlimit(Resource::Nofile).current.map_or(wanted, |limit| limit.min(wanted));
+    let last = i32::try_from(files).expect("it is small") - 1;
+    // The table never shrinks, so the copy can be closed. After an error, the table grows on demand.
+    let _ = rustix::io::fcntl_dupfd_cloexec(io::stderr(), last);
 }
 
 /// Number of files for each connection of a player. To forward its request, a node needs a second connection.

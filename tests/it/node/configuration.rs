@@ -209,3 +209,14 @@ async fn soft_limit_of_open_files_is_raised() {
         "{metrics}"
     );
 }
+
+/// Growing it under load would block the HTTP threads.
+#[tokio::test]
+async fn table_of_open_files_has_its_full_size_from_the_start() {
+    let home = TempDir::new().expect("a directory can be made");
+    let limited = ["sh", "-c", "ulimit -n 8192; exec \"$@\"", "sh"];
+    let node = ServeCommand::new(home.path()).run_under(&limited).start().await;
+    let status = fs::read_to_string(format!("/proc/{}/status", node.pid())).expect("it runs");
+    let size = status.lines().find_map(|line| line.strip_prefix("FDSize:")).expect("Linux says it");
+    assert!(size.trim().parse::<u32>().expect("it is a number") >= 8_192, "{size}");
+}
