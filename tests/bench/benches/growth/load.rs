@@ -54,7 +54,8 @@ struct Target<'a> {
     audience: usize,
     place: Place,
     address: &'a str,
-    idle: Vec<Connection>,
+    /// By the cell of the profile. So requests that hang take no connections from other viewers.
+    idle: BTreeMap<usize, Vec<Connection>>,
 }
 
 /// A request that has ended.
@@ -88,7 +89,7 @@ impl<'a> Load<'a> {
                     audience,
                     place: node.place,
                     address: &node.address,
-                    idle: Vec::new(),
+                    idle: BTreeMap::new(),
                 });
             }
         }
@@ -141,7 +142,7 @@ impl<'a> Load<'a> {
         if routing == Routing::Hint {
             request = request.replacen(" HTTP/", &format!("?cell={} HTTP/", service.cells[cell].name), 1);
         }
-        let connection = idle.pop();
+        let connection = idle.get_mut(&cell).and_then(Vec::pop);
         let address = (*address).to_owned();
         self.in_flight.spawn(async move {
             let sent_at = Instant::now();
@@ -168,7 +169,7 @@ impl<'a> Load<'a> {
     }
 
     fn receive(&mut self, Reply { target, connection, outcome }: Reply) -> Outcome {
-        self.targets[target].idle.extend(connection);
+        self.targets[target].idle.entry(outcome.cell).or_default().extend(connection);
         outcome
     }
 
