@@ -85,7 +85,7 @@ pub(crate) async fn list_cells(State(app): State<App>) -> Json<CellsView> {
     let views = directory.layout.cells().iter().map(async |cell| {
         let status = timeout(STATUS_TIMEOUT, fetch_status(&app, cells, &directory, cell)).await;
         let status = status.unwrap_or_else(|_| Err(format!("no answer within {STATUS_TIMEOUT:?}")));
-        view(cell, status, directory.fingerprint)
+        view(cell, &status, directory.fingerprint)
     });
     Json(CellsView { cells: join_all(views).await })
 }
@@ -124,7 +124,7 @@ async fn fetch_status(
     decode(STEP_FORMAT, &body).map_err(|error| error.to_string())
 }
 
-fn view(cell: &Cell, status: Result<CellStatus, String>, fingerprint: u64) -> CellView {
+fn view(cell: &Cell, status: &Result<CellStatus, String>, fingerprint: u64) -> CellView {
     let members = status.as_ref().map_or(&[][..], |status| &status.members);
     let up = || members.iter().filter(|member| member.is_up);
     let notes = || up().filter_map(|member| member.note);

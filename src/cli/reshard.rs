@@ -106,7 +106,9 @@ impl Operator {
         let now = self.now();
         if now >= self.pending.unwrap_or(self.step_began_at.plus(PATIENCE)) {
             self.pending = Some(now.plus(PROGRESS_INTERVAL));
-            lines.iter().for_each(|line| print(line));
+            for line in lines {
+                print(line);
+            }
         }
     }
 

@@ -152,7 +152,7 @@ impl Cells {
 
     async fn inform_members(&self, node: &Handle) {
         let mut counted_at = Instant::now();
-        let mut heartbeats = node.counters().heartbeats.total();
+        let mut counted = node.counters().heartbeats.total();
         let mut heartbeats_per_s = 0;
         let mut logged = None;
         loop {
@@ -163,19 +163,19 @@ impl Cells {
             }
             logged = contradiction;
             let directory = self.directory();
-            let note = CellNote {
+            let latest = CellNote {
                 layout: directory.fingerprint,
                 heartbeats_per_s,
                 driver_percent: node.driver_load_percent(),
                 misses_successor: !directory.reaches_successors(node.name().cluster()),
             };
             // It fails while the store is reopened.
-            let _ = node.set_note(note).await;
+            let _ = node.set_note(latest).await;
             sleep(INTERVAL).await;
             let total = node.counters().heartbeats.total();
             let elapsed_ms = to_ms(counted_at.elapsed());
-            heartbeats_per_s = (total - heartbeats) * 1_000 / elapsed_ms.max(1);
-            heartbeats = total;
+            heartbeats_per_s = (total - counted) * 1_000 / elapsed_ms.max(1);
+            counted = total;
             counted_at = Instant::now();
         }
     }

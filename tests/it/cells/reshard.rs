@@ -165,7 +165,8 @@ async fn import_old_positions(node: &HttpClient) {
             let time_ms = 1_700_000_000_000_u64;
             json!({ "profile": format!("old {number}"), "content": "film", "position_ms": 300_000, "time_ms": time_ms }).to_string()
         });
-        let response = node.post("/v1/import", "application/x-ndjson", Vec::from_iter(rows).join("\n")).await;
+        let response =
+            node.post("/v1/import", "application/x-ndjson", rows.collect::<Vec<_>>().join("\n")).await;
         assert_eq!(response.json::<Value>().await.expect("it is JSON")["stored"], ROWS_PER_IMPORT);
     }
 }
