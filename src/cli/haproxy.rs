@@ -84,10 +84,15 @@ pub(super) fn configuration(HaproxyFlags { bind, node, fallback }: &HaproxyFlags
     let options = if fallback.is_empty() { "" } else { FAIL_FAST };
     let mut servers = String::new();
     for address in node {
-        let _ = writeln!(servers, "    server {address} {address} check{options}");
+        let _ = writeln!(servers, "    server {} {address} check{options}", server_name(address));
     }
     for address in fallback {
-        let _ = writeln!(servers, "    server {address} {address} check backup{options}");
+        let _ = writeln!(servers, "    server {} {address} check backup{options}", server_name(address));
     }
     CONFIGURATION.replace("{bind}", bind).replace("{servers}", &servers)
+}
+
+/// HAProxy rejects the brackets of an IPv6 address in a name.
+fn server_name(address: &str) -> String {
+    address.replace(['[', ']'], "")
 }
