@@ -1,9 +1,13 @@
 //! `playmark haproxy`: prints a configuration of HAProxy for the nodes of a region.
 
-use std::fmt::Write;
+use std::{
+    fmt::Write,
+    path::{Path, PathBuf},
+};
 
+use anyhow::{Context, ensure};
 use clap::Args;
-use playmark::transport::is_address;
+use playmark::{server::cells::CellsFile, transport::is_address};
 
 use super::{Failure, output::print};
 
@@ -11,14 +15,35 @@ use super::{Failure, output::print};
 pub(super) struct HaproxyFlags {
     /// Address for players. Add TLS here if HAProxy has the certificate.
     #[arg(long, default_value = ":80")]
-    pub(super) bind: String,
+    bind: String,
     /// `http.listen` of a node, HOST:PORT. Repeat it for each node of the region.
-    #[arg(long, required = true, value_parser = parse_node)]
-    pub(super) node: Vec<String>,
+    #[arg(long, required_unless_present = "cells", value_parser = parse_node)]
+    node: Vec<String>,
+    /// `cells_file` of the region, in place of `--node`. Requests with `?cell=NAME` go to the nodes of that cell.
+    #[arg(long, value_name = "FILE", conflicts_with = "node")]
+    cells: Option<PathBuf>,
     /// `http.listen` of a node of another region, for the time in which no `--node` is ready. Repeatable: the
     /// first that is ready gets the requests.
     #[arg(long, value_parser = parse_node)]
-    pub(super) fallback: Vec<String>,
+    fallback: Vec<String>,
+}
+
+/// The load balancer of a region. All addresses are HOST:PORT.
+#[derive(Default, Debug)]
+pub(super) struct Balancer {
+    pub(super) bind: String,
+    /// The nodes of the region, of all cells.
+    pub(super) nodes: Vec<String>,
+    pub(super) fallbacks: Vec<String>,
+    /// Empty if the service has no cells.
+    pub(super) cells: Vec<CellNodes>,
+}
+
+/// A cell, and its part of [`Balancer::nodes`].
+#[derive(Debug)]
+pub(super) struct CellNodes {
+    name: String,
+    nodes: Vec<String>,
 }
 
 /// Everything but the nodes. Nodes send a byte to event streams at least every 15 s.
@@ -48,13 +73,13 @@ frontend playmark
     # Nodes with a full disk or a wrong clock still answer reads.
     acl read method GET HEAD
     acl read path_end :batchGet
-    # A node that may lack recent writes gets reads only if no other is left. It marks them as stale.
+{hints}    # A node that may lack recent writes gets reads only if no other is left. It marks them as stale.
     use_backend playmark_stale if read { nbsrv(playmark_reads) eq 0 }
     use_backend playmark_reads if read
     default_backend playmark
 
 backend playmark
-    option httpchk GET /readyz
+{balance}    option httpchk GET /readyz
     default-server inter 2s
 {servers}
 backend playmark_reads
@@ -65,7 +90,19 @@ backend playmark_reads
 backend playmark_stale
     option httpchk GET /readyz/reads
     default-server inter 2s
-{servers}";
+{servers}{cell_backends}";
+
+/// The rules of the frontend for one cell. Any node forwards the requests that they do not match.
+const HINT_RULES: &str = "    acl hint_{cell} url_param(cell) -m str {cell}
+    use_backend cell_{cell}_reads if hint_{cell} read { nbsrv(cell_{cell}_reads) gt 0 }
+    use_backend cell_{cell} if hint_{cell} !read { nbsrv(cell_{cell}) gt 0 }
+";
+
+/// With cells, a node that hangs also delays requests for the profiles of other cells.
+const LEAST_CONNECTIONS: &str =
+    "    # Requests pile up at a node that hangs, so it gets hardly any more until its check fails.
+    balance leastconn
+";
 
 /// Makes a node that refuses a connection count as down at once. HAProxy uses a backup only then, so the
 /// repeated request would otherwise go to the same node again.
@@ -75,21 +112,74 @@ fn parse_node(text: &str) -> Result<String, &'static str> {
     if is_address(text) { Ok(text.to_owned()) } else { Err("expected HOST:PORT") }
 }
 
-pub(super) fn run(flags: &HaproxyFlags) -> Result<(), Failure> {
-    Ok(print(configuration(flags))?)
+pub(super) fn run(flags: HaproxyFlags) -> Result<(), Failure> {
+    let HaproxyFlags { bind, node, cells, fallback } = flags;
+    let mut balancer = Balancer { bind, nodes: node, fallbacks: fallback, cells: Vec::new() };
+    if let Some(file) = cells {
+        let result = balancer.add_cells(&file);
+        result.with_context(|| format!("--cells {}", file.display())).map_err(Failure::Usage)?;
+    }
+    Ok(print(balancer.configuration())?)
 }
 
-/// The text of `haproxy.cfg`.
-pub(super) fn configuration(HaproxyFlags { bind, node, fallback }: &HaproxyFlags) -> String {
-    let options = if fallback.is_empty() { "" } else { FAIL_FAST };
-    let mut servers = String::new();
-    for address in node {
-        let _ = writeln!(servers, "    server {} {address} check{options}", server_name(address));
+impl Balancer {
+    fn add_cells(&mut self, file: &Path) -> anyhow::Result<()> {
+        for entry in CellsFile::read(file)?.cells {
+            let mut nodes = Vec::new();
+            for url in entry.parse_urls()? {
+                ensure!(
+                    url.scheme_str() == Some("http"),
+                    "cell {}: this configuration reaches nodes without TLS, so it cannot use {url}",
+                    entry.name
+                );
+                let host = url.host().expect("a URL with a scheme has a host");
+                let address = format!("{host}:{}", url.port_u16().unwrap_or(80));
+                // HAProxy rejects a backend that has a server twice.
+                for list in [&mut nodes, &mut self.nodes] {
+                    if !list.contains(&address) {
+                        list.push(address.clone());
+                    }
+                }
+            }
+            self.cells.push(CellNodes { name: entry.name, nodes });
+        }
+        Ok(())
     }
-    for address in fallback {
-        let _ = writeln!(servers, "    server {} {address} check backup{options}", server_name(address));
+
+    /// The text of `haproxy.cfg`.
+    pub(super) fn configuration(&self) -> String {
+        let options = if self.fallbacks.is_empty() { "" } else { FAIL_FAST };
+        let mut servers = String::new();
+        for address in &self.nodes {
+            let _ = writeln!(servers, "    server {} {address} check{options}", server_name(address));
+        }
+        for address in &self.fallbacks {
+            let _ = writeln!(servers, "    server {} {address} check backup{options}", server_name(address));
+        }
+        let hints: String = self.cells.iter().map(|cell| HINT_RULES.replace("{cell}", &cell.name)).collect();
+        let cell_backends: String = self.cells.iter().map(CellNodes::backends).collect();
+        CONFIGURATION
+            .replace("{bind}", &self.bind)
+            .replace("{hints}", &hints)
+            .replace("{balance}", if self.cells.is_empty() { "" } else { LEAST_CONNECTIONS })
+            .replace("{servers}", &servers)
+            .replace("{cell_backends}", &cell_backends)
     }
-    CONFIGURATION.replace("{bind}", bind).replace("{servers}", &servers)
+}
+
+impl CellNodes {
+    /// Its backends for writes and reads. They share the checks of the backends for all nodes.
+    fn backends(&self) -> String {
+        let mut text = String::new();
+        for suffix in ["", "_reads"] {
+            let _ = writeln!(text, "\nbackend cell_{}{suffix}", self.name);
+            for address in &self.nodes {
+                let name = server_name(address);
+                let _ = writeln!(text, "    server {name} {address} track playmark{suffix}/{name}");
+            }
+        }
+        text
+    }
 }
 
 /// HAProxy rejects the brackets of an IPv6 address in a name.

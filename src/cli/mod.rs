@@ -256,7 +256,7 @@ pub(crate) fn run() -> ExitCode {
         Command::Reference => print(playmark::config::reference()).map_err(Failure::Runtime),
         Command::Status { json, node } => status::run(&node, if json { Format::Json } else { Format::Text }),
         Command::SupportBundle(flags) => support::run(&flags),
-        Command::Haproxy(flags) => haproxy::run(&flags),
+        Command::Haproxy(flags) => haproxy::run(flags),
         Command::Backup(node) => backup::create(&node),
         Command::Restore { from, data_dir, last_copy, force } => {
             let mode = if last_copy { RestoreMode::LastCopy } else { RestoreMode::JoinPeers };

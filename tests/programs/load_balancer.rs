@@ -147,11 +147,14 @@ fn free_address() -> SocketAddr {
 
 /// A proxy for these nodes, configured by `playmark haproxy`, and a client for it.
 async fn start_haproxy(home: &Path, nodes: &[&str]) -> (Child, HttpClient) {
+    start_haproxy_with(home, nodes.iter().map(|node| format!("--node={node}")).collect()).await
+}
+
+/// The same with any flags of `playmark haproxy`.
+pub(crate) async fn start_haproxy_with(home: &Path, flags: Vec<String>) -> (Child, HttpClient) {
     let address = free_address();
     let mut args = vec!["haproxy".to_owned(), "--bind".to_owned(), address.to_string()];
-    for node in nodes {
-        args.extend(["--node".to_owned(), (*node).to_owned()]);
-    }
+    args.extend(flags);
     let file = home.join("haproxy.cfg");
     fs::write(&file, playmark(args).await.expect_success()).expect("a file can be written");
     let mut command = Command::new("haproxy");

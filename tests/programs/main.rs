@@ -12,6 +12,7 @@ mod harness;
 mod load_balancer;
 mod monitoring;
 mod overload;
+mod routing_hint;
 mod slow_disk;
 mod slow_peer;
 mod system_calls;

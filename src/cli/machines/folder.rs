@@ -16,11 +16,7 @@ use super::{
     authority::{Authority, create_private_folder},
     description::{Description, LoadBalancer, Machine, Upload},
 };
-use crate::cli::{
-    Failure,
-    certs::to_failure,
-    haproxy::{self, HaproxyFlags},
-};
+use crate::cli::{Failure, certs::to_failure, haproxy::Balancer};
 
 const PLAYERS_PORT: u16 = 7080;
 const ADMIN_PORT: u16 = 7081;
@@ -181,14 +177,14 @@ impl Folder<'_> {
 
     fn write_haproxy(&self, LoadBalancer { certificate, key }: &LoadBalancer) -> anyhow::Result<()> {
         let bind = ":443 ssl crt /etc/haproxy/playmark.pem alpn h2,http/1.1".to_owned();
-        let mut flags = HaproxyFlags { bind, node: Vec::new(), fallback: Vec::new() };
+        let mut balancer = Balancer { bind, ..Balancer::default() };
         for other in &self.description.machines {
             let is_near = other.name.region() == self.machine.name.region();
-            let list = if is_near { &mut flags.node } else { &mut flags.fallback };
+            let list = if is_near { &mut balancer.nodes } else { &mut balancer.fallbacks };
             list.push(socket(other, PLAYERS_PORT));
         }
         // HAProxy starts as root, to read the key and to open the port.
-        let text = haproxy::configuration(&flags).replacen("global\n", "global\n    user haproxy\n", 1);
+        let text = balancer.configuration().replacen("global\n", "global\n    user haproxy\n", 1);
         self.write_file("haproxy/haproxy.cfg", text)?;
         let pem = [self.read_input(certificate)?, self.read_input(key)?].join(&b'\n');
         self.write_file("haproxy/playmark.pem", pem)
