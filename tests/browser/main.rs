@@ -21,6 +21,7 @@ mod outages;
 mod package;
 mod players;
 mod resuming;
+mod routing_hint;
 mod shows;
 mod stories;
 mod streams;

@@ -65,7 +65,9 @@ async fn samples_of_an_outage_survive_the_page_and_are_sent_by_the_next() {
     let rejected = "received.filter(([name, detail]) => name === 'problem' && detail.status < 500)";
     assert_eq!(browser.evaluate(rejected).await, json!([]), "retries change nothing");
     let requests = site.heartbeat_requests();
-    let is_synced = requests.iter().any(|request| request.query.as_deref() == Some("durability=synced"));
+    let mut parameters =
+        requests.iter().flat_map(|request| &request.query).flat_map(|query| query.split('&'));
+    let is_synced = parameters.any(|parameter| parameter == "durability=synced");
     assert!(is_synced, "the node syncs delayed samples to disk");
 }
 

@@ -84,7 +84,7 @@ async fn late_response_does_not_replace_a_newer_token() {
     let older = find_token(site, false).expect("the node has responded, but the page has not received it");
     // The page must have the newer token before it gets the older one.
     let is_answered =
-        "({ name, responseStatus }) => name.endsWith('/v1/heartbeats') && responseStatus === 200";
+        "({ name, responseStatus }) => /heartbeats([?]cell=.*)?$/.test(name) && responseStatus === 200";
     browser.wait_until(&format!("performance.getEntriesByType('resource').some({is_answered})")).await;
     site.set_mode(ProxyMode::Forward);
     player.wait_until_acknowledged().await;

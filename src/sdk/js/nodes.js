@@ -14,6 +14,8 @@ const RETRY_AFTER_MAX_MS = 600_000;
 export class Nodes {
   #nodes;
   #measured = Promise.resolve();
+  #cell = null; // the cell that has answered last, if the service has cells
+  #pathsWithoutHint = new Set(); // a browser has cached their CORS preflight without `?cell=`
 
   constructor(urls) {
     this.#nodes = urls.map((url) => ({
@@ -36,6 +38,15 @@ export class Nodes {
     return reliable.url;
   }
 
+  /**
+   * Adds the routing hint to a path. With it, a load balancer can choose a node of the profile's cell. A
+   * wrong hint is harmless: that node forwards the request, and the response corrects the hint.
+   */
+  withHint(path) {
+    if (!this.#cell) return path;
+    return `${path}${path.includes("?") ? "&" : "?"}cell=${this.#cell}`;
+  }
+
   /** Measures the round trips to all nodes. Requests wait only for the first result. */
   measure() {
     if (this.#nodes.length === 1) return;
@@ -54,12 +65,16 @@ export class Nodes {
    * - `createBody` is called for each attempt, because bodies contain clock readings. Without it, the
    *   request is a `GET`.
    * - `member` names a member that the body of each success has. A proxy's response lacks it.
+   * - `hasPreflight` says that a browser sends a CORS preflight for each new URL of this request.
    *
    * The response has a `body`, and a `status` that is 0 if no node responded. `start` has the clock
    * readings when the request was sent. `wait_ms` is the time until a node accepts requests again.
    */
-  async request(path, { createBody, headers, member }) {
+  async request(path, { createBody, headers, member, hasPreflight }) {
     await this.#measured;
+    // Such a request keeps its first URL. Another preflight would take longer than the hop that a hint saves.
+    if (hasPreflight && !this.#cell) this.#pathsWithoutHint.add(path);
+    if (!this.#pathsWithoutHint.has(path)) path = this.withHint(path);
     let response = { status: 0, body: { detail: "all nodes sent Retry-After" }, isUnsent: true };
     const nodes = this.#byPreference().filter((node) => node.blockedUntil <= monotonicNow());
     const last = nodes[nodes.length - 1];
@@ -71,6 +86,7 @@ export class Nodes {
         request.body = JSON.stringify(createBody());
       }
       response = await fetchJson(node.url + path, request, timeout_ms);
+      this.#cell = response.cell ?? this.#cell;
       if (!isFromNode(response, member)) {
         response = { ...response, status: 0, body: { detail: `${response.status} from a proxy` } };
       }
@@ -151,6 +167,7 @@ async function fetchJson(url, request, timeout_ms) {
       status,
       body: text ? JSON.parse(text) : {},
       isWrite: headers.has("playmark-durability"),
+      cell: headers.get("playmark-cell"),
       interval_ms: header("playmark-heartbeat-interval-ms"),
       retry_after_ms: Math.min(RETRY_AFTER_MAX_MS, header("retry-after") * 1_000),
     };

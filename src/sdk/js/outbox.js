@@ -190,7 +190,7 @@ export class Outbox {
    */
   sendBeacon(session) {
     const heartbeats = toHeartbeats(this.#queue.latest(session));
-    const url = `${this.nodes.reliableUrl}/v1/heartbeats`;
+    const url = this.nodes.reliableUrl + this.nodes.withHint("/v1/heartbeats");
     try {
       if (heartbeats.length) navigator.sendBeacon(url, JSON.stringify(heartbeats));
     } catch (error) {
@@ -396,7 +396,7 @@ export class Outbox {
       return { status: 0, body: { detail } }; // as an outage, because the function may recover
     }
     const headers = token ? { ...JSON_TYPE, Authorization: `Bearer ${token}` } : JSON_TYPE;
-    return this.nodes.request(path, { createBody, headers, member });
+    return this.nodes.request(path, { createBody, headers, member, hasPreflight: true });
   }
 
   /** Remembers the latest time of a node. Nodes use it as a lower bound for offline sessions. */
