@@ -1,4 +1,5 @@
 //! The status board: one line per region, with statistics of its viewers and its replication lag.
+//! Cells have a line each too.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -8,11 +9,12 @@ use crate::{
     api::NodeStatus,
     lag::LagTracker,
     local::{LocalCluster, ProcessState},
-    topology::{NodeName, RegionName},
+    topology::{CellShards, NodeName, RegionName},
     viewers::{AckMs, RegionStats, Viewers},
 };
 
 const HEADING: &str = "region  heartbeats/s  peers  errors  lag";
+const CELL_HEADING: &str = "cell    heartbeats/s  nodes  errors  shards";
 
 /// Collects the state of all nodes and viewers for each redraw.
 #[derive(Debug)]
@@ -45,6 +47,13 @@ impl Board {
             let detail = format_down(&region, &states).unwrap_or_else(|| self.format_lag(&region, &states));
             lines.push(format_line(&region, &stats, elapsed, &region_statuses, &detail));
             self.error_messages.insert(region, stats.error_messages);
+        }
+        let cells = cluster.topology().cell_shards();
+        if !cells.is_empty() {
+            lines.push(CELL_HEADING.to_owned());
+        }
+        for cell in &cells {
+            lines.push(format_cell(cell, &viewers.take_cell_stats(cell.name), elapsed, &states));
         }
         lines.extend(summary(cluster, viewers));
         lines
@@ -84,12 +93,29 @@ fn format_line(
     region_statuses: &[NodeStatus],
     detail: &str,
 ) -> String {
-    #[expect(clippy::cast_precision_loss, reason = "a rate that is shown with one digit")]
-    let rate = stats.acknowledged as f64 / elapsed.as_secs_f64().max(0.001);
+    let rate = heartbeats_per_s(stats, elapsed);
     let peers: Vec<_> = region_statuses.iter().flat_map(|status| &status.peers).collect();
     let up = peers.iter().filter(|peer| peer.state == "up").count();
     let peers = if region_statuses.is_empty() { "–".to_owned() } else { format!("{up}/{}", peers.len()) };
     format!("{:<7} {rate:>12.1}  {peers:>5} {:>7}  {detail}", region.as_str(), stats.errors)
+}
+
+fn format_cell(
+    CellShards { name, shards }: &CellShards,
+    stats: &RegionStats,
+    elapsed: Duration,
+    processes: &[(NodeName, ProcessState)],
+) -> String {
+    let rate = heartbeats_per_s(stats, elapsed);
+    let members: Vec<_> = processes.iter().filter(|(node, _)| node.cell() == Some(*name)).collect();
+    let running = members.iter().filter(|(_, state)| matches!(state, ProcessState::Running { .. })).count();
+    let nodes = format!("{running}/{}", members.len());
+    format!("{:<7} {rate:>12.1}  {nodes:>5} {:>7}  {shards}", name.as_str(), stats.errors)
+}
+
+#[expect(clippy::cast_precision_loss, reason = "a rate that is shown with one digit")]
+fn heartbeats_per_s(stats: &RegionStats, elapsed: Duration) -> f64 {
+    stats.acknowledged as f64 / elapsed.as_secs_f64().max(0.001)
 }
 
 /// Lists the nodes of a region that are down or paused.

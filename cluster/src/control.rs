@@ -84,9 +84,9 @@ pub enum Command {
         #[arg(long)]
         one_way: bool,
     },
-    /// Pause a region or a node (SIGSTOP). The start command continues it.
+    /// Pause a region, a cell or a node (SIGSTOP). The start command continues it.
     Pause {
-        /// Region or node.
+        /// Region, cell or node.
         name: String,
     },
     /// Restart a node with an empty disk, and wait until all regions converge.
@@ -123,14 +123,14 @@ pub enum Command {
     },
     /// Write a file with all commands, output and statistics since the start.
     Diagnostics,
-    /// Kill a region or a node (SIGKILL), like a power failure.
+    /// Kill a region, a cell or a node (SIGKILL), like a power failure.
     Kill {
-        /// Region or node.
+        /// Region, cell or node.
         name: String,
     },
     /// Start killed nodes, continue paused ones, and wait until all regions converge.
     Start {
-        /// Region or node.
+        /// Region, cell or node.
         name: String,
     },
     /// Show the state of every region.

@@ -2,7 +2,7 @@
 //!
 //! Every running node must cover all writes up to a given moment, and return the same resume points
 //! as the others. The check compares their `ETag`, a hash of the response without its token. The
-//! caller must pause the writers for that.
+//! caller must pause the writers for that. With cells, "the others" are the nodes of the same cell.
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -12,7 +12,11 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{api::NodeStatus, local::LocalCluster, topology::NodeName};
+use crate::{
+    api::{Api, NodeStatus},
+    local::LocalCluster,
+    topology::{CellName, NodeName},
+};
 
 /// Poll interval of the version vectors. People do not notice it, and a poll takes far less.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -25,7 +29,14 @@ const DIFFERENCES_SHOWN_MAX: usize = 5;
 
 /// Version vector: the highest version of each origin.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub struct VersionVector(BTreeMap<String, u64>);
+pub struct VersionVector(BTreeMap<Origin, u64>);
+
+/// An origin of writes. Only the nodes of its cell receive them.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Origin {
+    cell: Option<CellName>,
+    id: String,
+}
 
 /// A title: one content watched by one profile.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -90,22 +101,24 @@ impl VersionVector {
             if let Ok(status) = response
                 && is_included(&node)
             {
-                all.observe(&status);
+                all.observe(&node, &status);
             }
         }
         all
     }
 
-    fn observe(&mut self, status: &NodeStatus) {
+    fn observe(&mut self, node: &NodeName, status: &NodeStatus) {
         for stored in &status.vector {
-            let highest = self.0.entry(stored.origin.clone()).or_default();
+            let origin = Origin { cell: node.cell().cloned(), id: stored.origin.clone() };
+            let highest = self.0.entry(origin).or_default();
             *highest = stored.version.max(*highest);
         }
     }
 
-    /// Number of origins on which `other` is behind this vector.
-    fn missing_in(&self, other: &Self) -> usize {
-        self.0.iter().filter(|&(origin, version)| other.0.get(origin) < Some(version)).count()
+    /// Number of origins of a cell on which `other` is behind this vector.
+    fn missing_in(&self, other: &Self, cell: Option<&CellName>) -> usize {
+        let of_cell = self.0.iter().filter(|(origin, _)| origin.cell.as_ref() == cell);
+        of_cell.filter(|&(origin, version)| other.0.get(origin) < Some(version)).count()
     }
 }
 
@@ -141,7 +154,7 @@ pub(crate) async fn wait_until_others_cover(
     let deadline = Instant::now() + timeout;
     while !target.0.is_empty() && Instant::now() < deadline {
         let others = VersionVector::merge_nodes(cluster, |node| node != name).await;
-        if target.missing_in(&others) == 0 {
+        if target.missing_in(&others, name.cell()) == 0 {
             return true;
         }
         sleep(POLL_INTERVAL).await;
@@ -154,9 +167,9 @@ async fn lagging_nodes(cluster: &LocalCluster, target: &VersionVector) -> BTreeM
     for (node, status) in cluster.statuses().await {
         let mut covered = VersionVector::default();
         if let Ok(status) = status {
-            covered.observe(&status);
+            covered.observe(&node, &status);
         }
-        let missing = target.missing_in(&covered);
+        let missing = target.missing_in(&covered, node.cell());
         if missing > 0 {
             lagging.insert(node, missing);
         }
@@ -177,38 +190,53 @@ pub async fn compare(cluster: &LocalCluster, titles: &[Title], timeout: Duration
             return lagging;
         }
         let elapsed = started_at.elapsed();
-        let differences = find_differences(cluster, titles).await;
+        let mut differences = ask_for_titles(cluster, titles).await;
+        let titles = differences.len();
+        differences.retain(Difference::has_different_responses);
         if differences.is_empty() {
-            return Convergence::Converged { elapsed, titles: titles.len(), nodes: cluster.running() };
+            return Convergence::Converged { elapsed, titles, nodes: cluster.running() };
         }
         if started_at.elapsed() > timeout {
-            return Convergence::Diverged { titles: titles.len(), differences };
+            return Convergence::Diverged { titles, differences };
         }
     }
 }
 
-async fn find_differences(cluster: &LocalCluster, titles: &[Title]) -> Vec<Difference> {
+/// Returns the responses for each title. If no node of a cell runs, its titles are left out.
+async fn ask_for_titles(cluster: &LocalCluster, titles: &[Title]) -> Vec<Difference> {
     let nodes: Vec<_> = cluster.running().into_iter().map(|name| (cluster.node_url(&name), name)).collect();
-    let mut differences = Vec::new();
+    let is_running = |cell| nodes.iter().any(|(_, name)| name.cell() == Some(cell));
+    let are_all_cells_running = cluster.topology().cells.iter().all(is_running);
+    let mut answers = Vec::new();
     for titles in titles.chunks(COMPARISONS_CONCURRENT_MAX) {
         let mut requests = JoinSet::new();
         for title in titles {
-            let api = cluster.api().clone();
+            let api = cluster.api().for_one_profile();
             let nodes = nodes.clone();
             let title = title.clone();
             requests.spawn(async move {
-                let mut responses = BTreeMap::new();
-                for (url, name) in nodes {
-                    let tag = api.resume_point_tag(&url, &title.profile, &title.content).await;
-                    responses.insert(name, tag.unwrap_or_else(|error| error.to_string()));
-                }
-                Difference { title, responses }
+                let responses = ask_nodes(&api, &nodes, &title).await;
+                (are_all_cells_running || api.cell().is_some()).then_some(Difference { title, responses })
             });
         }
-        differences.extend(requests.join_all().await.into_iter().filter(Difference::has_different_responses));
+        answers.extend(requests.join_all().await.into_iter().flatten());
     }
-    differences.sort_by(|a, b| a.title.cmp(&b.title));
-    differences
+    answers.sort_by(|a, b| a.title.cmp(&b.title));
+    answers
+}
+
+/// Asks the nodes that store a title. With cells, the first response says which nodes these are.
+async fn ask_nodes(api: &Api, nodes: &[(String, NodeName)], title: &Title) -> BTreeMap<NodeName, String> {
+    let may_store = |name: &NodeName| api.cell().is_none_or(|cell| name.matches(cell));
+    let mut responses = BTreeMap::new();
+    for (url, name) in nodes {
+        if may_store(name) {
+            let tag = api.resume_point_tag(url, &title.profile, &title.content).await;
+            responses.insert(name.clone(), tag.unwrap_or_else(|error| error.to_string()));
+        }
+    }
+    responses.retain(|name, _| may_store(name));
+    responses
 }
 
 impl Difference {

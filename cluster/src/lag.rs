@@ -29,20 +29,24 @@ impl LagTracker {
         self.nodes.insert(name.clone(), node);
     }
 
-    /// Lag of a node behind each other node, in milliseconds of writes. Empty if it never responded.
+    /// Lag of a node behind each peer, in milliseconds of writes. Empty if it never responded.
     pub(crate) fn lags_ms(&self, name: &NodeName) -> BTreeMap<&NodeName, u64> {
         let mut lags = BTreeMap::new();
         let Some(own) = self.nodes.get(name) else { return lags };
         for (other_name, other) in &self.nodes {
-            if other_name != name {
+            if other_name != name && other_name.replicates_with(name) {
                 lags.insert(other_name, own.versions.lag_ms(&other.versions, &other.origin, &self.starts));
             }
         }
         lags
     }
 
-    /// The largest lag of either node behind the other, over all origins. `None` if one never responded.
+    /// The largest lag of either node behind the other, over all origins. `None` if one never responded,
+    /// or if they are in different cells.
     pub(crate) fn divergence_ms(&self, one: &NodeName, other: &NodeName) -> Option<u64> {
+        if !one.replicates_with(other) {
+            return None;
+        }
         let one = self.nodes.get(one)?;
         let other = self.nodes.get(other)?;
         Some(one.versions.divergence_ms(&other.versions, &self.starts))

@@ -1,4 +1,4 @@
-//! The topology of a cluster: regions, the lines between them, and viewers.
+//! The topology of a cluster: regions, the lines between them, cells, and viewers.
 
 use std::{collections::BTreeSet, fmt, fs, path::Path, time::Duration};
 
@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 
 /// The built-in topologies, by name.
-const BUILT_IN: [(&str, &str); 7] = [
+const BUILT_IN: [(&str, &str); 8] = [
     ("one-node", include_str!("../topologies/one-node.toml")),
     ("three-regions", include_str!("../topologies/three-regions.toml")),
     ("three-by-three", include_str!("../topologies/three-by-three.toml")),
@@ -14,7 +14,11 @@ const BUILT_IN: [(&str, &str); 7] = [
     ("one-region-dark", include_str!("../topologies/one-region-dark.toml")),
     ("asymmetric-cut", include_str!("../topologies/asymmetric-cut.toml")),
     ("nine-regions", include_str!("../topologies/nine-regions.toml")),
+    ("four-cells", include_str!("../topologies/four-cells.toml")),
 ];
+
+/// Number of shards, which the cells of a service divide among them.
+const SHARDS: usize = 4_096;
 
 /// Maximum number of nodes. Three regions of nine nodes are already 27 processes, so more is
 /// probably a typing error.
@@ -27,11 +31,14 @@ pub const INTERVAL_MAX: Duration = Duration::from_mins(1);
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Topology {
-    /// Name of the cluster, in which all node certificates end.
+    /// Name of the cluster, in which all node certificates end. Cells use their own names.
     pub cluster: String,
     /// Random seed of the relay. The same seed drops and delays the same packets.
     #[serde(default)]
     pub seed: u64,
+    /// The cells of the service. Each has the nodes of all `regions`. Default: one cluster, without cells.
+    #[serde(default)]
+    pub cells: Vec<CellName>,
     /// The regions, in any order.
     pub regions: Vec<Region>,
     /// Lines between the regions. A missing line has no delay and no loss.
@@ -48,11 +55,11 @@ pub struct Topology {
 pub struct Region {
     /// Name, such as `eu`.
     pub name: RegionName,
-    /// Number of nodes.
+    /// Number of nodes, for each cell.
     #[serde(default = "one")]
     pub nodes: usize,
     /// HTTP port of the first node, on loopback. The other nodes use the following ports. 0 selects
-    /// free ports.
+    /// free ports. With cells, it is the port of the region's HAProxy.
     #[serde(default)]
     pub http_port: u16,
 }
@@ -114,9 +121,24 @@ pub struct ViewersSpec {
 #[serde(try_from = "String")]
 pub struct RegionName(String);
 
-/// Name of a node: its region and a number, such as `eu-1`.
+/// Name of a cell, with the same characters as that of a region.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Deserialize)]
+#[serde(try_from = "String")]
+pub struct CellName(String);
+
+/// A cell and its shards.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CellShards<'a> {
+    /// Name, such as `a`.
+    pub name: &'a CellName,
+    /// The first and the last shard, such as `0-1023`.
+    pub shards: String,
+}
+
+/// Name of a node: its region and a number, such as `eu-1`. In a cell, it is `a-eu-1`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct NodeName {
+    cell: Option<CellName>,
     region: RegionName,
     number: usize,
 }
@@ -157,6 +179,11 @@ impl Topology {
             ensure!(region.nodes > 0, "regions.{}: at least one node is required", region.name);
             ensure!(seen.insert(&region.name), "regions.{}: listed twice", region.name);
         }
+        for (index, cell) in self.cells.iter().enumerate() {
+            ensure!(!self.cells[..index].contains(cell), "cells: {cell} is listed twice");
+            // Commands accept the names of both.
+            ensure!(self.region(cell.as_str()).is_err(), "cells: {cell} is also the name of a region");
+        }
         ensure!(self.nodes().len() <= NODES_MAX, "regions: more than {NODES_MAX} nodes in all");
         for line in &self.lines {
             line.check(&seen)?;
@@ -168,9 +195,29 @@ impl Topology {
     pub fn nodes(&self) -> Vec<NodeName> {
         let mut nodes = Vec::new();
         for region in &self.regions {
-            nodes.extend((1..=region.nodes).map(|number| NodeName::new(&region.name, number)));
+            for number in 1..=region.nodes {
+                let name = NodeName::new(&region.name, number);
+                if self.cells.is_empty() {
+                    nodes.push(name);
+                } else {
+                    nodes.extend(self.cells.iter().map(|cell| name.in_cell(cell)));
+                }
+            }
         }
         nodes
+    }
+
+    /// The cells, with equal parts of all shards.
+    pub fn cell_shards(&self) -> Vec<CellShards<'_>> {
+        let first_of = |index: usize| index * SHARDS / self.cells.len();
+        let mut cells = Vec::new();
+        for (index, name) in self.cells.iter().enumerate() {
+            cells.push(CellShards {
+                name,
+                shards: format!("{}-{}", first_of(index), first_of(index + 1) - 1),
+            });
+        }
+        cells
     }
 
     /// Returns the region with this name.
@@ -286,14 +333,11 @@ impl RegionName {
     }
 }
 
-/// Names are restricted because certificates, files and configurations contain them.
 impl TryFrom<String> for RegionName {
     type Error = anyhow::Error;
 
     fn try_from(name: String) -> Result<Self> {
-        let is_allowed = name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
-        let is_valid = (1..=32).contains(&name.len()) && is_allowed;
-        ensure!(is_valid, "{name:?} is not a valid region name: use 1 to 32 of a-z, 0-9 and -");
+        check_name(&name, "region")?;
         Ok(Self(name))
     }
 }
@@ -304,10 +348,54 @@ impl fmt::Display for RegionName {
     }
 }
 
+impl CellName {
+    /// Returns the name as text.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl TryFrom<String> for CellName {
+    type Error = anyhow::Error;
+
+    fn try_from(name: String) -> Result<Self> {
+        check_name(&name, "cell")?;
+        Ok(Self(name))
+    }
+}
+
+impl fmt::Display for CellName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// Names are restricted because certificates, files and configurations contain them.
+fn check_name(name: &str, kind: &str) -> Result<()> {
+    let is_allowed = name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+    let is_valid = (1..=32).contains(&name.len()) && is_allowed;
+    ensure!(is_valid, "{name:?} is not a valid {kind} name: use 1 to 32 of a-z, 0-9 and -");
+    Ok(())
+}
+
 impl NodeName {
     /// Creates the name of a node.
     pub fn new(region: &RegionName, number: usize) -> Self {
-        Self { region: region.clone(), number }
+        Self { cell: None, region: region.clone(), number }
+    }
+
+    fn in_cell(&self, cell: &CellName) -> Self {
+        Self { cell: Some(cell.clone()), ..self.clone() }
+    }
+
+    /// Cell of the node, if the topology has cells.
+    pub fn cell(&self) -> Option<&CellName> {
+        self.cell.as_ref()
+    }
+
+    /// Returns whether both nodes are in the same cluster, and so have the same data.
+    pub fn replicates_with(&self, other: &Self) -> bool {
+        self.cell == other.cell
     }
 
     /// Number within the region, starting at 1.
@@ -320,14 +408,19 @@ impl NodeName {
         &self.region
     }
 
-    /// Returns whether `name` is the name of this node or of its region.
+    /// Returns whether `name` is the name of this node, of its region or of its cell.
     pub fn matches(&self, name: &str) -> bool {
-        self.region.as_str() == name || self.to_string() == name
+        self.cell().is_some_and(|cell| cell.as_str() == name)
+            || self.region.as_str() == name
+            || self.to_string() == name
     }
 }
 
 impl fmt::Display for NodeName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(cell) = &self.cell {
+            write!(f, "{cell}-")?;
+        }
         write!(f, "{}-{}", self.region, self.number)
     }
 }
@@ -416,7 +509,19 @@ mod tests {
     }
 
     #[test]
+    fn each_cell_has_all_nodes_and_a_part_of_the_shards() {
+        let topology =
+            Topology::parse(&format!("cells = ['a', 'b', 'c']\n{ONE_REGION}")).expect("it is valid");
+        let names: Vec<_> = topology.nodes().iter().map(ToString::to_string).collect();
+        assert_eq!(names, ["a-eu-1", "b-eu-1", "c-eu-1"]);
+        let shards: Vec<_> = topology.cell_shards().into_iter().map(|cell| cell.shards).collect();
+        assert_eq!(shards, ["0-1364", "1365-2729", "2730-4095"]);
+    }
+
+    #[test]
     fn errors_name_the_invalid_key() {
+        assert!(error(&format!("cells = ['a', 'a']\n{ONE_REGION}")).contains("a is listed twice"));
+        assert!(error(&format!("cells = ['eu']\n{ONE_REGION}")).contains("also the name of a region"));
         assert!(error(&format!("{ONE_REGION}[[regions]]\nname = 'eu'")).contains("regions.eu"));
         assert!(
             error(&format!("{ONE_REGION}[[lines]]\nfrom = 'eu'\nto = 'us'"))

@@ -12,6 +12,8 @@ byId("theme").before(byId("header-link").content);
 byId("nodes-section").after(byId("statistics").content);
 byId("map").after(byId("commands").content);
 byId("map").parentElement.after(byId("output").content);
+// It says that the page shows only one node and its cell. The local cluster shows all nodes.
+document.querySelector("#cells-section .muted")?.remove();
 
 const commands = new Commands(byId("log"));
 const run = (command, commandLine) => commands.run(command, commandLine);

@@ -237,3 +237,16 @@ pub struct PeerStatus {
     /// Last error of the link.
     pub last_error: Option<String>,
 }
+
+/// The cells of a service, as one node sees them.
+#[derive(Debug, Deserialize)]
+pub(super) struct Cells {
+    pub(super) cells: Vec<CellStatus>,
+}
+
+/// One of them.
+#[derive(Debug, Deserialize)]
+pub(super) struct CellStatus {
+    /// `None` if the cell has not answered.
+    pub(super) state: Option<String>,
+}

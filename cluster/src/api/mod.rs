@@ -10,7 +10,11 @@ pub use self::messages::{
     WriteQueue,
 };
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    sync::{Arc, OnceLock},
+};
 
 use axum::{
     body::Bytes,
@@ -18,12 +22,15 @@ use axum::{
 };
 use serde::{Serialize, de::DeserializeOwned};
 
+use self::messages::Cells;
 use crate::{http::HttpClient, web::ClusterOverview};
 
 /// A client for the API of any node. Cheap to clone, because clones share connections.
 #[derive(Clone, Default, Debug)]
 pub struct Api {
     http: HttpClient,
+    /// The routing hint, if the client is for one profile. Cells never change in a local cluster.
+    cell: Option<Arc<OnceLock<String>>>,
 }
 
 /// Whether a node serves requests.
@@ -76,6 +83,17 @@ pub struct Problem {
 }
 
 impl Api {
+    /// A client for the requests of one profile. It repeats `Playmark-Cell` of a response as `?cell=`.
+    #[must_use]
+    pub fn for_one_profile(&self) -> Self {
+        Self { http: self.http.clone(), cell: Some(Arc::default()) }
+    }
+
+    /// The cell of the profile, if a response to this client has named it.
+    pub fn cell(&self) -> Option<&str> {
+        self.cell.as_ref()?.get().map(String::as_str)
+    }
+
     /// Opens a session. The response contains the resume point.
     pub async fn open(
         &self,
@@ -123,7 +141,8 @@ impl Api {
 
     /// Closes an account, and waits briefly for a peer. Returns the durability that it has.
     pub async fn close_generation(&self, node: &str, profile: &str) -> Result<Durability, ApiError> {
-        let request = Request::delete(format!("{node}/v1/profiles/{profile}/account?durability=replicated"));
+        let request =
+            Request::delete(self.url(node, &format!("/v1/profiles/{profile}/account?durability=replicated")));
         Ok(Durability::of(&self.send_request(request, Bytes::new()).await?))
     }
 
@@ -146,7 +165,7 @@ impl Api {
 
     /// Permanently erases a profile or a part of it, such as `ada/titles/metropolis`.
     pub async fn erase(&self, node: &str, path: &str) -> Result<(), ApiError> {
-        let request = Request::delete(format!("{node}/v1/profiles/{path}"));
+        let request = Request::delete(self.url(node, &format!("/v1/profiles/{path}")));
         self.send_request(request, Bytes::new()).await.map(drop)
     }
 
@@ -173,6 +192,13 @@ impl Api {
         parse_json(&self.get(node, "/v1/admin/overview").await?)
     }
 
+    /// Returns whether a node reaches all cells, and they serve. `node` is its address for operators.
+    pub async fn are_all_cells_serving(&self, node: &str) -> bool {
+        let response = self.get(node, "/v1/admin/cells").await;
+        let Ok(Cells { cells }) = response.and_then(|response| parse_json(&response)) else { return false };
+        cells.iter().all(|cell| cell.state.as_deref() == Some("serving"))
+    }
+
     /// Downloads a file from a node.
     pub async fn file(&self, node: &str, path: &str) -> Result<Response<Bytes>, ApiError> {
         self.get(node, path).await
@@ -187,8 +213,14 @@ impl Api {
         }
     }
 
+    fn url(&self, node: &str, path: &str) -> String {
+        let Some(cell) = self.cell() else { return format!("{node}{path}") };
+        let separator = if path.contains('?') { '&' } else { '?' };
+        format!("{node}{path}{separator}cell={cell}")
+    }
+
     async fn get(&self, node: &str, path: &str) -> Result<Response<Bytes>, ApiError> {
-        self.send_request(Request::get(format!("{node}{path}")), Bytes::new()).await
+        self.send_request(Request::get(self.url(node, path)), Bytes::new()).await
     }
 
     async fn post(
@@ -208,13 +240,18 @@ impl Api {
         content_type: &'static str,
         body: Bytes,
     ) -> Result<Response<Bytes>, ApiError> {
-        let request = Request::post(format!("{node}{path}")).header(header::CONTENT_TYPE, content_type);
+        let request = Request::post(self.url(node, path)).header(header::CONTENT_TYPE, content_type);
         self.send_request(request, body).await
     }
 
     async fn send_request(&self, request: Builder, body: Bytes) -> Result<Response<Bytes>, ApiError> {
         let request = request.body(body.into()).expect("the URL and the header are valid");
         let response = self.http.send(request).await.map_err(ApiError::NoResponse)?;
+        if let Some(cell) = &self.cell
+            && let Some(name) = header_text(&response, &CELL)
+        {
+            cell.get_or_init(|| name);
+        }
         if response.status().is_success() {
             Ok(response)
         } else {
@@ -224,6 +261,8 @@ impl Api {
 }
 
 const CATCHING_UP: &str = "catching-up";
+
+const CELL: HeaderName = HeaderName::from_static("playmark-cell");
 
 const DOT: HeaderName = HeaderName::from_static("playmark-dot");
 
@@ -266,3 +305,31 @@ impl fmt::Display for ApiError {
 }
 
 impl std::error::Error for ApiError {}
+
+#[cfg(test)]
+mod tests {
+    use axum::{Router, http::Uri};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_the_client_of_a_profile_repeats_its_cell() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback has a free port");
+        let node = format!("http://{}", listener.local_addr().expect("a bound socket has an address"));
+        let echo = Router::new().fallback(async |url: Uri| ([(CELL, "a")], url.to_string()));
+        tokio::spawn(async move { axum::serve(listener, echo).await });
+
+        let shared = Api::default();
+        let own = shared.for_one_profile();
+        for (api, path, sent) in [
+            (&own, "/x", "/x"),
+            (&own, "/x", "/x?cell=a"),
+            (&own, "/x?after=1", "/x?after=1&cell=a"),
+            (&shared, "/x", "/x"),
+            (&shared, "/x", "/x"),
+        ] {
+            assert_eq!(api.get(&node, path).await.expect("the server runs").body(), sent);
+        }
+    }
+}

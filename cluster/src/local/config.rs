@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 use serde_json::json;
 
 use super::{LocalCluster, node::Node, run_playmark};
-use crate::topology::NodeName;
+use crate::topology::{CellName, NodeName};
 
 /// Creates the cluster's certificates with `playmark certs`, as an operator would.
 #[derive(Debug)]
@@ -44,11 +44,16 @@ impl Certificates {
     pub(super) async fn create_for_node(&self, node: &NodeName) -> Result<()> {
         let name = node.to_string();
         let region = node.region().as_str();
-        self.run(&["node", "--ca", self.dir()?, "--name", &name, "--region", region]).await
+        let mut arguments = vec!["node", "--ca", self.dir()?, "--name", &name, "--region", region];
+        if let Some(cell) = node.cell() {
+            arguments.extend(["--cluster", cell.as_str()]);
+        }
+        self.run(&arguments).await
     }
 
     async fn run(&self, arguments: &[&str]) -> Result<()> {
-        run_playmark(&self.binary, &[&["certs"], arguments, &["--out", self.dir()?]].concat()).await
+        run_playmark(&self.binary, &[&["certs"], arguments, &["--out", self.dir()?]].concat()).await?;
+        Ok(())
     }
 
     fn dir(&self) -> Result<&str> {
@@ -91,7 +96,7 @@ impl LocalCluster {
         let certs = self.certificates.dir()?;
         let mut peers = Vec::new();
         for (name, listen) in listen {
-            if *name == spec.name {
+            if *name == spec.name || !name.replicates_with(&spec.name) {
                 continue;
             }
             let address = self.wan.address(&spec.name, name).unwrap_or(*listen);
@@ -99,10 +104,10 @@ impl LocalCluster {
                 json!({ "name": name.to_string(), "region": name.region().as_str(), "address": address }),
             );
         }
-        let config = json!({
+        let mut config = json!({
             "name": spec.name.to_string(),
             "region": spec.name.region().as_str(),
-            "cluster": self.topology.cluster,
+            "cluster": spec.name.cell().map_or(self.topology.cluster.as_str(), CellName::as_str),
             "data_dir": node.data_dir(),
             "title_cache_mb": TITLE_CACHE_MB,
             "init_cluster": spec.init_cluster,
@@ -122,6 +127,10 @@ impl LocalCluster {
             },
             "tokens": { "secret_file": format!("{certs}/cluster.secret") },
         });
+        if let Some(balancer) = self.balancer(spec.name.region()) {
+            config["cells_file"] = json!(balancer.cells_file());
+            config["http"]["trusted_proxies"] = json!([balancer.address.ip()]);
+        }
         let text = toml::to_string(&config).context("cannot encode the configuration")?;
         let file = node.config_file();
         fs::write(&file, text).with_context(|| file.display().to_string())

@@ -8,7 +8,7 @@ use super::{LocalCluster, NOT_POISONED, config::NodeSpec, node::Node, run_playma
 use crate::topology::{NODES_MAX, NodeName};
 
 impl LocalCluster {
-    /// Pauses a node, or all nodes of a region. Returns those that were running.
+    /// Pauses a node, or all nodes of a region or a cell. Returns those that were running.
     pub async fn pause(&self, name: &str) -> Result<Vec<NodeName>> {
         let mut paused = Vec::new();
         for node in self.find_nodes(name)? {
@@ -22,7 +22,9 @@ impl LocalCluster {
     /// Deletes a node's data, restarts it, and waits until it has caught up.
     pub async fn wipe(&self, name: &str) -> Result<NodeName> {
         let node = self.find_single_node(name)?;
-        ensure!(self.all_nodes().len() > 1, "{name} is the only node: no other node has its data");
+        let mut replicas = self.all_nodes();
+        replicas.retain(|other| other.spec().name.replicates_with(&node.spec().name));
+        ensure!(replicas.len() > 1, "{name} is the only node: no other node has its data");
         node.kill().await;
         node.wipe()?;
         self.install_without_init(&node)?;
@@ -48,6 +50,7 @@ impl LocalCluster {
     /// # Panics
     /// If a thread panicked while it held the ports.
     pub async fn add(&self, region: &str) -> Result<NodeName> {
+        self.check_nodes_can_change()?;
         let region = self.topology.region(region)?.name.clone();
         let names: Vec<_> = self.all_nodes().iter().map(|node| node.spec().name.clone()).collect();
         ensure!(names.len() < NODES_MAX, "the cluster has {NODES_MAX} nodes, the maximum");
@@ -80,6 +83,7 @@ impl LocalCluster {
     /// # Panics
     /// If a thread panicked while it held the nodes.
     pub async fn remove(&self, name: &str) -> Result<NodeName> {
+        self.check_nodes_can_change()?;
         let node = self.find_single_node(name)?;
         ensure!(self.all_nodes().len() > 1, "{name} is the only node, and cannot be removed");
         node.shut_down().await;
@@ -91,7 +95,8 @@ impl LocalCluster {
     /// Runs `playmark remove` with these arguments for the node `at`. The removed node may still run.
     pub async fn run_remove(&self, at: &str, arguments: &[&str]) -> Result<()> {
         let admin = self.find_single_node(at)?.spec().admin.to_string();
-        run_playmark(&self.binary, &[&["remove", "--http", &admin], arguments].concat()).await
+        run_playmark(&self.binary, &[&["remove", "--http", &admin], arguments].concat()).await?;
+        Ok(())
     }
 
     async fn start_node(&self, name: &NodeName) -> Result<NodeName> {

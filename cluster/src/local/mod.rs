@@ -13,12 +13,13 @@
 //! ```
 //!
 //! A restarted node keeps its addresses, so peers and players find it again. All files are in one
-//! directory.
+//! directory. If the topology has cells, each region also has an HAProxy in front of its nodes.
 //!
 //! No node outlives the cluster. [`LocalCluster::shut_down`] shuts the nodes down, and a drop kills
 //! them. If this process is killed, a watchdog process kills them.
 
 mod backups;
+mod cells;
 mod config;
 mod disk_faults;
 mod members;
@@ -51,6 +52,7 @@ use tokio::{
 };
 
 use self::{
+    cells::Balancer,
     config::{Certificates, NodeSpec},
     node::Node,
     ports::Ports,
@@ -59,7 +61,7 @@ use self::{
 use crate::{
     api::{Api, ApiError, NodeStatus, Ready},
     environment,
-    topology::{Direction, NodeName, Topology},
+    topology::{CellName, Direction, NodeName, RegionName, Topology},
     wan::{LineChange, Wan},
 };
 
@@ -81,6 +83,8 @@ pub struct LocalCluster {
     topology: Topology,
     // Changes when nodes are added or removed.
     nodes: RwLock<BTreeMap<NodeName, Arc<Node>>>,
+    /// Empty unless the topology has cells.
+    balancers: Vec<Balancer>,
     wan: Wan,
     api: Api,
     ports: Mutex<Ports>,
@@ -118,13 +122,13 @@ pub fn binary() -> Result<PathBuf> {
     bail!("no playmark binary beside this program: build it (cargo build -p playmark), or set PLAYMARK_BIN")
 }
 
-/// Runs a command of `playmark` that must succeed.
-async fn run_playmark(binary: &Path, arguments: &[&str]) -> Result<()> {
+/// Runs a command of `playmark` that must succeed, and returns its output.
+async fn run_playmark(binary: &Path, arguments: &[&str]) -> Result<Vec<u8>> {
     let result = Command::new(binary).args(arguments).kill_on_drop(true).output().await;
     let output = result.with_context(|| binary.display().to_string())?;
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "playmark {}: {}", arguments.join(" "), stderr.trim());
-    Ok(())
+    Ok(output.stdout)
 }
 
 impl LocalCluster {
@@ -145,6 +149,7 @@ impl LocalCluster {
         allowed_origins: &[String],
     ) -> Result<Self> {
         let mut ports = Ports::new();
+        let balancers = Balancer::plan_all(&topology, state_dir.path(), &mut ports).await?;
         let specs = plan_nodes(&topology, state_dir.path(), &mut ports)?;
         let listen = specs.iter().map(|spec| (spec.name.clone(), spec.replication)).collect();
         let wan = Wan::open(&topology, &listen)?;
@@ -154,6 +159,7 @@ impl LocalCluster {
         let cluster = Self {
             topology,
             nodes: RwLock::default(),
+            balancers,
             wan,
             api: Api::default(),
             ports: Mutex::new(ports),
@@ -166,10 +172,12 @@ impl LocalCluster {
         for spec in &specs {
             cluster.install_node(spec, &listen)?;
         }
+        cluster.write_cells_files()?;
         for node in cluster.all_nodes() {
             node.start().await?;
         }
         cluster.wait_until_ready(&cluster.all_nodes()).await?;
+        cluster.start_balancers().await?;
         for direction in cluster.topology.directions() {
             if cluster.topology.line(&direction).is_some_and(|line| line.cut) {
                 cluster.wan.cut(&direction);
@@ -214,11 +222,25 @@ impl LocalCluster {
         self.state_dir.path()
     }
 
-    /// Base URL of a region's HTTP API, at its first node.
+    /// Path of the `playmark` binary that the nodes run.
+    pub fn binary(&self) -> &Path {
+        &self.binary
+    }
+
+    /// Base URL of a region's HTTP API: the first of [`Self::urls`].
     pub fn url(&self, region: &str) -> Result<String> {
-        self.topology.region(region)?;
-        let first = &self.find_nodes(region)?[0];
-        Ok(self.node_url(&first.spec().name))
+        let urls = self.urls(&self.topology.region(region)?.name);
+        urls.into_iter().next().with_context(|| format!("all nodes of {region} were removed"))
+    }
+
+    /// The base URLs that players use in a region: that of its HAProxy, or else those of its nodes.
+    pub fn urls(&self, region: &RegionName) -> Vec<String> {
+        if let Some(balancer) = self.balancer(region) {
+            return vec![base_url(Some(balancer.address))];
+        }
+        let mut nodes = self.all_nodes();
+        nodes.retain(|node| node.spec().name.region() == region);
+        nodes.iter().map(|node| base_url(Some(node.spec().http))).collect()
     }
 
     /// Base URL of a node's HTTP API.
@@ -237,7 +259,8 @@ impl LocalCluster {
             self.all_nodes().iter().map(|node| (node.spec().name.clone(), node.state())).collect();
         let regions = &self.topology.regions;
         nodes.sort_by_key(|(name, _)| {
-            (regions.iter().position(|region| region.name == *name.region()), name.number())
+            let cell = self.topology.cells.iter().position(|cell| Some(cell) == name.cell());
+            (cell, regions.iter().position(|region| region.name == *name.region()), name.number())
         });
         nodes
     }
@@ -311,7 +334,7 @@ impl LocalCluster {
         })
     }
 
-    /// Kills a node, or all nodes of a region, like a power failure. Returns those that were
+    /// Kills a node, or all nodes of a region or a cell, like a power failure. Returns those that were
     /// running.
     pub async fn kill(&self, name: &str) -> Result<Vec<NodeName>> {
         let mut killed = Vec::new();
@@ -323,7 +346,7 @@ impl LocalCluster {
         Ok(killed)
     }
 
-    /// Starts or continues a node, or all nodes of a region, and waits until they are ready.
+    /// Starts or continues a node, or all nodes of a region or a cell, and waits until they are ready.
     /// Returns those that were not running.
     pub async fn start_nodes(&self, name: &str) -> Result<Vec<NodeName>> {
         let mut nodes = self.find_nodes(name)?;
@@ -341,7 +364,8 @@ impl LocalCluster {
         let mut nodes = self.all_nodes();
         let names = nodes.iter().map(|node| node.spec().name.to_string()).collect::<Vec<_>>().join(", ");
         nodes.retain(|node| node.spec().name.matches(name));
-        ensure!(!nodes.is_empty(), "no region or node is named {name}; the nodes are {names}");
+        let kinds = if self.topology.cells.is_empty() { "region" } else { "cell, region" };
+        ensure!(!nodes.is_empty(), "no {kinds} or node is named {name}; the nodes are {names}");
         Ok(nodes)
     }
 
@@ -370,6 +394,9 @@ impl LocalCluster {
 
     /// Shuts down all nodes and waits until they have exited.
     pub async fn shut_down(&self) {
+        for balancer in &self.balancers {
+            balancer.stop(&self.watchdog).await;
+        }
         for node in self.all_nodes() {
             node.shut_down().await;
         }
@@ -386,26 +413,34 @@ fn base_url(address: Option<SocketAddr>) -> String {
 
 /// Chooses the addresses of all nodes and creates their directories.
 fn plan_nodes(topology: &Topology, dir: &Path, ports: &mut Ports) -> Result<Vec<NodeSpec>> {
-    let mut specs = Vec::new();
-    let has_data = fs::read_dir(dir.join("nodes"))
-        .is_ok_and(|nodes| nodes.flatten().any(|node| node.path().join("data").exists()));
-    for region in &topology.regions {
-        for offset in 0..u16::try_from(region.nodes)? {
-            let name = NodeName::new(&region.name, usize::from(offset) + 1);
-            let port = if region.http_port == 0 { 0 } else { region.http_port + offset };
-            let spec = NodeSpec {
-                http: ports.tcp(port)?,
-                admin: ports.tcp(0)?,
-                replication: ports.udp()?,
-                dir: dir.join("nodes").join(name.to_string()),
-                // The first node initialises a new cluster. The others catch up with it before they
-                // are ready.
-                init_cluster: specs.is_empty() && !has_data,
-                name,
-            };
-            fs::create_dir_all(spec.backup_dir()).with_context(|| spec.dir.display().to_string())?;
-            specs.push(spec);
-        }
+    let mut specs: Vec<NodeSpec> = Vec::new();
+    for name in topology.nodes() {
+        let first_port = topology.region(name.region().as_str())?.http_port;
+        // With cells, HAProxy has the port of the region.
+        let is_any_port = first_port == 0 || name.cell().is_some();
+        let port = if is_any_port { 0 } else { first_port + u16::try_from(name.number() - 1)? };
+        let is_first = !specs.iter().any(|earlier| earlier.name.replicates_with(&name));
+        let spec = NodeSpec {
+            http: ports.tcp(port)?,
+            admin: ports.tcp(0)?,
+            replication: ports.udp()?,
+            dir: dir.join("nodes").join(name.to_string()),
+            // The first node initialises a new cluster. The others catch up with it before they
+            // are ready.
+            init_cluster: is_first && !has_data(dir, name.cell()),
+            name,
+        };
+        fs::create_dir_all(spec.backup_dir()).with_context(|| spec.dir.display().to_string())?;
+        specs.push(spec);
     }
     Ok(specs)
+}
+
+/// Whether an earlier cluster has left data of any node, or of a node of this cell.
+fn has_data(dir: &Path, cell: Option<&CellName>) -> bool {
+    let prefix = cell.map(|cell| format!("{cell}-")).unwrap_or_default();
+    let mut nodes = fs::read_dir(dir.join("nodes")).into_iter().flatten().flatten();
+    nodes.any(|node| {
+        node.file_name().to_string_lossy().starts_with(&prefix) && node.path().join("data").exists()
+    })
 }

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 /// Folders that a cluster creates. Only these are deleted from an earlier cluster's directory.
-const CONTENTS: [&str; 2] = ["nodes", "certs"];
+const CONTENTS: [&str; 3] = ["nodes", "certs", "regions"];
 
 /// A directory that only this user can access.
 #[derive(Debug)]

@@ -128,6 +128,8 @@ impl Run {
         let mut totals = Totals::load(&options.dir.join("totals.json"))?;
         totals.runs += 1;
         let mut topology = Topology::load(&options.topology)?;
+        // Its faults and its checker assume that every node has all data.
+        anyhow::ensure!(topology.cells.is_empty(), "the soak does not apply to a topology with cells");
         // A new seed for each run, because session ids must not repeat.
         topology.seed = topology.seed.wrapping_add(totals.runs);
         for region in &mut topology.regions {

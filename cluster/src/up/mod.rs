@@ -182,12 +182,14 @@ fn welcome(cluster: &LocalCluster) -> Result<String> {
     let last_url = cluster.url(last.as_str())?;
     let resume_point_url = api::resume_point_url(&last_url, "me", "some-film");
     let body = r#"{"profile":"me","content":"some-film","position_ms":754000,"event":"playing"}"#;
+    let cell = cluster.topology().cells.first();
+    let balancer = if cell.is_some() { "  HAProxy, in front of all cells" } else { "" };
     let mut lines = vec![String::new()];
     for region in regions {
         let url = cluster.url(region.name.as_str())?;
         let has_other_port = region.http_port != 0 && !url.ends_with(&format!(":{}", region.http_port));
         let note = if has_other_port { "  (its configured port is in use)" } else { "" };
-        lines.push(format!("  {:<6} {url}{note}", region.name.as_str()));
+        lines.push(format!("  {:<6} {url}{balancer}{note}", region.name.as_str()));
     }
     lines.extend([
         String::new(),
@@ -197,7 +199,21 @@ fn welcome(cluster: &LocalCluster) -> Result<String> {
         format!("  curl -s {resume_point_url}"),
         String::new(),
     ]);
-    if first != last {
+    if let Some(cell) = cell {
+        let (node, _) = cluster.nodes().pop().expect("a topology has a node");
+        let admin_url = cluster.admin_url(&node);
+        let admin = admin_url.trim_start_matches("http://");
+        lines.extend([
+            "See which cell has that profile, and list all cells:".to_owned(),
+            format!("  curl -si {resume_point_url} | grep -i ^playmark-cell"),
+            format!("  {} status --http {admin}", cluster.binary().display()),
+            String::new(),
+            "Freeze a cell from a second terminal. The viewers of the other cells play on:".to_owned(),
+            format!("  cluster/ctl pause {cell}      cluster/ctl start {cell}"),
+            "  cluster/ctl check        cluster/ctl --help".to_owned(),
+            String::new(),
+        ]);
+    } else if first != last {
         lines.extend([
             "From a second terminal (cluster/ctl --help lists all commands):".to_owned(),
             format!("  cluster/ctl cut {first} {last}    cluster/ctl heal"),
@@ -306,6 +322,11 @@ impl Controller {
                 ProcessState::Down { reason } => format!("down: {reason}"),
             };
             lines.push(format!("{name}  {}  {state}", self.cluster.node_url(&name)));
+        }
+        if !self.cluster.topology().cells.is_empty() {
+            for region in &self.cluster.topology().regions {
+                lines.push(format!("{}  {}  HAProxy", region.name, self.cluster.url(region.name.as_str())?));
+            }
         }
         for (direction, traffic) in self.cluster.wan().traffic() {
             lines.push(format!(

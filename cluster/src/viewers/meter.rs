@@ -1,4 +1,4 @@
-//! Counts the responses that viewers get from one region.
+//! Counts the responses that viewers get from one region, or for the profiles of one cell.
 
 use std::{
     collections::BTreeMap,
@@ -9,13 +9,13 @@ use std::{
 /// Maximum number of error messages kept. Others are only counted.
 const ERROR_MESSAGES_MAX: usize = 8;
 
-/// Counters of one region.
+/// Counters of one region or cell.
 #[derive(Debug, Default)]
 pub(super) struct Meter {
     counts: Mutex<RegionStats>,
 }
 
-/// The responses of a region.
+/// The responses of a region, or for the profiles of a cell.
 #[derive(Debug, Default)]
 pub struct RegionStats {
     /// Heartbeats acknowledged since the previous call of `take_region_stats`.

@@ -30,7 +30,7 @@ pub use self::{
 };
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, Mutex, MutexGuard,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -55,7 +55,7 @@ use crate::{
     convergence::Title,
     history::Recorder,
     local::LocalCluster,
-    topology::{RegionName, ViewersSpec},
+    topology::{CellName, RegionName, ViewersSpec},
 };
 
 /// All titles that this many viewers can watch.
@@ -79,6 +79,8 @@ pub struct Viewers {
 struct SharedState {
     api: Api,
     regions: Vec<Region>,
+    // By the name of the cell.
+    cell_meters: BTreeMap<String, Meter>,
     spec: ViewersSpec,
     // Each request takes a read lock. The write lock pauses all viewers.
     pause_lock: RwLock<()>,
@@ -129,6 +131,12 @@ impl Viewers {
         let shared = Arc::new(SharedState {
             api: cluster.api().clone(),
             regions: regions(cluster),
+            cell_meters: cluster
+                .topology()
+                .cells
+                .iter()
+                .map(|cell| (cell.to_string(), Meter::default()))
+                .collect(),
             spec: spec.clone(),
             pause_lock: RwLock::new(()),
             films: Mutex::default(),
@@ -166,6 +174,11 @@ impl Viewers {
     /// Measurements of each region since the previous call.
     pub fn take_region_stats(&self) -> Vec<(RegionName, RegionStats)> {
         self.shared.regions.iter().map(|region| (region.name.clone(), region.meter.take_stats())).collect()
+    }
+
+    /// The same for the viewers whose profiles are in a cell.
+    pub fn take_cell_stats(&self, cell: &CellName) -> RegionStats {
+        self.shared.cell_meters.get(cell.as_str()).map(Meter::take_stats).unwrap_or_default()
     }
 
     /// Statistics of all viewers since the start.
@@ -247,9 +260,7 @@ fn regions(cluster: &LocalCluster) -> Vec<Region> {
         for name in topology.nearest(&home.name) {
             let region =
                 topology.regions.iter().position(|region| region.name == name).expect("it is one of them");
-            for node in topology.nodes().iter().filter(|node| *node.region() == name) {
-                nearest.push(Endpoint { region, url: cluster.node_url(node) });
-            }
+            nearest.extend(cluster.urls(&name).into_iter().map(|url| Endpoint { region, url }));
         }
         regions.push(Region { name: home.name.clone(), nearest: nearest.into(), meter: Meter::default() });
     }

@@ -37,7 +37,7 @@ impl Viewer {
             let (response, requested_at) = {
                 let _active = self.shared.pause_lock.read().await;
                 let requested_at = Instant::now();
-                let response = self.shared.api.open(url, &profile, &content, device).await;
+                let response = self.api.open(url, &profile, &content, device).await;
                 if let Ok(opened) = &response {
                     self.shared.record_read((*region, requested_at), film, opened.resume.as_ref(), None);
                 }
@@ -71,7 +71,7 @@ impl Viewer {
                 let _active = self.shared.pause_lock.read().await;
                 let sent_at = Instant::now();
                 heartbeat.sent_elapsed_ms = ms(sent_at.duration_since(token_requested_at));
-                let response = self.shared.api.heartbeat(url, &heartbeat).await;
+                let response = self.api.heartbeat(url, &heartbeat).await;
                 self.shared.record_report((*region, sent_at), playback.film, &report, &response);
                 (response, sent_at)
             };
@@ -112,7 +112,7 @@ impl Viewer {
         region: usize,
         (due, sent_at): (Instant, Instant),
     ) {
-        self.shared.regions[region].meter.record_acknowledgement();
+        self.record_acknowledgement(region);
         let last = result.dot.clone().map(|dot| AckedHeartbeat { region, dot, at: Instant::now() });
         self.shared.stats.acknowledged(playback.film, last, due.elapsed());
         if region != self.failover.region {
@@ -131,7 +131,7 @@ impl Viewer {
         let Endpoint { region, url } = &route[self.behaviour.random_index(route.len())];
         let _active = self.shared.pause_lock.read().await;
         let sent_at = Instant::now();
-        let response = self.shared.api.heartbeat(url, heartbeat).await;
+        let response = self.api.heartbeat(url, heartbeat).await;
         self.shared.record_report((*region, sent_at), film, report, &response);
         match response {
             Ok(_) => self.shared.stats.repeated(),
@@ -192,7 +192,7 @@ impl Viewer {
         for Endpoint { region, url } in self.route().iter() {
             let _active = self.shared.pause_lock.read().await;
             let sent_at = Instant::now();
-            let response = self.shared.api.erase(url, &path).await;
+            let response = self.api.erase(url, &path).await;
             for &film in &films {
                 self.shared.record_erasure((*region, sent_at), film, &response);
             }
@@ -213,7 +213,7 @@ impl Viewer {
             let response = {
                 let _active = self.shared.pause_lock.read().await;
                 let sent_at = Instant::now();
-                let response = self.shared.api.sync(url, request).await;
+                let response = self.api.sync(url, request).await;
                 if let Some((film, offline)) = uploaded {
                     self.shared.record_offline((*region, sent_at), film, offline, &response);
                 }

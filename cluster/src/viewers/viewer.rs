@@ -12,11 +12,12 @@ use super::{
     behaviour::{Action, Behaviour},
     failover::Failover,
     film::Film,
+    meter::Meter,
     offline::OfflinePlayback,
     player::Player,
 };
 use crate::{
-    api::{ApiError, Event, Heartbeat},
+    api::{Api, ApiError, Event, Heartbeat},
     history::Report,
 };
 
@@ -41,6 +42,10 @@ pub(super) struct Viewer {
     home: usize,
     pub(super) failover: Failover,
     device: u32,
+    /// The client of the device. Like the SDK, a new device has no routing hint for its first request.
+    pub(super) api: Api,
+    /// The cell of the profile as earlier devices knew it, only for the statistics.
+    cell: Option<String>,
     interval: Duration,
     pub(super) behaviour: Behaviour,
     pub(super) shared: Arc<SharedState>,
@@ -82,7 +87,8 @@ impl Viewer {
         let number = u32::try_from(number).expect("a viewer's number is small");
         let mut behaviour = Behaviour::new(number, seed, shared.spec.haste);
         let interval = behaviour.interval(shared.spec.intervals());
-        Self { home, failover: Failover::new(home), device: 0, interval, behaviour, shared }
+        let api = shared.api.for_one_profile();
+        Self { home, failover: Failover::new(home), device: 0, api, cell: None, interval, behaviour, shared }
     }
 
     pub(super) async fn run(mut self) {
@@ -276,6 +282,8 @@ impl Viewer {
         }
         self.failover = Failover::new(region);
         self.device += 1;
+        self.cell = self.cell().map(str::to_owned);
+        self.api = self.shared.api.for_one_profile();
         self.interval = self.behaviour.interval(self.shared.spec.intervals());
     }
 
@@ -295,8 +303,7 @@ impl Viewer {
         let content = film.content();
         let _active = self.shared.pause_lock.read().await;
         let sent_at = Instant::now();
-        let response =
-            self.shared.api.resume_point(region.first_url(), &profile, &content, Some(&last.dot)).await;
+        let response = self.api.resume_point(region.first_url(), &profile, &content, Some(&last.dot)).await;
         if let Ok(point) = &response {
             self.shared.record_read((self.failover.region, sent_at), film, Some(point), Some(&last.dot));
         }
@@ -329,6 +336,24 @@ impl Viewer {
 
     pub(super) fn record_error(&self, region: usize, error: &ApiError) {
         self.shared.regions[region].meter.record_error(error.to_string());
+        if let Some(meter) = self.cell_meter() {
+            meter.record_error(error.to_string());
+        }
+    }
+
+    pub(super) fn record_acknowledgement(&self, region: usize) {
+        self.shared.regions[region].meter.record_acknowledgement();
+        if let Some(meter) = self.cell_meter() {
+            meter.record_acknowledgement();
+        }
+    }
+
+    fn cell(&self) -> Option<&str> {
+        self.api.cell().or(self.cell.as_deref())
+    }
+
+    fn cell_meter(&self) -> Option<&Meter> {
+        self.shared.cell_meters.get(self.cell()?)
     }
 }
 

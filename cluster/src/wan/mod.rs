@@ -190,12 +190,14 @@ impl Wan {
         self.lines.iter().map(|(direction, line)| (direction.clone(), line.traffic())).collect()
     }
 
-    /// Opens the sockets for each pair of a new node and a node in another region.
+    /// Opens the sockets for each pair of a new node and a peer in another region.
     fn bind_pairs(&self, new: &[NodeName], all: &BTreeMap<NodeName, SocketAddr>) -> Result<Vec<SocketPair>> {
         let mut pairs = Vec::new();
         for (index, from) in new.iter().enumerate() {
             for to in all.keys().filter(|&to| to.region() != from.region() && !new[..index].contains(to)) {
-                pairs.push((from.clone(), to.clone(), [self.bind()?, self.bind()?]));
+                if to.replicates_with(from) {
+                    pairs.push((from.clone(), to.clone(), [self.bind()?, self.bind()?]));
+                }
             }
         }
         Ok(pairs)

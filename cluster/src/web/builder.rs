@@ -70,6 +70,7 @@ impl OverviewBuilder {
             at_ms: inspection.at_ms,
             reported_by: "local-cluster".to_owned(),
             cluster: self.cluster.clone(),
+            has_cells: inspection.nodes.iter().any(|node| node.name.cell().is_some()),
             nodes: inspection.nodes.iter().map(|node| self.node(node)).collect(),
             links: inspection.nodes.iter().flat_map(|node| self.links(node)).collect(),
             divergence: self.divergence(&inspection.nodes),

@@ -10,6 +10,7 @@
 //! accepts only requests from this machine, and commands only from the console's page.
 
 mod builder;
+mod cells;
 mod commands;
 mod demo;
 mod guard;

@@ -19,6 +19,9 @@ pub struct ClusterOverview {
     pub reported_by: String,
     /// Name of the cluster.
     pub cluster: String,
+    /// Whether the service has cells. The page then requests `/v1/admin/cells`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_cells: bool,
     /// All nodes.
     pub nodes: Vec<NodeOverview>,
     /// The links that each node reports, one entry per direction.

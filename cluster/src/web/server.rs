@@ -31,6 +31,7 @@ use tokio::{
 use super::{
     CommandLog,
     builder::OverviewBuilder,
+    cells,
     commands::{self, CommandRunner},
     demo, guard,
     history::{self, MetricsHistory},
@@ -110,6 +111,7 @@ impl ConsoleServer {
         let history = MetricsHistory::default();
         let runner = CommandRunner::new(Arc::clone(&backend));
         let router = router(OverviewFeed::new(latest), history.clone(), page, runner);
+        let router = router.merge(cells::router(Arc::clone(&backend)));
         tokio::join!(publish_overviews(&*backend, publisher, &history), serve(&self.listener, router));
     }
 }
