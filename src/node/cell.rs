@@ -88,12 +88,12 @@ impl Handle {
         } else {
             self.write(writes, DurabilityLevel::Synced).await?
         };
-        let vector = self.vector();
+        let stored = written.outcomes.iter().filter(|outcome| outcome.result == WriteResult::Stored).count();
+        let merged = self.upkeep(move |replica| Ok(Merged::new(replica, stored))).await?;
         // The vector of a store that has failed meanwhile could lack these writes.
         if self.origin() != origin {
             return Err(WriteError::OutcomeUnknown);
         }
-        let stored = written.outcomes.iter().filter(|outcome| outcome.result == WriteResult::Stored).count();
-        Ok(Merged { stored: stored as u64, vector })
+        Ok(merged)
     }
 }

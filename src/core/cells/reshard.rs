@@ -20,6 +20,8 @@ use super::{Cell, CellState, CellStatus, CopyPage, Layout, MemberStatus, ReadFro
 use crate::{
     crdt::{Monotonic, TitleId, VersionVector, WallTime},
     playback::Write,
+    replica::Replica,
+    store::Store,
 };
 
 /// Maximum lag of the copy at the switch. Reads lag as much between distant regions.
@@ -67,8 +69,17 @@ pub trait ReshardHost {
 pub struct Merged {
     /// Number of registers that the node lacked.
     pub stored: u64,
-    /// The node's vector after the merge.
+    /// What the node has synced after the merge.
     pub vector: VersionVector,
+}
+
+impl Merged {
+    /// Creates the result after a replica has synced a merge, in which it lacked `stored` registers.
+    pub fn new<S: Store>(replica: &Replica<S>, stored: usize) -> Self {
+        // Not its whole vector. Viewers write meanwhile, and a power cut can lose those writes. The procedure
+        // would wait for them for ever.
+        Self { stored: stored as u64, vector: replica.synced().clone() }
+    }
 }
 
 /// A copy of all registers.
