@@ -13,7 +13,7 @@
 //! 2. A node never reads or writes a profile of another cell. It checks that below all routing.
 //! 3. A cell keeps its shards for life. A node never serves with a layout that contradicts its mark.
 //! 4. A node acknowledges a write only if its cell is not retired *after* the commit. Otherwise it passes the
-//!    request on.
+//!    request on. A node without a layout cannot do that, so the last copy waits until it has one.
 //! 5. A success means that every item has reached its cell. A failed cell fails only requests with its profiles.
 //! 6. A cell becomes `serving` only if it holds every write that its predecessors acknowledged, tombstones
 //!    included, and their GC horizon. Until then, reads can lag as between regions.

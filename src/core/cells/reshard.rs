@@ -390,6 +390,9 @@ impl<'a, H: ReshardHost> Run<'a, H> {
             let status = self.host.status(&cell.name, &VersionVector::default())?;
             let is_retired = status.mark.state == CellState::Retired;
             obstacles.extend(find_obstacles(&status, |member| {
+                if member.is_up && member.note.is_none() {
+                    return Some(Obstacle::OtherLayout);
+                }
                 (!is_retired || !member.is_drained).then_some(Obstacle::NotDrained)
             }));
         }

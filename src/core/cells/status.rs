@@ -34,7 +34,7 @@ pub struct MemberStatus {
     pub has_mark: bool,
     /// Whether it has synced the writes that the caller asks about.
     pub has_writes: bool,
-    /// Whether it has synced the mark, and this node holds all that it committed before the mark.
+    /// Whether it has a layout and has synced the mark, and this node holds all that it held before the mark.
     pub is_drained: bool,
 }
 
@@ -74,9 +74,12 @@ impl CellStatus {
                 note: peer.note,
                 has_mark,
                 has_writes: peer.synced.covers_all(writes),
-                // Acks raise `synced` between two statuses. So the vector may be from before the mark.
                 is_drained: has_mark
+                    // Acks raise `synced` between two statuses. So the vector may be from before the mark.
                     && covers_mark(&peer.vector)
+                    // It acknowledges a write that it already holds, even if its vector does not cover that. And
+                    // without a layout, it acknowledges a stalled write after the mark.
+                    && peer.is_covered
                     && replica.vector().covers_all(&peer.vector),
             });
         }
@@ -85,7 +88,7 @@ impl CellStatus {
 
     /// Whether the cell is retired, and this node holds every write that the cell has ever acknowledged.
     ///
-    /// A member acknowledges only what it has committed before the mark.
+    /// A member with a layout acknowledges only what it has committed before the mark.
     pub fn is_drained(&self) -> bool {
         self.mark.state == super::CellState::Retired && self.members.iter().all(|member| member.is_drained)
     }

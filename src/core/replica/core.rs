@@ -195,6 +195,16 @@ impl<S: Store + ?Sized> Core<S> {
         &self.uncovered_origins
     }
 
+    /// Whether the store may have registers that the vector does not cover.
+    pub(super) fn has_uncovered_writes(&self) -> Result<bool, StoreError> {
+        for &origin in &self.uncovered_origins {
+            if !self.entries_after(Dot { origin, version: self.vector.get(origin) }, 1)?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     pub(super) fn add_uncovered_origin(&mut self, origin: Origin) {
         if self.uncovered_origins.len() < UNCOVERED_ORIGINS_MAX && self.uncovered_origins.insert(origin) {
             self.are_origins_saved = false;

@@ -29,6 +29,10 @@ pub struct RemoteReplica {
     pub horizon: WallTime,
     /// The note of its last status.
     pub note: Option<CellNote>,
+    /// Whether it has a note, and `vector` covers all registers that it held at its latest status.
+    pub is_covered: bool,
+    /// The number of that status.
+    status_number: u64,
 }
 
 impl RemoteReplica {
@@ -47,6 +51,8 @@ impl RemoteReplica {
             is_catching_up: true,
             horizon,
             note: None,
+            is_covered: false,
+            status_number: 0,
         }
     }
 
@@ -57,6 +63,11 @@ impl RemoteReplica {
         self.remote_links = status.remote_links;
         self.is_catching_up = status.is_catching_up;
         self.note = status.note;
+        // A status that was overtaken says nothing about the vector of a later one.
+        if status.number >= self.status_number {
+            self.status_number = status.number;
+            self.is_covered = status.is_covered;
+        }
     }
 
     /// Whether it is in `region`.

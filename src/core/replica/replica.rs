@@ -473,7 +473,7 @@ impl<S: Store> Replica<S> {
             return Ok(None);
         }
         let readiness = self.catch_up.readiness();
-        if let Some(transmit) = (self.statuses.poll(core, peers, readiness, now))
+        if let Some(transmit) = (self.statuses.poll(core, peers, readiness, now)?)
             .or_else(|| feeds.poll_ack(core, peers))
             .or_else(|| feeds.poll_subscribe(core, bootstrap))
             .or_else(|| bootstrap.poll_request(core, peers, now.mono))

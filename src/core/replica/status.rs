@@ -15,7 +15,10 @@ use super::{
     peers::Peers,
     readiness::{Readiness, has_caught_up},
 };
-use crate::crdt::{Monotonic, Now, Region, ReplicaId, VersionVector};
+use crate::{
+    crdt::{Monotonic, Now, Region, ReplicaId, VersionVector},
+    store::StoreError,
+};
 
 /// Interval between statuses. At 27 bytes per changed origin they cost next to nothing, and they limit
 /// how long an origin without a feed stays unnoticed.
@@ -107,8 +110,10 @@ impl Statuses {
         peers: &Peers,
         readiness: Readiness,
         now: Now,
-    ) -> Option<Transmit> {
-        let to = std::iter::from_fn(|| self.due.pop_first()).find(|to| peers.contains_key(to))?;
+    ) -> Result<Option<Transmit>, StoreError> {
+        let Some(to) = std::iter::from_fn(|| self.due.pop_first()).find(|to| peers.contains_key(to)) else {
+            return Ok(None);
+        };
         let region = &core.options.region;
         let is_same_region = peers[&to].is_in_region(region);
         let remote_links = peers.values().filter(|remote| is_same_region && !remote.is_in_region(region));
@@ -126,9 +131,11 @@ impl Statuses {
             number: link.sent,
             received: link.received,
             note: self.note,
+            // Only cells need it, so other clusters save the reads.
+            is_covered: self.note.is_some() && !core.has_uncovered_writes()?,
         };
         link.unconfirmed.get_or_insert_with(|| status.clone());
-        Some(Transmit { to, message: Message::Status(status) })
+        Ok(Some(Transmit { to, message: Message::Status(status) }))
     }
 
     pub(super) fn next_timeout(&self) -> Monotonic {

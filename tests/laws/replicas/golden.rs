@@ -68,6 +68,7 @@ fn every_message() -> Vec<(&'static str, Message)> {
         number: 12,
         received: 11,
         note: None,
+        is_covered: false,
     };
     let after = [(origin(7), Version::from_u64(3))];
     let subscribe = Subscribe { subscription: 9, after: after.into(), answered: [].into() };

@@ -80,6 +80,9 @@ pub struct Status {
     /// What the sender says about itself as a member of a cell. Absent if it knows no other cells.
     #[serde(rename = "10", default, skip_serializing_if = "Option::is_none")]
     pub note: Option<CellNote>,
+    /// Whether the sender has a note, and its vector covers all of its registers.
+    #[serde(rename = "11", default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_covered: bool,
 }
 
 /// What a member of a cell tells the others, so that each of them can speak for all. Replicas only carry it.
