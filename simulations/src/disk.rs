@@ -12,6 +12,7 @@ use std::{
 };
 
 use playmark_core::{
+    cells::CellMark,
     crdt::{
         ContentId, Dot, Key, Origin, ProfileId, Register, Slot, Span, Stamp, TitleId, Version, VersionVector,
         WallTime,
@@ -172,6 +173,10 @@ impl DiskImage {
     /// Reads a title as the readers of a node do.
     pub(crate) fn title_state(&self, title: &TitleId) -> TitleState {
         read_title_state(&self.store, title)
+    }
+
+    pub(crate) fn mark(&self) -> CellMark {
+        CellMark::read(&self.store).expect("memory can be read")
     }
 
     pub(crate) fn deletion_bounds(&self, title: &TitleId) -> DeletionBounds {

@@ -3,6 +3,7 @@
 //!
 //! `docs/evidence/simulation.md` explains how to use it and how to read a failure.
 
+mod cells;
 mod disk;
 mod invariants;
 mod ledger;

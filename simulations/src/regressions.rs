@@ -22,7 +22,9 @@ fn parse(line: &str) -> Scenario {
     let kind = words.next().and_then(WorldKind::from_name);
     let seed = words.next().and_then(|word| word.parse().ok());
     let (Some(_), Some(kind), Some(seed)) = (version, kind, seed) else {
-        panic!("regressions.txt: a line is `VERSION short|long|members|aged SEED # CAUSE`, not `{line}`");
+        panic!(
+            "regressions.txt: a line is `VERSION short|long|members|aged|cells SEED # CAUSE`, not `{line}`"
+        );
     };
     Scenario::new(seed, kind)
 }

@@ -1,9 +1,10 @@
 //! Requests of clients, and the responses of nodes.
 
 use playmark_core::{
+    cells::CellState,
     crdt::{Key, RegisterValue, Stamp, TitleId},
-    driver::DurabilityLevel,
-    playback::{Claims, Heartbeat, SessionId},
+    driver::{DurabilityLevel, WriteResponse},
+    playback::{Claims, Heartbeat, SessionId, Write},
 };
 
 use crate::time::SimTime;
@@ -17,6 +18,28 @@ pub(crate) enum Request {
     Session(SessionRequest),
     /// A player's heartbeat.
     Heartbeat(HeartbeatRequest),
+    /// Writes that the node has routed to itself, as a member of a cell.
+    Batch(Batch),
+}
+
+/// Writes that share a commit.
+#[derive(Clone, Debug)]
+pub(crate) struct Batch {
+    /// Differs between all batches.
+    pub(crate) number: u64,
+    pub(crate) writes: Vec<Write>,
+    pub(crate) durability: DurabilityLevel,
+}
+
+/// The driver's answer to a [`Batch`].
+#[derive(Clone, Debug)]
+pub(crate) struct BatchAnswer {
+    pub(crate) number: u64,
+    pub(crate) written: WriteResponse,
+    /// The state of the cell that the driver had published by then.
+    pub(crate) published: CellState,
+    /// The state that the disk had. Only invariants may use it.
+    pub(crate) stored: CellState,
 }
 
 #[derive(Clone, Debug)]
@@ -58,6 +81,8 @@ pub(crate) type PlayerId = usize;
 pub(crate) enum Response {
     /// The write with this number is stored, or a greater one is.
     Stored(u64),
+    /// The batch with this number is committed. Its sender gets a [`BatchAnswer`].
+    Batch(u64),
     /// A session was opened or renewed.
     Opened {
         player: PlayerId,

@@ -7,6 +7,7 @@ use rand::SeedableRng;
 use rand_chacha::ChaCha8Rng;
 
 use crate::{
+    cells,
     invariants::{CheckMode, Violation},
     members,
     profile::{Profile, WorldKind},
@@ -42,6 +43,7 @@ impl Scenario {
             WorldKind::Long => " --long",
             WorldKind::Members => " --members",
             WorldKind::Aged => " --aged",
+            WorldKind::Cells => " --cells",
         };
         match self.bug {
             Some(bug) => format!("simulations/planted replay {}{kind} --bug {bug:?}", self.seed),
@@ -74,6 +76,9 @@ pub fn run(scenario: Scenario) -> RunOutcome {
     let result = catch_unwind(AssertUnwindSafe(|| {
         if scenario.kind == WorldKind::Members {
             return members::run(scenario.seed, scenario.trace_mode);
+        }
+        if scenario.kind == WorldKind::Cells {
+            return cells::run(scenario.seed, scenario.check_mode, scenario.trace_mode);
         }
         let mut rng = ChaCha8Rng::seed_from_u64(scenario.seed);
         let mut profile = Profile::draw(&mut rng, scenario.kind);

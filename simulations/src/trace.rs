@@ -48,6 +48,13 @@ impl Trace {
         }
     }
 
+    /// Takes the lines of a part of the world, and puts its name after their times.
+    pub(crate) fn take_lines(&mut self, part: &mut Self, name: &str) {
+        for line in part.lines.drain(..) {
+            self.lines.push(line.replacen("  ", &format!("  {name}: "), 1));
+        }
+    }
+
     /// Adds an operation of a client to the history.
     pub(crate) fn add_operation(&mut self, operation: &Value) {
         self.lines.push(operation.to_string());

@@ -9,6 +9,7 @@ use std::{
 };
 
 use playmark_core::{
+    cells::CellMark,
     crdt::{Monotonic, Now, Origin, Region, ReplicaId, Version},
     driver::{Driver, WriteResponse},
     playback::{retain, slot::TOMBSTONE},
@@ -31,7 +32,7 @@ use crate::{
     },
     ledger::{Ledger, WriteRecord},
     network::{Connection, Lane},
-    request::{Request, Response},
+    request::{BatchAnswer, Request, Response},
     time::{SimTime, WallClock},
 };
 
@@ -60,7 +61,7 @@ pub(crate) struct Node {
     /// Versions that it lost and received again do not count, since no clock could know them.
     origins: Vec<(Origin, Version)>,
     /// Number of runs of the machine. A power cut starts another one.
-    boots: u128,
+    pub(crate) boots: u128,
     /// Whether an incarnation on the current disk has caught up.
     pub(crate) has_served: bool,
     /// Whether the operator starts it with `--init-cluster`, although it replaces a lost machine.
@@ -98,6 +99,8 @@ pub(crate) struct Incarnation {
     pub(crate) start_state: StartState,
     /// Whether it has caught up, as of the last turn.
     pub(crate) is_serving: bool,
+    /// The mark of its cell, as the driver has published it.
+    pub(crate) mark: CellMark,
     /// When its memory was last restored, which ended the connections of all clients.
     clients_since: SimTime,
     /// Time that the simulation has skipped since it started.
@@ -163,6 +166,7 @@ pub(crate) struct TurnOutcome {
     pub(crate) responses: Vec<Response>,
     /// The acknowledgements among them with their details, if clients record a history.
     pub(crate) receipts: Vec<(Response, WriteResponse)>,
+    pub(crate) answers: Vec<BatchAnswer>,
     pub(crate) closed: Vec<(ReplicaId, Connection)>,
     pub(crate) has_committed: bool,
     /// Whether the process has ended, by a crash or a failure of its store.
@@ -252,6 +256,7 @@ impl Node {
             started: at,
             start_state,
             is_serving,
+            mark: self.disk.image().mark(),
             clients_since: at,
             skipped: Duration::ZERO,
             version_bounds,
@@ -311,6 +316,7 @@ impl Node {
             acknowledgements: &mut self.acknowledgements,
             origins: &mut self.origins,
             connections: &mut incarnation.connections,
+            mark: &mut incarnation.mark,
             version_bounds: &mut incarnation.version_bounds,
             ledger,
             check_mode: self.check_mode,

@@ -6,6 +6,7 @@ use std::{
 };
 
 use playmark_core::{
+    cells::CellMark,
     crdt::{Now, Origin, ReplicaId, Version, VersionVector, WriteResult},
     driver::{Driver, DriverPhase, DurabilityLevel, Host, PeerEvent, WriteRequest, WriteResponse},
     playback,
@@ -27,7 +28,9 @@ use crate::{
     ledger::{Ledger, WriteRecord},
     model,
     network::{Connection, Lane},
-    request::{HeartbeatRequest, Request, Response, SessionRequest, WriteRequest as ClientWrite},
+    request::{
+        Batch, BatchAnswer, HeartbeatRequest, Request, Response, SessionRequest, WriteRequest as ClientWrite,
+    },
     time::SimTime,
 };
 
@@ -43,6 +46,7 @@ pub(super) struct TurnHost<'a> {
     /// See [`Node`](super::Node). The last one is the current one.
     pub(super) origins: &'a mut Vec<(Origin, Version)>,
     pub(super) connections: &'a mut BTreeMap<ReplicaId, Connection>,
+    pub(super) mark: &'a mut CellMark,
     pub(super) version_bounds: &'a mut VersionBounds,
     pub(super) ledger: &'a mut Ledger,
     pub(super) check_mode: CheckMode,
@@ -163,6 +167,9 @@ impl TurnHost<'_> {
                 Input::Request(Request::Write(ClientWrite { number, key, stamp, value, durability })) => {
                     let writes = vec![playback::Write { key, stamp, value }];
                     requests.writes.push(self.to_write_request(writes, durability, Response::Stored(number)));
+                }
+                Input::Request(Request::Batch(Batch { number, writes, durability })) => {
+                    requests.writes.push(self.to_write_request(writes, durability, Response::Batch(number)));
                 }
                 Input::LinkUp { .. } | Input::LinkDown { .. } | Input::Frame { .. } => {
                     self.state.events.push_back(input);
@@ -375,8 +382,18 @@ impl Host for TurnHost<'_> {
         self.record_commit();
     }
 
+    fn marked(&mut self, mark: CellMark) {
+        *self.mark = mark;
+    }
+
     fn respond(&mut self, reply: Reply, response: WriteResponse) {
         if self.state.has_crashed || reply.requested_at < self.clients_since {
+            return;
+        }
+        if let Response::Batch(number) = reply.response {
+            let published = self.mark.state;
+            let stored = self.disk.image().mark().state;
+            self.state.outcome.answers.push(BatchAnswer { number, written: response, published, stored });
             return;
         }
         if response.rejected_before().is_some() {

@@ -306,7 +306,7 @@ impl Players {
         rng: &mut ChaCha8Rng,
     ) -> Vec<PlayerAction> {
         match response {
-            Response::Stored(_) => Vec::new(),
+            Response::Stored(_) | Response::Batch(_) => Vec::new(),
             Response::Opened { player, claims, shown, requested_at, opened_at } => {
                 let is_first = self.sessions[player].add_token(
                     claims,

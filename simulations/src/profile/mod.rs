@@ -4,6 +4,7 @@
 //! rare combinations (swarm testing, Groce et al. 2012). Nine worlds in ten also target a
 //! combination that is too rare by chance.
 
+mod cells;
 mod clients;
 
 use std::{fmt, time::Duration};
@@ -46,12 +47,16 @@ pub enum WorldKind {
     Members,
     /// Replicas over years, with partitions of months, old backups and very wrong clocks.
     Aged,
+    /// Several clusters as the cells of one service, which are split and merged.
+    Cells,
 }
 
 impl WorldKind {
     /// Finds a kind by the name that it displays as.
     pub fn from_name(name: &str) -> Option<Self> {
-        [Self::Short, Self::Long, Self::Members, Self::Aged].into_iter().find(|kind| kind.to_string() == name)
+        [Self::Short, Self::Long, Self::Members, Self::Aged, Self::Cells]
+            .into_iter()
+            .find(|kind| kind.to_string() == name)
     }
 }
 
@@ -62,6 +67,7 @@ impl fmt::Display for WorldKind {
             Self::Long => "long",
             Self::Members => "members",
             Self::Aged => "aged",
+            Self::Cells => "cells",
         })
     }
 }
@@ -415,7 +421,9 @@ impl Profile {
     fn draw_swarm(rng: &mut ChaCha8Rng, kind: WorldKind) -> Self {
         let nodes = pick(rng, &[2, 3, 3, 4, 5]);
         let faults_ms = match kind {
-            WorldKind::Short | WorldKind::Members | WorldKind::Aged => pick(rng, &[2_000, 4_000, 6_000]),
+            WorldKind::Short | WorldKind::Members | WorldKind::Aged | WorldKind::Cells => {
+                pick(rng, &[2_000, 4_000, 6_000])
+            }
             WorldKind::Long => pick(rng, &[20_000, 40_000, 60_000]),
         };
         Self {
@@ -515,6 +523,6 @@ pub(crate) fn pick<T: Copy>(rng: &mut ChaCha8Rng, values: &[T]) -> T {
 }
 
 /// Picks the default in half of the cases, otherwise one of several values.
-fn pick_or_default<T: Copy + Default>(rng: &mut ChaCha8Rng, values: &[T]) -> T {
+pub(crate) fn pick_or_default<T: Copy + Default>(rng: &mut ChaCha8Rng, values: &[T]) -> T {
     if chance(rng, 50) { T::default() } else { pick(rng, values) }
 }

@@ -135,7 +135,9 @@ impl World {
             Response::Stored(number) if self.clients.writes.contains_key(number) => {
                 self.clients.writes[number].0.key.title.clone()
             }
-            Response::Stored(_) | Response::Opened { .. } | Response::Rejected(..) => return,
+            Response::Stored(_) | Response::Batch(_) | Response::Opened { .. } | Response::Rejected(..) => {
+                return;
+            }
         };
         // The last write is the position.
         let dot = written.outcomes.last().and_then(|outcome| outcome.current);

@@ -131,12 +131,12 @@ impl World {
         let (action, player, sample) = match &request {
             Request::Session(request) => ("requests a token from", request.player, 0),
             Request::Heartbeat(request) => ("sends a sample to", request.player, request.sample as u64),
-            Request::Write(_) => unreachable!("players cannot bypass the admission"),
+            Request::Write(_) | Request::Batch(_) => unreachable!("players cannot bypass the admission"),
         };
         self.trace_event(&[14, index as u64, player as u64, sample], || {
             let heartbeat = match &request {
                 Request::Heartbeat(request) => format!("{:?}", request.heartbeat),
-                Request::Session(_) | Request::Write(_) => String::new(),
+                Request::Session(_) | Request::Write(_) | Request::Batch(_) => String::new(),
             };
             format!("player {player} {action} n{index} ({sample}) {heartbeat}")
         });

@@ -193,6 +193,7 @@ impl World {
                 self.schedule_after_us(after, WorldEvent::Response(response));
             }
         }
+        self.answers.extend(outcome.answers);
         for (peer, connection) in outcome.closed {
             if let Some(peer) = self.index_of(peer) {
                 self.break_link(index, peer, connection);

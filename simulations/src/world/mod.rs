@@ -1,5 +1,6 @@
 //! A world: a queue of events in virtual time, and their effects.
 
+mod cell;
 mod clients;
 mod disasters;
 mod faults;
@@ -24,7 +25,7 @@ use crate::{
     node::{Input, Node},
     players::Players,
     profile::{ClockFault, Mesh, Profile, region_of},
-    request::{PlayerId, Request, Response},
+    request::{BatchAnswer, PlayerId, Request, Response},
     time::{STOPPED_CLOCK_PPM, SimTime, WORLD_START, WallClock},
     trace::Trace,
     writers::Writers,
@@ -72,6 +73,8 @@ pub(crate) struct World {
     stats: Stats,
     check_mode: CheckMode,
     clients: Clients,
+    /// The answers of the current event, if this cluster is a cell.
+    answers: Vec<BatchAnswer>,
 }
 
 /// Separate random streams, so that more draws from one do not change the others.
@@ -199,6 +202,7 @@ impl World {
             stats: Stats::default(),
             check_mode,
             clients: Clients::default(),
+            answers: Vec::new(),
         };
         world.schedule_actions(actions);
         world
@@ -218,14 +222,19 @@ impl World {
 
     fn run_all(&mut self) -> Result<(), Violation> {
         self.start()?;
-        while self.phase != Phase::Ended {
-            let Some(Reverse((at, number))) = self.queue.pop() else { break };
-            self.now = at;
-            let event = self.events.remove(&number).expect("every queued event is stored");
-            self.handle_event(event)?;
-            if self.trace.events() > EVENTS_MAX {
-                return Err(Violation::new("bounded", "the world does not end"));
-            }
+        while self.phase != Phase::Ended && !self.queue.is_empty() {
+            self.handle_next_event()?;
+        }
+        Ok(())
+    }
+
+    fn handle_next_event(&mut self) -> Result<(), Violation> {
+        let Some(Reverse((at, number))) = self.queue.pop() else { return Ok(()) };
+        self.now = at;
+        let event = self.events.remove(&number).expect("every queued event is stored");
+        self.handle_event(event)?;
+        if self.trace.events() > EVENTS_MAX {
+            return Err(Violation::new("bounded", "the world does not end"));
         }
         Ok(())
     }

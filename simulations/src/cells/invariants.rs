@@ -1,0 +1,319 @@
+//! The seven invariants of `src/core/cells/mod.rs`.
+//!
+//! They use what the operator has really started, and what the disks have. They trust no router and no status.
+//!
+//! | | name | | name |
+//! |---|---|---|---|
+//! | 1 | `one_home` | 5 | `reached_its_cell`, `no_failed_request` |
+//! | 2 | `own_profiles` | 6 | `complete_copy` |
+//! | 3 | `layout_fits_mark` | 7 | `two_hops` |
+//! | 4 | `no_ack_when_retired` | progress | `change_ends` |
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use playmark_core::{
+    cells::{Cell, CellMark, CellState, Layout, ShardRange, home_shard},
+    crdt::{ProfileId, SHARDS, Stamp, Version},
+    driver::DurabilityLevel,
+    playback::{Write, slot::TOMBSTONE},
+};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{
+    Place, Service,
+    files::describe,
+    plan::Failures,
+    requests::{Call, Item, LocalPart, describe_write},
+};
+use crate::{Violation, ledger::WriteRecord, model, request::BatchAnswer};
+
+/// What the service has promised its viewers.
+#[derive(Default)]
+pub(super) struct Promises {
+    acknowledgements: Vec<Acknowledgement>,
+    /// The numbers of the items that a cell has acknowledged.
+    reached: BTreeSet<u64>,
+    /// The latest erasure of each profile that a retired cell has committed. It can reach a node between two pages
+    /// of the last pass. The copy then has neither the tombstone nor what it has deleted, until it is passed on.
+    late_erasures: BTreeMap<ProfileId, Stamp>,
+}
+
+/// A write that a node has acknowledged.
+struct Acknowledgement {
+    write: Write,
+    place: Place,
+    /// If a power cut may lose it: the number of those that the machine had before.
+    unsynced_in: Option<u128>,
+}
+
+/// The shard of a profile's name, without the code under test.
+fn shard_of_name(profile: &ProfileId) -> u16 {
+    u16::try_from(xxh3_64(profile.name().as_bytes()) % u64::from(SHARDS)).expect("it is below 4,096")
+}
+
+fn has_profile(cell: &Cell, profile: &ProfileId) -> bool {
+    (cell.shards.first()..=cell.shards.last()).contains(&shard_of_name(profile))
+}
+
+/// 1: the cell of a profile depends only on its name.
+pub(super) fn check_home(profile: &ProfileId) -> Result<(), Violation> {
+    let home = home_shard(profile);
+    let expected = shard_of_name(profile);
+    if home == expected {
+        return Ok(());
+    }
+    Err(Violation::new("one_home", format!("{profile:?} is at home in shard {home}, its name in {expected}")))
+}
+
+impl Service {
+    /// 2: a node that reads or writes a profile belongs to its cell.
+    pub(super) fn check_own_profile(&self, place: Place, profile: &ProfileId) -> Result<(), Violation> {
+        if has_profile(&self.cells[place.cell].entry, profile) {
+            return Ok(());
+        }
+        let shard = shard_of_name(profile);
+        Err(Violation::new(
+            "own_profiles",
+            format!("{} accesses {profile:?} of shard {shard}", self.name_of(place)),
+        ))
+    }
+
+    /// 3: a node that routes a request has a layout that agrees with its cell.
+    pub(super) fn check_layout(&self, place: Place, layout: Option<&Layout>) -> Result<(), Violation> {
+        let cell = &self.cells[place.cell];
+        let state = self.node(place).disk.image().mark().state;
+        let is_fitting = match layout {
+            None => cell.entry.shards == ShardRange::ALL && state == CellState::Serving,
+            Some(layout) => self.fits(layout, place.cell, state),
+        };
+        if is_fitting {
+            return Ok(());
+        }
+        let details = format!("{} is {state:?}, and serves with {}", self.name_of(place), describe(layout));
+        Err(Violation::new("layout_fits_mark", details))
+    }
+
+    fn fits(&self, layout: &Layout, index: usize, state: CellState) -> bool {
+        let cell = &self.cells[index];
+        let Some(own) = layout.cells().iter().position(|entry| *entry == cell.entry) else { return false };
+        let (earlier, later) = layout.cells().split_at(own);
+        let is_in = |entries: &[Cell], other: usize| {
+            entries.iter().any(|entry| entry.name == self.cells[other].entry.name)
+        };
+        match state {
+            CellState::Filling => cell.predecessors.iter().all(|&other| is_in(earlier, other)),
+            CellState::Serving => true,
+            CellState::Retired => self.successors(index).all(|other| is_in(later, other)),
+        }
+    }
+
+    fn successors(&self, index: usize) -> impl Iterator<Item = usize> + '_ {
+        (0..self.cells.len()).filter(move |&other| self.cells[other].predecessors.contains(&index))
+    }
+
+    /// 3 and 6: looks at the marks of a cell after each of its events.
+    pub(super) fn observe_marks(&mut self, index: usize) -> Result<(), Violation> {
+        let key = CellMark::key();
+        for place in self.places_of(index) {
+            let cell = &self.cells[index];
+            let Some(register) = self.node(place).disk.image().register(&key) else { continue };
+            // The counter of the stamp is the state. Decoding each mark each time would be too slow.
+            if cell.state.is_some_and(|state| register.stamp.counter <= state as u32) {
+                continue;
+            }
+            let mark = self.node(place).disk.image().mark();
+            if mark.shards != cell.entry.shards {
+                return Err(Violation::new(
+                    "layout_fits_mark",
+                    format!("{} has {mark:?}", self.name_of(place)),
+                ));
+            }
+            self.cells[index].state = Some(mark.state);
+            if mark.state == CellState::Serving {
+                self.check_copy(index)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Remembers the erasures of profiles that come too late for the copy.
+    pub(super) fn record_commit(&mut self, part: &LocalPart, answer: &BatchAnswer) {
+        for Write { key, stamp, .. } in &part.writes {
+            if answer.stored == CellState::Retired && key.title.is_profile_entry() && key.slot == TOMBSTONE {
+                let latest = self.promises.late_erasures.entry(key.title.profile.clone()).or_default();
+                *latest = (*latest).max(*stamp);
+            }
+        }
+    }
+
+    /// Remembers whether a node that has merged a page holds registers that its vector does not cover.
+    pub(super) fn record_merge(&mut self, place: Place) {
+        let has_uncovered = {
+            let image = self.node(place).disk.image();
+            let vector = image.vector();
+            image.store().registers().any(|(_, register)| !vector.covers(register.dot))
+        };
+        self.cells[place.cell].has_merged_uncovered |= has_uncovered;
+    }
+
+    /// 4, 5 and 6: records an acknowledgement, which only the current cell of each profile may give.
+    pub(super) fn acknowledge(&mut self, part: &LocalPart, answer: &BatchAnswer) -> Result<(), Violation> {
+        let place = part.process.place;
+        let name = self.name_of(place);
+        if part.has_layout && answer.stored == CellState::Retired {
+            return Err(Violation::new(
+                "no_ack_when_retired",
+                format!("{name} is retired, and acknowledges"),
+            ));
+        }
+        let unsynced_in = (answer.written.durability == DurabilityLevel::Process).then_some(part.boots);
+        for write in &part.writes {
+            let profile = &write.key.title.profile;
+            for cell in self.cells[place.cell].predecessors.iter().map(|&index| &self.cells[index]) {
+                if has_profile(&cell.entry, profile) && cell.state != Some(CellState::Retired) {
+                    let details =
+                        format!("{name} acknowledges {profile:?}, which {} still serves", cell.entry.name);
+                    return Err(Violation::new("reached_its_cell", details));
+                }
+            }
+            for cell in self.successors(place.cell).map(|index| &self.cells[index]) {
+                if has_profile(&cell.entry, profile) && cell.state >= Some(CellState::Serving) {
+                    let details =
+                        format!("{name} acknowledges {profile:?} after its copy to {}", cell.entry.name);
+                    return Err(Violation::new("complete_copy", details));
+                }
+            }
+            // A write that was rejected as expired promises nothing, and the horizon accounts for it.
+            self.promises.acknowledgements.push(Acknowledgement { write: write.clone(), place, unsynced_in });
+        }
+        self.promises.reached.extend(part.items.iter().map(|item| item.number));
+        Ok(())
+    }
+
+    /// 5: a success covers every item, and a request fails only for a reason.
+    pub(super) fn check_response(&self, call: &Call) -> Result<(), Violation> {
+        let Some(failure) = &call.failure else {
+            let Some(item) = call.items.iter().find(|item| !self.promises.reached.contains(&item.number))
+            else {
+                return Ok(());
+            };
+            let details = format!("a request succeeds without {}", describe_write(&item.write));
+            return Err(Violation::new("reached_its_cell", details));
+        };
+        for (index, cell) in self.cells.iter().enumerate() {
+            let is_needed = index == call.place.cell
+                || call.items.iter().any(|item| has_profile(&cell.entry, &item.write.key.title.profile));
+            if is_needed && cell.failed_until.is_some() {
+                return Ok(());
+            }
+        }
+        if self.plan.failures == Failures::Any {
+            return Ok(());
+        }
+        let details = format!("a request to {} fails without a fault: {failure}", self.name_of(call.place));
+        Err(Violation::new("no_failed_request", details))
+    }
+
+    /// 6: a cell that begins to serve has the writes and the horizon of the cells before it.
+    fn check_copy(&self, index: usize) -> Result<(), Violation> {
+        let cell = &self.cells[index];
+        let horizons = cell.world.nodes().iter().map(|node| node.disk.image().horizon());
+        let horizon = horizons.max().unwrap_or_default();
+        for old in cell.predecessors.iter().map(|&other| &self.cells[other]) {
+            if old.state != Some(CellState::Retired) || horizon < old.horizon {
+                let details = format!(
+                    "{} serves with the horizon {horizon:?}, and {} is {:?} with {:?}",
+                    cell.entry.name, old.entry.name, old.state, old.horizon
+                );
+                return Err(Violation::new("complete_copy", details));
+            }
+        }
+        for acknowledgement in self.binding_for(index).filter(|promise| promise.place.cell != index) {
+            let mut lacking =
+                self.places_of(index).filter(|&place| !self.holds(place, &acknowledgement.write));
+            // No vector shows whether a node has an uncovered write. The others then get it some seconds later.
+            let allowed = if cell.has_merged_uncovered { cell.files.len() - 1 } else { 0 };
+            if let Some(place) = lacking.nth(allowed) {
+                return Err(self.lost(acknowledgement, place));
+            }
+        }
+        Ok(())
+    }
+
+    /// 6: at the end, all nodes of the last cells have every acknowledged write.
+    pub(super) fn check_end(&self) -> Result<(), Violation> {
+        for place in self.places() {
+            if self.cells[place.cell].state == Some(CellState::Retired) {
+                continue;
+            }
+            if let Some(lost) =
+                self.binding_for(place.cell).find(|promise| !self.holds(place, &promise.write))
+            {
+                return Err(self.lost(lost, place));
+            }
+        }
+        Ok(())
+    }
+
+    /// The acknowledgements for the profiles of a cell, except those that a power cut has voided.
+    fn binding_for(&self, index: usize) -> impl Iterator<Item = &Acknowledgement> {
+        self.promises.acknowledgements.iter().filter(move |Acknowledgement { write, place, unsynced_in }| {
+            has_profile(&self.cells[index].entry, &write.key.title.profile)
+                && unsynced_in.is_none_or(|boots| boots == self.node(*place).boots)
+        })
+    }
+
+    /// Whether a node holds a write or a greater one, or the write was erased, pruned or has expired.
+    fn holds(&self, place: Place, write: &Write) -> bool {
+        let Write { key, stamp, value } = write.clone();
+        let erased_up_to = self.promises.late_erasures.get(&key.title.profile);
+        if !key.title.is_profile_entry() && erased_up_to.is_some_and(|&up_to| stamp <= up_to) {
+            return true;
+        }
+        let record = WriteRecord { version: Version::ZERO, key, stamp, value };
+        model::accounts_for(&self.node(place).disk.image(), &record)
+    }
+
+    fn lost(&self, Acknowledgement { write, place, .. }: &Acknowledgement, lacking: Place) -> Violation {
+        let write = describe_write(write);
+        let details =
+            format!("{} acknowledged {write}, but {} lacks it", self.name_of(*place), self.name_of(lacking));
+        Violation::new("complete_copy", details)
+    }
+
+    /// 7: a call goes to the first cell with its shard, or from a retired cell to its successor.
+    pub(super) fn check_hop(
+        &self,
+        call: &Call,
+        layout: &Layout,
+        to: usize,
+        items: &[Item],
+    ) -> Result<(), Violation> {
+        let name = &self.cells[to].entry.name;
+        let is_retired = self.node(call.place).disk.image().mark().state == CellState::Retired;
+        let is_passed_on = is_retired && self.cells[to].predecessors.contains(&call.place.cell);
+        let is_first = items.iter().all(|item| {
+            let first = layout.cells().iter().find(|cell| has_profile(cell, &item.write.key.title.profile));
+            first.is_some_and(|cell| cell.name == *name)
+        });
+        if call.hops == 0 && is_first || call.hops < 2 && is_passed_on {
+            return Ok(());
+        }
+        let from = self.name_of(call.place);
+        let details =
+            format!("{from} sends hop {} to {name}, with {}", call.hops + 1, describe(Some(layout)));
+        Err(Violation::new("two_hops", details))
+    }
+
+    /// Progress: when the command is done, no node needs the old cells any more.
+    pub(super) fn check_done(&self, cells: &[Cell]) -> Result<(), Violation> {
+        for place in self.places() {
+            let mark = self.node(place).disk.image().mark();
+            if cells.contains(&self.cells[place.cell].entry) && mark.state != CellState::Serving {
+                let details = format!("the command is done, but {} has {mark:?}", self.name_of(place));
+                return Err(Violation::new("change_ends", details));
+            }
+        }
+        Ok(())
+    }
+}
