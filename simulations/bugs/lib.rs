@@ -124,11 +124,50 @@ pub enum Bug {
     DeletionNotRecorded,
     /// A scan returns what the tables have, although memory has something newer.
     ScanWithoutMemory,
+    /// Each generation of a profile belongs to the cell of its own shard.
+    CellOfGeneration,
+    /// A cell whose shards begin at 0 takes every profile for its own.
+    FirstCellHasAllProfiles,
+    /// A node serves with a layout that gives its cell other shards.
+    OtherShardsAccepted,
+    /// A node of a filling cell serves with a layout that lacks the old cell.
+    MissingPredecessorAccepted,
+    /// The driver answers the writes of a commit before it publishes the mark of that commit.
+    MarkPublishedAfterAnswers,
+    /// The driver does not publish that a cell with a mark is retired.
+    RetirementNotPublished,
+    /// A filling cell handles the requests of clients itself, even before the switch.
+    FillingCellServesClients,
+    /// A member without a link counts as drained.
+    CutOffMemberDrained,
+    /// A member counts as drained by a vector from before the mark.
+    DrainedByOldVector,
+    /// A member counts as drained although its vector does not cover all of its registers.
+    DrainedWithUncoveredWrites,
+    /// A member counts as drained although it has no layout.
+    DrainedWithoutLayout,
+    /// New cells serve without the last pass.
+    LastPassSkipped,
+    /// New cells serve before all of their nodes have the copy.
+    ServesBeforeCopyArrives,
+    /// The copy of a cell leaves out tombstones.
+    TombstonesNotCopied,
+    /// The copy of a cell leaves out its GC horizon.
+    HorizonNotCopied,
+    /// A node forwards a request again that has reached a filling cell too early.
+    MisroutedRequestForwarded,
+    /// Resharding waits until all new nodes have writes that a power cut can lose.
+    UnsyncedWritesAwaited,
 }
 
 impl Bug {
     /// All bugs.
     pub const ALL: &[Self] = Self::VARIANTS;
+
+    /// Whether only a service of several cells shows it. These bugs are the last of the list.
+    pub fn needs_cells(self) -> bool {
+        self >= Self::CellOfGeneration
+    }
 }
 
 thread_local! {

@@ -50,7 +50,7 @@ pub fn saved_results() -> Vec<(Bug, WorldKind, u64)> {
     let mut results = Vec::new();
     for line in SAVED_RESULTS.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let Some(result) = parse_result(line) else {
-            panic!("bugs/seeds.txt: a line is `BUG short|long|members|aged SEED`, not `{line}`")
+            panic!("bugs/seeds.txt: a line is `BUG short|long|members|aged|cells SEED`, not `{line}`")
         };
         results.push(result);
     }
@@ -73,7 +73,7 @@ pub fn detect_bug(bug: Bug, kind: WorldKind, seed: u64, check_mode: CheckMode) -
 }
 
 /// Searches for a world that finds a planted bug. Starts with the listed world, then tries seeds
-/// from zero, with an occasional world of another kind.
+/// from zero, with an occasional world of another kind. A bug of cells gets only their worlds.
 pub fn find_seed(bug: Bug, budget: u64, check_mode: CheckMode) -> SearchResult {
     let start = Instant::now();
     let mut worlds = Vec::new();
@@ -83,6 +83,10 @@ pub fn find_seed(bug: Bug, budget: u64, check_mode: CheckMode) -> SearchResult {
         }
     }
     for seed in 0..budget {
+        if bug.needs_cells() {
+            worlds.push((WorldKind::Cells, seed));
+            continue;
+        }
         worlds.push((WorldKind::Short, seed));
         if seed.is_multiple_of(OTHER_KINDS_INTERVAL) {
             for kind in [WorldKind::Long, WorldKind::Members, WorldKind::Aged] {
