@@ -99,6 +99,13 @@ impl Service {
             service.nodes.push(node);
             is_ready.with_context(|| service.log())?;
         }
+        for (node, Planned { place, name, .. }) in service.nodes.iter().zip(&planned) {
+            if service.is_replaced(place.cell) {
+                let dir = service.home.path().join(format!("{}-{name}", service.cells[place.cell].name));
+                fs::write(dir.join("cells.toml"), cells_file(&service.cells, place.region, &planned)?)?;
+                node.signal(Signal::HUP)?;
+            }
+        }
         Ok(service)
     }
 
@@ -127,7 +134,9 @@ impl Service {
             is_first = *ip == first
         );
         if self.cells.len() > 1 {
-            fs::write(dir.join("cells.toml"), self.cells_file(region, all)?)?;
+            // A cell must exist before others can replace it.
+            let listed = if self.is_replaced(place.cell) { &self.cells[..=place.cell] } else { &self.cells };
+            fs::write(dir.join("cells.toml"), cells_file(listed, region, all)?)?;
             config.push_str("cells_file = \"cells.toml\"\n");
         }
         fs::write(dir.join("playmark.toml"), config)?;
@@ -143,15 +152,9 @@ impl Service {
         })
     }
 
-    /// The file of cells for the nodes of a region.
-    fn cells_file(&self, region: &'static str, all: &[Planned]) -> Result<String> {
-        let mut file = String::new();
-        for (cell, Cell { name, shards }) in self.cells.iter().enumerate() {
-            let nodes = all.iter().filter(|node| node.place == Place { cell, region });
-            let urls: Vec<_> = nodes.map(|node| format!("http://{}:7080", node.ip)).collect();
-            writeln!(file, "[[cells]]\nname = \"{name}\"\nshards = \"{shards}\"\nurls = {urls:?}")?;
-        }
-        Ok(file)
+    /// Whether later cells have shards of the one with this index.
+    fn is_replaced(&self, cell: usize) -> bool {
+        self.cells[cell + 1..].iter().any(|later| later.shards.overlaps(self.cells[cell].shards))
     }
 
     /// A command of `playmark`, in the folder of this service.
@@ -200,6 +203,17 @@ impl Drop for Node {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
+}
+
+/// The file of cells for the nodes of a region.
+fn cells_file(cells: &[Cell], region: &'static str, all: &[Planned]) -> Result<String> {
+    let mut file = String::new();
+    for (cell, Cell { name, shards }) in cells.iter().enumerate() {
+        let nodes = all.iter().filter(|node| node.place == Place { cell, region });
+        let urls: Vec<_> = nodes.map(|node| format!("http://{}:7080", node.ip)).collect();
+        writeln!(file, "[[cells]]\nname = \"{name}\"\nshards = \"{shards}\"\nurls = {urls:?}")?;
+    }
+    Ok(file)
 }
 
 /// A command that ends with this program, even if that is killed.
