@@ -32,6 +32,8 @@ start_cell() {
 # start_node FOLDER FLAG…
 start_node() {
   local folder=$1
+  # A node would read them as configuration.
+  unset PLAYMARK_HTTP PLAYMARK_ADMIN
   "$playmark" serve --http-listen 127.0.0.1:0 --data-dir "$folder/data" "${@:2}" >"$folder/log" 2>&1 &
   nodes+=($!)
   until [ -s "$folder/data/http.addr" ]; do
