@@ -90,7 +90,8 @@ impl Routes {
         let app = &self.app;
         let handler = Handler { app, endpoint, checked: &checked };
         if let Some(cells) = &app.cells
-            && let Some(routed_by) = RoutedBy::find(&endpoint.pattern, profile.as_deref(), cell.as_deref())
+            && let Some(routed_by) =
+                RoutedBy::find(request.method(), &endpoint.pattern, profile.as_deref(), cell.as_deref())
         {
             let routing = Routing {
                 app,

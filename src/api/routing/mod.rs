@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use axum::{
     body::{Body, Bytes},
     extract::{Query, Request},
-    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header, uri::PathAndQuery},
+    http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header, uri::PathAndQuery},
     response::{IntoResponse, Response},
 };
 use futures_util::{
@@ -80,12 +80,18 @@ pub(crate) enum RoutedBy {
 
 impl RoutedBy {
     /// Classifies a request by its route, and the decoded parameter in it. `None` if no other cell can answer it.
-    pub(crate) fn find(pattern: &str, profile: Option<&str>, cell: Option<&str>) -> Option<Self> {
+    pub(crate) fn find(
+        method: &Method,
+        pattern: &str,
+        profile: Option<&str>,
+        cell: Option<&str>,
+    ) -> Option<Self> {
         match pattern {
             "/v1/heartbeats" => Some(Self::Heartbeats),
             "/v1/sessions" | "/v1/sync" => Some(Self::Body),
             "/v1/import" => Some(Self::Rows),
-            "/v1/changes" => Some(Self::Query),
+            // Another method is the first mistake of a request, whatever cell it names.
+            "/v1/changes" => matches!(*method, Method::GET | Method::HEAD).then_some(Self::Query),
             "/v1/erasures/{dot}" => Some(Self::Dot),
             STEPS_PATH => Some(Self::Name(cell?.to_owned())),
             _ => ProfileId::parse_normalized(profile?).ok().map(Self::Path),
