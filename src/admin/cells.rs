@@ -173,12 +173,12 @@ impl CellStep {
     extensions(("x-problems" = json!(["not-found", "conflict"]))),
 )]
 pub(crate) async fn run_cell_step(State(app): State<App>, body: Body) -> Result<Response, Problem> {
-    let Some(cells) = &app.cells else {
-        return Err(Problem::CONFLICT.because("this node has no cells_file"));
-    };
     let step = decode(STEP_FORMAT, &read_step(body).await?).map_err(|_| {
         Problem::INVALID.because("unknown step: use a playmark binary of the same version as the node")
     })?;
+    let Some(cells) = &app.cells else {
+        return Err(Problem::CONFLICT.because("this node has no cells_file"));
+    };
     let node = &app.node;
     check_caught_up(node)?;
     let directory = cells.directory();
