@@ -59,7 +59,6 @@ pub(crate) struct Checked {
     pub(crate) hop: Hop,
     /// The address that the limits count.
     pub(crate) client: Option<ClientNetwork>,
-    pub(crate) request_id: HeaderValue,
     /// The body that another node has signed.
     pub(crate) signed_body: Option<BodyHash>,
     purpose: Purpose,
@@ -80,7 +79,7 @@ impl Checked {
 pub(crate) async fn handle_request<F: Future<Output = Response>>(
     app: &App,
     Arrival { listener, peer, pattern, profile }: Arrival<'_>,
-    request: Request,
+    mut request: Request,
     handler: impl FnOnce(Request, Checked) -> F,
 ) -> Response {
     let origins = app.guard.origins(listener);
@@ -117,14 +116,11 @@ pub(crate) async fn handle_request<F: Future<Output = Response>>(
         Ok(auth) => {
             let span = logged.start(&auth);
             let recheck = app.guard.recheck(&auth, request.headers());
-            let checked = Checked {
-                auth,
-                hop,
-                client,
-                request_id: logged.id.clone(),
-                signed_body,
-                purpose: route.purpose,
-            };
+            if app.cells.is_some() {
+                // If the request is forwarded, both cells log the same id.
+                request.headers_mut().insert(REQUEST_ID, logged.id.clone());
+            }
+            let checked = Checked { auth, hop, client, signed_body, purpose: route.purpose };
             // In a box, so that an idle connection does not keep the memory of the largest handler.
             let running = Box::pin(handler(request, checked));
             let response = with_timeout(REQUEST_TIMEOUT, running.instrument(span)).await;

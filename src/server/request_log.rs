@@ -71,19 +71,18 @@ impl LoggedRequest {
         slow_log: Option<&Throttle>,
     ) -> HeaderValue {
         let pattern = pattern.unwrap_or_default();
-        let request_id = self.id();
         let status = status.as_u16();
         let ms = to_ms(duration);
         let method = self.method.as_str();
         let path = self.uri.path();
         let client = self.client.map(display);
-        tracing::debug!(target: "access", request_id, method, path, status, ms, client, caller = self.caller());
+        tracing::debug!(target: "access", request_id = self.id(), method, path, status, ms, client, caller = self.caller());
         let is_command = pattern.starts_with("/v1/admin/") && self.method != Method::GET;
         if is_command || self.method == Method::DELETE {
-            tracing::debug!(target: "audit", request_id, method, path, status, client, caller = self.caller());
+            tracing::debug!(target: "audit", request_id = self.id(), method, path, status, client, caller = self.caller());
         }
         if duration >= SLOW && slow_log.is_some_and(|log| log.is_due(SLOW_INTERVAL)) {
-            tracing::warn!(request_id, method, route = pattern, status, ms, "slow request");
+            tracing::warn!(request_id = self.id(), method, route = pattern, status, ms, "slow request");
         }
         self.id
     }

@@ -46,11 +46,12 @@ use crate::{
 };
 
 /// The headers of a request that handlers read. The node that has received it takes care of all others.
-const FORWARDED_HEADERS: [HeaderName; 4] = [
+const FORWARDED_HEADERS: [HeaderName; 5] = [
     header::AUTHORIZATION,
     header::CONTENT_TYPE,
     header::IF_NONE_MATCH,
     HeaderName::from_static("last-event-id"),
+    REQUEST_ID,
 ];
 
 /// The handler of a request's route at this node.
@@ -147,7 +148,6 @@ impl Routing<'_> {
                 headers.append(name, value.clone());
             }
         }
-        headers.insert(REQUEST_ID, self.checked.request_id.clone());
         let body = match self.routed_by {
             RoutedBy::Name(_) => {
                 let step = body::read_step(body).await?;
