@@ -44,6 +44,13 @@ async fn connections_are_limited_by_the_memory() {
 }
 
 #[tokio::test]
+async fn node_with_little_memory_declines_huge_pages() {
+    let (_home, node) = Node::start_with_config("memory_mb = 384").await;
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).expect("the node runs");
+    assert!(status.contains("THP_enabled:\t0"), "{status}");
+}
+
+#[tokio::test]
 async fn profile_that_takes_several_commits_to_delete_is_erased_with_the_response() {
     let (_home, node) = Node::start_in_temp_dir().await;
     for batch in 0..10 {
