@@ -80,6 +80,10 @@ impl FromRequestParts<App> for DurabilityLevel {
 }
 
 pub(super) fn parse_durability(uri: &Uri) -> Result<DurabilityLevel, Problem> {
+    // As for most heartbeats.
+    if uri.query().is_none() {
+        return Ok(DurabilityLevel::Process);
+    }
     let Query(DurabilityQuery { durability }) = Query::try_from_uri(uri)?;
     let Some(name) = durability else { return Ok(DurabilityLevel::Process) };
     DurabilityLevel::parse(&name)
