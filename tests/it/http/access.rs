@@ -214,6 +214,8 @@ async fn classify(row: &Row, response: reqwest::Response) -> Outcome {
         200 if body["rejected"] == json!([]) => Outcome::Allowed,
         // The handler has run: a single node has no such backup, peer, cell or version, and needs no `init`.
         404 | 409 if row.is_for_operators || row.path.contains("{version}") => Outcome::Allowed,
+        // So has this one. It takes no JSON, and the request has no body.
+        422 if row.path.ends_with("/steps") => Outcome::Allowed,
         _ => panic!("{} {}: {status} {body}", row.method, row.path),
     }
 }
