@@ -5,6 +5,9 @@
 //! The p99 with bad clients should be at most twice the p99 without them. Health checks run during
 //! each round and must all succeed. Further words choose the kinds whose names contain them.
 //!
+//! With `--against BINARY`, all rounds have bad clients, and this build alternates with the other one.
+//! That shows whether a change makes viewers wait longer.
+//!
 //! The node may open 1,024 files, which is a common limit. It trusts the proxy on loopback, so that
 //! bad clients can have different addresses and the limits for addresses apply.
 //!
@@ -22,6 +25,7 @@ use std::{
     net::SocketAddr,
     num::NonZero,
     ops::Range,
+    path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::Arc,
     thread,
@@ -30,8 +34,9 @@ use std::{
 
 use bench::{
     http_client::{Connection, HEALTH_CHECK, ResponseTimes, median_and_range},
-    process::Node,
+    process::{Node, node_binary},
 };
+use clap::{Parser, value_parser};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -39,17 +44,29 @@ use tokio::{
     task::JoinSet,
 };
 
-/// Starts this program as the bad clients of a kind, for a node's address.
-const BAD_CLIENTS: &str = "misbehave";
+#[derive(Parser)]
+struct Flags {
+    /// Measures only the kinds of bad clients whose names contain one of these words.
+    words: Vec<String>,
+    /// Another build of the node to compare with, as an absolute path.
+    #[arg(long)]
+    against: Option<PathBuf>,
+    /// Pairs of rounds for each kind of bad client.
+    #[arg(long, default_value_t = 5, value_parser = value_parser!(u32).range(1..))]
+    pairs: u32,
+    /// Makes this process the bad clients of the node with this address.
+    #[arg(long, hide = true)]
+    misbehave: Option<SocketAddr>,
+    /// `cargo bench` adds it.
+    #[arg(long, hide = true)]
+    bench: bool,
+}
 
 /// Duration of a round.
 const ROUND: Duration = Duration::from_secs(4);
 
 /// Time for the bad clients to begin before a round.
 const WARM_UP: Duration = Duration::from_millis(500);
-
-/// Pairs of rounds for each kind of bad client.
-const PAIRS: usize = 5;
 
 /// Titles of the profile that bad clients export and list.
 const TITLES: usize = 10_000;
@@ -198,7 +215,7 @@ fn round(node: &Node) -> Duration {
 fn round_with_bad_clients(node: &Node, kind: &Kind) -> Duration {
     let this = env::current_exe().expect("it runs");
     let mut clients = Command::new("chrt");
-    clients.args(["--idle", "0"]).arg(this).args([BAD_CLIENTS, kind.name, &node.address.to_string()]);
+    clients.args(["--idle", "0"]).arg(this).args([kind.name, "--misbehave", &node.address.to_string()]);
     let mut clients = clients.spawn().expect("chrt, of util-linux, starts them");
     thread::park_timeout(WARM_UP);
     let p99 = round(node);
@@ -216,35 +233,56 @@ fn use_cores(cores: Range<usize>) {
     assert!(taskset.status().expect("taskset, of util-linux, runs").success(), "cannot use cores {cores}");
 }
 
-fn main() {
-    let args: Vec<_> = env::args().skip(1).filter(|arg| !arg.starts_with("--")).collect();
-    if args.first().is_some_and(|arg| arg == BAD_CLIENTS) {
-        let kind = KINDS.iter().find(|kind| kind.name == args[1]).expect("a kind");
-        let address = args[2].parse().expect("an address");
-        let runtime = runtime::Builder::new_current_thread().enable_all().build().expect("it starts");
-        return runtime.block_on(misbehave(kind, address));
-    }
-    let cores = thread::available_parallelism().map_or(1, NonZero::get);
-    assert!(cores > 1, "the node and its clients need a core each");
+/// Starts a node on the first half of the cores, fills it, and leaves this process on the second half.
+fn start_node(binary: &Path, cores: usize) -> Node {
     use_cores(0..cores / 2);
-    let node = Node::start_behind_proxy();
+    let node = Node::start_behind_proxy(binary);
     use_cores(cores / 2..cores);
     let mut setup = Connection::new(node.connect());
     for first in (0..TITLES).step_by(400) {
         setup.expect_ok(&heartbeats(first..(first + 400).min(TITLES)));
     }
     round(&node);
-    println!(
-        "p99 of a viewer's heartbeats: alone, with bad clients; median of the ratios (minimum to maximum)"
-    );
-    for kind in
-        KINDS.iter().filter(|kind: &&Kind| args.is_empty() || args.iter().any(|arg| kind.name.contains(arg)))
-    {
-        let pairs: Vec<_> = (0..PAIRS).map(|_| (round(&node), round_with_bad_clients(&node, kind))).collect();
-        let (baseline, loaded) = pairs.iter().copied().unzip();
-        let ratios =
-            pairs.iter().map(|(baseline, loaded)| loaded.as_secs_f64() / baseline.as_secs_f64()).collect();
-        println!("{}: {:?}, {:?}; {}", kind.name, median(baseline), median(loaded), median_and_range(ratios));
+    node
+}
+
+fn main() {
+    let Flags { words, against, pairs, misbehave: victim, .. } = Flags::parse();
+    if let Some(address) = victim {
+        let kind = KINDS.iter().find(|kind| words == [kind.name]).expect("a kind");
+        let runtime = runtime::Builder::new_current_thread().enable_all().build().expect("it starts");
+        return runtime.block_on(misbehave(kind, address));
+    }
+    let cores = thread::available_parallelism().map_or(1, NonZero::get);
+    assert!(cores > 1, "the node and its clients need a core each");
+    let node = start_node(&node_binary(), cores);
+    let other = against.map(|binary| start_node(&binary, cores));
+    let columns = if other.is_some() { "the other build, this one" } else { "alone, with bad clients" };
+    println!("p99 of a viewer's heartbeats: {columns}; median of the ratios (minimum to maximum)");
+    for kind in &KINDS {
+        if !words.is_empty() && !words.iter().any(|word| kind.name.contains(word)) {
+            continue;
+        }
+        let mut references = Vec::new();
+        let mut measured = Vec::new();
+        let mut ratios = Vec::new();
+        for _ in 0..pairs {
+            let reference = match &other {
+                Some(other) => round_with_bad_clients(other, kind),
+                None => round(&node),
+            };
+            let p99 = round_with_bad_clients(&node, kind);
+            references.push(reference);
+            measured.push(p99);
+            ratios.push(p99.as_secs_f64() / reference.as_secs_f64());
+        }
+        println!(
+            "{}: {:?}, {:?}; {}",
+            kind.name,
+            median(references),
+            median(measured),
+            median_and_range(ratios)
+        );
     }
 }
 
@@ -256,5 +294,5 @@ fn heartbeat_line(title: usize) -> String {
 
 fn median(mut times: Vec<Duration>) -> Duration {
     times.sort_unstable();
-    times[PAIRS / 2]
+    times[times.len() / 2]
 }

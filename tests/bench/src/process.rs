@@ -40,13 +40,13 @@ impl Node {
         Self::spawn(command, Some(home))
     }
 
-    /// Starts a node that may open 1,024 files and trusts a proxy on loopback.
-    pub fn start_behind_proxy() -> Self {
+    /// Starts a build of the node that may open 1,024 files and trusts a proxy on loopback.
+    pub fn start_behind_proxy(binary: &Path) -> Self {
         let home = tempfile::TempDir::new().expect("a directory can be made");
         let file = home.path().join("playmark.toml");
         fs::write(&file, "[http]\ntrusted_proxies = [\"127.0.0.1\"]\n").expect("a file can be written");
         let mut command = Command::new("sh");
-        command.args(["-c", "ulimit -n 1024; exec \"$0\" \"$@\""]).arg(node_binary());
+        command.args(["-c", "ulimit -n 1024; exec \"$0\" \"$@\""]).arg(binary);
         command.args(["serve", "--http-listen", "127.0.0.1:0", "--config"]).arg(file);
         command.arg("--data-dir").arg(home.path().join("data"));
         Self::spawn(command, Some(home))
@@ -114,7 +114,8 @@ impl Node {
     }
 }
 
-fn node_binary() -> PathBuf {
+/// The build that a benchmark measures.
+pub fn node_binary() -> PathBuf {
     cluster::local::binary().expect("tests/bench/run has built it")
 }
 
