@@ -1,6 +1,7 @@
 //! `playmark serve`: runs a node from start to shutdown.
 
 use std::{
+    ffi::c_long,
     io,
     net::SocketAddr,
     panic::{self, AssertUnwindSafe},
@@ -10,7 +11,7 @@ use std::{
 use anyhow::{Context, anyhow};
 use playmark::{
     VERSION, admin,
-    config::{Config, Log, LogFormat},
+    config::{Config, Log, LogFormat, MemoryLimit},
     file_watch::Reloaded,
     node::{Clock, Handle, Node, Readiness, StartError},
     routes,
@@ -53,6 +54,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Maximum time for remaining threads to finish, such as one read of a slow disk.
 const THREADS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Time after which the allocator returns free huge pages to the kernel.
+const FREE_MEMORY_KEPT_MS: c_long = 5 * 60 * 1_000;
 
 /// Open files besides connections of players: 512 of the store, then links, logs, operators and replaced
 /// connections.
@@ -100,10 +104,7 @@ async fn serve(config: Config, pod: Option<Pod>) -> Result<(), Failure> {
     let Config {
         data_dir, node: options, memory, http, policy, secret, log, backups, clock_offset_ms, ..
     } = config;
-    if !memory.allows_huge_pages() {
-        // The allocator asks for them. A kernel that refuses this call has none.
-        let _ = rustix::thread::disable_transparent_huge_pages(true);
-    }
+    configure_allocator(memory);
     files::check_data_dir(&data_dir).map_err(Failure::startup)?;
     files::check_owner(&data_dir).map_err(Failure::Usage)?;
     // Nothing is written before this line, so a start with a wrong configuration leaves no files.
@@ -359,6 +360,22 @@ fn raise_files_limit(files_per_connection: usize) {
             connections,
             "the limit of open files allows few connections: raise it (`ulimit -Hn`)"
         );
+    }
+}
+
+/// Declines huge pages if memory is scarce. Otherwise makes the allocator keep them.
+///
+/// The kernel clears a huge page when it is first used, and the thread waits: for milliseconds in a virtual machine.
+/// By default, the allocator returns free pages every few seconds. RocksDB's next write buffer then needs new ones,
+/// several times a second, on the threads that answer heartbeats.
+fn configure_allocator(memory: MemoryLimit) {
+    if memory.allows_huge_pages() {
+        mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, FREE_MEMORY_KEPT_MS);
+        // A factor of that delay, by default 4.
+        mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_mult, 1);
+    } else {
+        // The allocator asks for them. A kernel that refuses this call has none.
+        let _ = rustix::thread::disable_transparent_huge_pages(true);
     }
 }
 
