@@ -159,7 +159,11 @@ fn family_options(family: Family, options: RocksOptions, cache: &Cache) -> Optio
     // The library has no method for it.
     let mut family_options = Options::default();
     family_options = family_options.get_options_from_string(hint).expect("RocksDB knows the option");
-    family_options.set_compression_type(DBCompressionType::Lz4);
+    // The journal's records are deleted soon. To compress them was the largest part of their flush, during
+    // which a core serves no heartbeats.
+    let compression =
+        if family == Family::Journal { DBCompressionType::None } else { DBCompressionType::Lz4 };
+    family_options.set_compression_type(compression);
     family_options.set_write_buffer_size(options.write_buffer_bytes / WRITE_BUFFER_DIVISOR);
     family_options.set_max_write_buffer_number(WRITE_BUFFERS);
     match family {
