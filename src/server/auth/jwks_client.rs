@@ -167,15 +167,7 @@ async fn refresh_periodically(
             match fetched.await.expect("fetching does not panic") {
                 Ok(set) => {
                     tracing::debug!("issuer keys fetched");
-                    if set.is_unusable {
-                        tracing::warn!("issuer has no key for RS256, ES256 or EdDSA: rejecting its tokens");
-                    }
-                    let hash = set.hash;
-                    let previous = sender.send_replace(Some(Arc::new(set)));
-                    // Otherwise the node would verify all logins again after each fetch, which any client can cause.
-                    if previous.is_none_or(|previous| previous.hash != hash) {
-                        refresh.changes.fetch_add(1, Ordering::Release);
-                    }
+                    publish(set, &sender, &refresh.changes);
                     remaining = JWKS_LIFETIME.saturating_sub(REFRESH_INTERVAL_MIN);
                 }
                 Err(error) => {
@@ -192,6 +184,19 @@ async fn refresh_periodically(
     tokio::select! {
         () = sender.closed() => {}
         () = fetching => {}
+    }
+}
+
+/// Replaces the keys, and counts in `changes` if they differ from the previous ones.
+fn publish(set: KeySet, sender: &watch::Sender<Option<Arc<KeySet>>>, changes: &AtomicU64) {
+    if set.is_unusable {
+        tracing::warn!("issuer has no key for RS256, ES256 or EdDSA: rejecting its tokens");
+    }
+    let hash = set.hash;
+    let previous = sender.send_replace(Some(Arc::new(set)));
+    // Otherwise the node would verify all logins again after each fetch, which any client can cause.
+    if previous.is_none_or(|previous| previous.hash != hash) {
+        changes.fetch_add(1, Ordering::Release);
     }
 }
 
@@ -250,6 +255,19 @@ fn download(url: &Uri, agent: &Agent) -> Result<Vec<u8>, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Verified logins are remembered until the count changes.
+    #[test]
+    fn only_a_fetch_of_other_keys_counts_as_a_change() {
+        let one_key = r#"{"keys": [{"kty": "RSA", "n": "AQAB", "e": "AQAB"}]}"#;
+        let withdrawn = r#"{"keys": []}"#;
+        let (sender, _receiver) = watch::channel(None);
+        let changes = AtomicU64::new(0);
+        for (text, expected) in [(one_key, 1), (one_key, 1), (withdrawn, 2), (withdrawn, 2), (one_key, 3)] {
+            publish(KeySet::parse(text.as_bytes()).expect("it is a key set"), &sender, &changes);
+            assert_eq!(changes.load(Ordering::Acquire), expected, "{text}");
+        }
+    }
 
     #[test]
     fn metadata_must_be_of_the_issuer_and_name_secure_keys() {
