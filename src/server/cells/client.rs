@@ -275,3 +275,32 @@ fn is_timeout(error: &(dyn Error + 'static)) -> bool {
     causes
         .any(|cause| cause.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == io::ErrorKind::TimedOut))
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::{TcpSocket, TcpStream};
+
+    use super::*;
+
+    /// A machine that has lost its power looks like this. Requests would try an address that is only not ready.
+    #[tokio::test]
+    async fn address_that_drops_new_connections_is_silent() {
+        let socket = TcpSocket::new_v4().expect("a socket can be made");
+        socket.bind(([127, 0, 0, 1], 0).into()).expect("a port is free");
+        let port = socket.local_addr().expect("it is bound");
+        let client = CellClient::new(&CellTls::default()).expect("it reads no file");
+        let address = Address::new(format!("http://{port}").parse().expect("it is a URL"));
+        let path = PathAndQuery::from_static("/readyz");
+        let request = Outgoing { method: Method::GET, path, headers: HeaderMap::new(), body: Bytes::new() };
+        let signature = HeaderValue::from_static("nobody reads it");
+
+        client.check_address("b", &address, &request, &signature).await;
+        assert_eq!(address.health(), AddressHealth::NotReady, "it refuses connections until it listens");
+
+        // Linux queues one connection more than this, and then ignores new ones.
+        let _listener = socket.listen(0).expect("it is bound");
+        let _queued = TcpStream::connect(port).await.expect("it listens");
+        client.check_address("b", &address, &request, &signature).await;
+        assert_eq!(address.health(), AddressHealth::Silent);
+    }
+}

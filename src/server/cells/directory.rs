@@ -65,9 +65,7 @@ impl Directory {
             let urls = entry.parse_urls()?.into_iter();
             let remote = RemoteCell {
                 name: entry.name.clone(),
-                addresses: urls
-                    .map(|url| Address { url, health: (AddressHealth::Unchecked as u8).into() })
-                    .collect(),
+                addresses: urls.map(Address::new).collect(),
                 places: Semaphore::new(FORWARDS_MAX),
                 answered: Counter::default(),
                 failed: Counter::default(),
@@ -132,6 +130,10 @@ impl RemoteCell {
 }
 
 impl Address {
+    pub(super) fn new(url: Uri) -> Self {
+        Self { url, health: (AddressHealth::Unchecked as u8).into() }
+    }
+
     pub(super) fn health(&self) -> AddressHealth {
         AddressHealth::from_repr(self.health.load(Relaxed)).expect("only `set_health` writes it")
     }
