@@ -8,8 +8,11 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::{spawn, sync::Semaphore, task::yield_now, time::Instant};
 
-/// Time for which a request may work before others may.
-const SLICE_DURATION: Duration = Duration::from_micros(100);
+/// Time for which a request may work before others may. A heartbeat waits for two or three slices.
+const SLICE_DURATION: Duration = Duration::from_micros(50);
+
+/// Maximum length of a list that begins without waiting for a slice. The SDK sends up to ten heartbeats.
+const SHORT_LIST_ITEMS_MAX: usize = 16;
 
 /// Maximum number of titles that a request reads from the disk at once: about 0.1 ms of work.
 pub const SLICE_TITLES: usize = 8;
@@ -45,20 +48,24 @@ pub(crate) async fn run_as_slice<T>(work: impl Future<Output = T>) -> T {
 ///
 /// It ends by time, because an item takes a microsecond if its title is in memory, and a hundred if not.
 pub(crate) struct Slice {
-    began_at: Instant,
+    /// `None` before the first slice of a long list.
+    began_at: Option<Instant>,
 }
 
 impl Slice {
-    /// Begins without waiting, so that a short request never waits.
-    pub(crate) fn begin() -> Self {
-        Self { began_at: Instant::now() }
+    /// Begins a pass over a list of this length. A short one does not wait, so that it can share a commit with others.
+    ///
+    /// A long one waits before its first item. Otherwise the passes of a request would follow each other without a
+    /// pause: one to parse, one to check, and so on.
+    pub(crate) fn for_list(items: usize) -> Self {
+        Self { began_at: (items <= SHORT_LIST_ITEMS_MAX).then(Instant::now) }
     }
 
     /// Waits for the next slice if this one is over. Call it before each item.
     pub(crate) async fn renew_if_over(&mut self) {
-        if self.began_at.elapsed() >= SLICE_DURATION {
+        if self.began_at.is_none_or(|began_at| began_at.elapsed() >= SLICE_DURATION) {
             next_slice().await;
-            *self = Self::begin();
+            self.began_at = Some(Instant::now());
         }
     }
 }
@@ -68,6 +75,8 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
     use std::{future::poll_fn, pin::pin, task::Poll};
+
+    use futures_util::FutureExt;
 
     use super::*;
 
@@ -94,15 +103,21 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn request_waits_only_when_its_slice_is_over() {
-        use futures_util::FutureExt;
-
-        let mut slice = Slice::begin();
+    async fn short_list_waits_only_when_its_slice_is_over() {
+        let mut slice = Slice::for_list(SHORT_LIST_ITEMS_MAX);
         assert!(slice.renew_if_over().now_or_never().is_some());
         tokio::time::advance(SLICE_DURATION).await;
         assert!(slice.renew_if_over().now_or_never().is_none());
         slice.renew_if_over().await;
         assert!(slice.renew_if_over().now_or_never().is_some(), "it has a new one");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn long_list_waits_before_its_first_item() {
+        let mut slice = Slice::for_list(SHORT_LIST_ITEMS_MAX + 1);
+        assert!(slice.renew_if_over().now_or_never().is_none());
+        slice.renew_if_over().await;
+        assert!(slice.renew_if_over().now_or_never().is_some(), "it has a slice now");
     }
 
     #[tokio::test]

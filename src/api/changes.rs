@@ -137,7 +137,7 @@ impl ChangePage {
         let mut spans = up_to.missing_in(&self.read_up_to);
         // A cursor names only the latest origins, so the others must be complete.
         spans.sort_unstable_by_key(|span| span.up_to);
-        let mut slice = Slice::begin();
+        let mut slice = Slice::for_list(spans.len());
         for mut span in spans {
             loop {
                 let entries = app.node.changes(span, TAIL_ENTRIES_MAX)?;

@@ -12,6 +12,7 @@ use crate::{
         params::{DurabilityQuery, add_write_headers, parse_durability},
         requests::HeartbeatLines,
     },
+    fairness::Slice,
     playback::{RawHeartbeat, json::Ignored},
     server::{App, Problem, auth::RequestAuth, body},
 };
@@ -59,6 +60,8 @@ pub(crate) async fn send_heartbeats(
     let has_token = items.iter().flatten().any(|item| item.token.is_some());
     let (results, achieved) = ingest::accept(&app, &auth, items, durability, Some(reservation)).await?;
 
+    // To encode hundreds of results takes a slice of its own.
+    Slice::for_list(results.len()).renew_if_over().await;
     let mut dot = None;
     let mut has_body = true;
     if form == Form::Object

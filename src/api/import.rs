@@ -49,7 +49,7 @@ pub(crate) async fn import_rows(
     let mut quota = TitleQuota::default();
     let mut result = ImportResult::default();
     let mut rows = Vec::new();
-    let mut slice = Slice::begin();
+    let mut slice = Slice::for_list(lines.len());
     for (line, json) in lines {
         slice.renew_if_over().await;
         match ImportRow::from_json(json) {

@@ -125,7 +125,7 @@ pub(crate) async fn batch_get_resume_points(
     let mut response = BatchGetResponse { resume_points: Vec::new(), missing: Vec::new(), stale: is_behind };
     let mut seen = BTreeSet::new();
     let mut meter = app.budget.start_read();
-    let mut slice = Slice::begin();
+    let mut slice = Slice::for_list(request.contents.len());
     for Content(content) in request.contents {
         if !seen.insert(content.clone()) {
             continue;

@@ -8,7 +8,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::{
     crdt::VALUE_BYTES_MAX,
-    fairness::run_as_slice,
+    fairness::{next_slice, run_as_slice},
     node::{
         COMMIT_WRITES_MAX, DurabilityLevel, Handle, Reservation, WRITE_TIMEOUT, WriteError, WriteOutcome,
         WriteResponse,
@@ -75,6 +75,8 @@ impl Handle {
         mut permit: OwnedSemaphorePermit,
         durability: DurabilityLevel,
     ) -> Result<WriteResponse, WriteError> {
+        // To order hundreds of writes takes a slice of its own.
+        next_slice().await;
         let origin = self.origin();
         let order = group_by_title(&writes);
         let mut writes: Vec<_> = writes.into_iter().map(Some).collect();
@@ -87,8 +89,9 @@ impl Handle {
                 batch.push(write);
             }
             if rest.peek().is_none() {
-                // Outside of a slice, because the wait for a peer can take long.
-                break self.commit(batch, committed, permit, durability).await?;
+                let commit = self.commit(batch, committed, permit, durability);
+                // The wait for a sync or a peer takes long, and must not hold up the other long requests.
+                break if durability.requires_sync() { commit.await? } else { run_as_slice(commit).await? };
             }
             let batch_permit = permit.split(batch.len()).expect("there is a permit for each write");
             let commit = self.commit(batch, committed, batch_permit, DurabilityLevel::Process);

@@ -77,7 +77,7 @@ pub(super) async fn parse_heartbeats(
         HeartbeatTexts::List(texts) => texts,
     };
     let mut items = Vec::with_capacity(texts.len());
-    let mut slice = Slice::begin();
+    let mut slice = Slice::for_list(texts.len());
     for text in texts {
         slice.renew_if_over().await;
         items.push(Heartbeat::from_json(text).map_err(Problem::from));
@@ -152,7 +152,7 @@ pub(super) async fn accept(
     let now = app.node.now().wall;
     let mut admission = Admission::new(app, auth, now, heartbeats.len());
     let mut admitted = Vec::with_capacity(heartbeats.len());
-    let mut slice = Slice::begin();
+    let mut slice = Slice::for_list(heartbeats.len());
     for heartbeat in &heartbeats {
         // Players that send one heartbeat share the thread with gateways that send hundreds.
         slice.renew_if_over().await;

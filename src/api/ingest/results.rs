@@ -95,7 +95,7 @@ pub(super) async fn build_results(
     now: WallTime,
 ) -> Result<Vec<Result<ItemResult, Problem>>, Problem> {
     let mut results = Vec::with_capacity(admitted.len());
-    let mut slice = Slice::begin();
+    let mut slice = Slice::for_list(admitted.len());
     let mut rest = admitted;
     while let [item, later @ ..] = rest {
         slice.renew_if_over().await;

@@ -55,7 +55,7 @@ pub(super) async fn route(route: &Route<'_>, request: Outgoing) -> Result<Respon
     let mut without_profile = Vec::new();
     let mut results = vec![None; texts.len()];
     let mut parsed = 0;
-    let mut slice = Slice::begin();
+    let mut slice = Slice::for_list(texts.len());
     for (index, text) in texts.into_iter().enumerate() {
         slice.renew_if_over().await;
         let heartbeat = match Heartbeat::from_json(text) {

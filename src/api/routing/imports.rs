@@ -30,7 +30,7 @@ pub(super) async fn route(route: &Route<'_>, request: Outgoing) -> Result<Respon
     }
     let mut parts = Vec::new();
     let mut total = ImportResult::default();
-    let mut slice = Slice::begin();
+    let mut slice = Slice::for_list(rows.len());
     for (line, text) in rows {
         slice.renew_if_over().await;
         match ImportRow::from_json(text) {

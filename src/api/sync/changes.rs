@@ -115,7 +115,7 @@ async fn find_changes(
     let mut changed = Vec::new();
     let mut bytes = 0;
     let mut meter = app.budget.start_read();
-    let mut slice = Slice::begin();
+    let mut slice = Slice::for_list(titles.len());
     for title in &titles {
         meter.wait_if_large().await;
         slice.renew_if_over().await;

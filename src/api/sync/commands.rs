@@ -104,7 +104,7 @@ impl Uploader<'_> {
         commands: Vec<Result<SyncCommand, Problem>>,
     ) -> Result<Vec<ItemResult>, Problem> {
         let mut results = Vec::with_capacity(commands.len());
-        let mut slice = Slice::begin();
+        let mut slice = Slice::for_list(commands.len());
         for (index, command) in (0..).zip(commands) {
             slice.renew_if_over().await;
             let result = match command {

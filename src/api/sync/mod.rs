@@ -151,7 +151,7 @@ async fn derive_tokens(
     now: WallTime,
 ) -> Result<Vec<DerivedToken>, ReadError> {
     let mut results = Vec::with_capacity(sessions.len());
-    let mut slice = Slice::begin();
+    let mut slice = Slice::for_list(sessions.len());
     for session in sessions {
         slice.renew_if_over().await;
         results.push(match session {

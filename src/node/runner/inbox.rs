@@ -30,10 +30,10 @@ pub const INBOX_QUERIES_MAX: usize = 16;
 /// is for [`Command::Shutdown`].
 pub(crate) const INBOX_COMMANDS_MAX: usize = INBOX_WRITES_MAX + INBOX_QUERIES_MAX + 1;
 
-/// Maximum number of writes of a request in one commit: a few tenths of a millisecond for heartbeats.
+/// Maximum number of writes of a request in one commit: about 0.1 ms for heartbeats.
 ///
 /// Requests with more writes need several commits, so that hundreds of writes do not delay a heartbeat.
-pub const COMMIT_WRITES_MAX: usize = 64;
+pub const COMMIT_WRITES_MAX: usize = 32;
 
 /// Leads back to the task that waits for an answer.
 pub(crate) struct Reply {
