@@ -84,21 +84,22 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
                 let Some((first, _)) = files.first() else { return };
                 match read() {
                     Ok(latest) => {
-                        RELOAD_ERRORS.lock().remove(first);
-                        LAST_SUCCESS_MS.store(Clock::wall().as_ms(), Relaxed);
-                        for (path, _) in &files {
-                            tracing::info!(file = %path.display(), "file reloaded");
-                        }
                         sender.send_modify(|loaded| {
                             loaded.content = Arc::new(latest);
                             loaded.generation += 1;
                         });
                         changed();
+                        // Last, because scripts wait for these and then use the new content.
+                        RELOAD_ERRORS.lock().remove(first);
+                        LAST_SUCCESS_MS.store(Clock::wall().as_ms(), Relaxed);
+                        for (path, _) in &files {
+                            tracing::info!(file = %path.display(), "file reloaded");
+                        }
                     }
                     // As between two replacements of a set.
                     Err(error) => {
-                        tracing::warn!(%error, "cannot reload file: keeping its last valid content");
                         RELOAD_ERRORS.lock().insert(first.clone(), error.to_string());
+                        tracing::warn!(%error, "cannot reload file: keeping its last valid content");
                     }
                 }
             }
