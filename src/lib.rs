@@ -20,6 +20,7 @@ pub mod admin;
 pub mod api;
 mod backoff;
 pub mod config;
+pub mod durable;
 mod fairness;
 pub mod file_watch;
 pub mod node;

@@ -40,7 +40,8 @@ impl CreatedKey {
     /// Writes the key to a new file that only its owner can read.
     pub(super) fn save(&self, path: &Path) -> anyhow::Result<()> {
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
-        file.and_then(|mut file| writeln!(file, "{}", self.key)).with_context(|| path.display().to_string())
+        file.and_then(|mut file| writeln!(file, "{}", self.key).and_then(|()| file.sync_all()))
+            .with_context(|| path.display().to_string())
     }
 }
 

@@ -4,16 +4,11 @@
 //! before RocksDB opens. So a directory with other content or an unknown format stays unchanged.
 //! RocksDB's lock keeps other processes out.
 
-use std::{
-    fmt::Display,
-    fs::{self, File},
-    io::{self, Write},
-    path::Path,
-};
+use std::{fmt::Display, fs, io, path::Path};
 
 use rocksdb::ErrorKind;
 
-use crate::{rocks::error::store_error, store::StoreError};
+use crate::{durable, rocks::error::store_error, store::StoreError};
 
 const FORMAT: &str = "playmark store 2\n";
 const FORMAT_FILE: &str = "FORMAT";
@@ -127,10 +122,5 @@ fn cannot_open(directory: &Path, error: &dyn Display) -> StoreError {
 
 /// Writes the file atomically, even if the process or the power fails.
 fn write_format(directory: &Path) -> io::Result<()> {
-    let temporary = directory.join("FORMAT.new");
-    let mut file = File::create(&temporary)?;
-    file.write_all(FORMAT.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(temporary, directory.join(FORMAT_FILE))?;
-    File::open(directory)?.sync_all()
+    durable::replace(&directory.join(FORMAT_FILE), FORMAT.as_bytes())
 }

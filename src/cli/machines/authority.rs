@@ -1,13 +1,13 @@
 //! The folder with the secrets of a cluster, which stays with its operator.
 
 use std::{
-    fs::{self, DirBuilder},
+    fs::DirBuilder,
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
 use anyhow::Context;
-use playmark::{node::Clock, server::auth::Scope, transport::certs};
+use playmark::{durable, node::Clock, server::auth::Scope, transport::certs};
 
 use crate::cli::{Failure, certs::to_failure, keys::CreatedKey, output::print_line};
 
@@ -40,7 +40,8 @@ impl Authority {
                 key.save(&path.join(format!("{name}.key"))).map_err(Failure::Usage)?;
                 entries += &key.entry;
             }
-            fs::write(&keys_file, entries).with_context(|| keys_file.display().to_string())?;
+            durable::replace(&keys_file, entries.as_bytes())
+                .with_context(|| keys_file.display().to_string())?;
         }
         Ok(Self { path: path.to_owned() })
     }

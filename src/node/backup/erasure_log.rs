@@ -36,6 +36,7 @@ use crate::{
         ContentId, Key, Monotonic, Now, ProfileId, Register, RegisterValue, Span, Stamp, TitleId,
         VersionVector, WallTime, decode, encode,
     },
+    durable,
     playback::{Deletion, DeletionScope, Write, slot::TOMBSTONE},
     store::Read,
 };
@@ -327,7 +328,7 @@ impl ErasureLog {
         })?;
         compacted.write_all(&last_mark)?;
         compacted.into_inner()?.sync_all()?;
-        fs::rename(unfinished, &self.file)
+        durable::rename(&unfinished, &self.file)
     }
 }
 

@@ -39,6 +39,7 @@ pub use retention::{BackupOptions, list_backups};
 use self::retention::remove_old_backups;
 use crate::{
     crdt::{Now, ReplicaId},
+    durable,
     rocks::RocksReader,
     store::{CachedReader, Read},
     transport::NodeName,
@@ -184,7 +185,8 @@ impl Backup {
         let path = partial.join(MANIFEST);
         let text = serde_json::to_vec_pretty(&manifest).expect("a manifest can be encoded as JSON");
         write_synced(&path, &text).map_err(file_error(&path))?;
-        fs::rename(partial, &self.path).map_err(file_error(&self.path))
+        File::open(partial).and_then(|directory| directory.sync_all()).map_err(file_error(partial))?;
+        durable::rename(partial, &self.path).map_err(file_error(&self.path))
     }
 }
 

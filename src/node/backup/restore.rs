@@ -14,6 +14,7 @@ use super::{
 };
 use crate::{
     crdt::{WallTime, WriteResult},
+    durable,
     node::{Clock, identity, options::RETAIN_RULE},
     playback::Write,
     replica::{GcOptions, Linger, Replica, ReplicaOptions, StartMode},
@@ -141,7 +142,7 @@ fn restore_into(
     identity::replace_replica_id(&mut store, mode == RestoreMode::LastCopy)?;
     let erasures = apply_erasures(store, logs)?;
     let store = data.join(STORE);
-    fs::rename(copy, &store).map_err(file_error(&store))?;
+    durable::rename(&copy, &store).map_err(file_error(&store))?;
     Ok(erasures)
 }
 
