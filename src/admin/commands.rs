@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     admin::status::PurgeView,
     cells::CellState,
-    node::{NodeName, Readiness, RemovalMode, RemoveError},
+    node::{NodeName, Readiness, RemovalMode, RemoveError, WriteError},
     server::{App, Problem, guard::check_caught_up},
 };
 
@@ -87,9 +87,8 @@ pub(crate) async fn init_cluster(
                       all other nodes are lost, restore a backup with `--last-copy`";
         return Err(Problem::CONFLICT.because(detail));
     }
-    if let Some(cells) = &app.cells {
-        cells.mark_new_cell(&app.node).await;
-    }
+    // By then, a new cell has its mark.
+    let _ = app.is_open_to_players.subscribe().wait_for(|is_open| *is_open).await;
     let name = app.node.name();
     let mark = app.node.mark();
     let replaces = if mark.state == CellState::Filling { mark.predecessors.clone() } else { Vec::new() };
@@ -145,9 +144,16 @@ pub(crate) async fn remove_node(
             node holds; start it or repair its link, or give them up with `--force`";
         return Err(Problem::CONFLICT.because(detail));
     }
+    // Without its links, the node would say that it knows no such member.
+    if !app.node.is_ready() {
+        return Err(WriteError::Restarting.into());
+    }
     let (removed, receipts) = app.node.remove_node(&name, mode).await.map_err(|error| match error {
         RemoveError::Unknown(_) | RemoveError::Ambiguous(_) => Problem::NOT_FOUND.because(error.to_string()),
         RemoveError::Up { .. } | RemoveError::Minority { .. } => Problem::CONFLICT.because(error.to_string()),
+    })?;
+    app.node.save_members().await.map_err(|error| {
+        Problem::OUTCOME_UNKNOWN.because(format!("a restart of this node may undo the removal: {error}"))
     })?;
     let mut confirmed_by = vec![short_name(app.node.name())];
     let mut unconfirmed_by = Vec::new();

@@ -89,6 +89,9 @@ fn check_readable(app: &App) -> Result<(), Problem> {
     check_caught_up(&app.node)?;
     // Only the own cell counts. Otherwise one failed cell would take all nodes out of the load balancer.
     app.check_cell()?;
+    if !*app.is_open_to_players.borrow() {
+        return Err(Problem::UNAVAILABLE.because("this node is about to open its address for players"));
+    }
     if app.connections.is_draining() || !app.node.is_ready() {
         Err(WriteError::ShuttingDown.into())
     } else {

@@ -85,7 +85,10 @@ metrics! {
     "playmark_setting_info" gauge "key, value" "settings that must be the same on every node; always 1"
         |s| s.status.settings.iter().map(|(key, value)| (vec![key.as_str(), value], 1.0)).collect();
     "playmark_ready" gauge "" "1 if the node has caught up and serves players"
-        |s| one(flag(s.status.readiness == Readiness::CaughtUp.as_str() && s.status.cells_error.is_none()));
+        |s| {
+            let is_caught_up = s.status.readiness == Readiness::CaughtUp.as_str();
+            one(flag(is_caught_up && s.status.cells_error.is_none() && *s.app.is_open_to_players.borrow()))
+        };
     "playmark_requests_total" counter "handler, code, reason"
         "responses by endpoint and status, with the type of the error"
         |s| s.responses.iter().map(|(handler, code, reason, count)| {

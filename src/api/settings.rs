@@ -95,7 +95,8 @@ pub(crate) async fn open_profile(
 ) -> Result<Response, Problem> {
     let closed = match Generation::latest(&app, parse_profile(&path?)?)? {
         Generation::Open(generation) => {
-            let headers = write_headers(None, DurabilityLevel::Synced);
+            // The request that has opened it may still wait for its sync.
+            let headers = write_headers(None, app.node.sync().await?.durability);
             return Ok((headers, Json(build_view(&app, &generation)?)).into_response());
         }
         Generation::Closed(closed) => closed,

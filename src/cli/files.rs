@@ -3,6 +3,7 @@
 use std::{
     fs,
     io::{self, Write},
+    net::SocketAddr,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
@@ -11,6 +12,7 @@ use anyhow::{Context, anyhow, ensure};
 use playmark::{
     config::{Config, DEFAULT_DATA_DIR, SecretFile},
     crdt::WallTime,
+    durable,
     node::Clock,
     server::{RequestGuard, Tokens, cells::Cells, tls::Tls},
     transport::{
@@ -90,6 +92,11 @@ pub(super) fn check_data_dir(data_dir: &Path) -> anyhow::Result<()> {
     if data_dir.join("store").exists() {
         return Ok(());
     }
+    ensure!(
+        !data_dir.join("restore.partial").exists(),
+        "data_dir: {} has an unfinished restore: wait for it, or delete `restore.partial` and restore again",
+        data_dir.display()
+    );
     let parent = data_dir.parent().unwrap_or(data_dir);
     for other in [&data_dir.join(DEFAULT_DATA_DIR), parent] {
         ensure!(
@@ -133,7 +140,33 @@ fn create_secret(path: &Path) -> anyhow::Result<()> {
         }
         result => result?,
     }
-    fs::rename(&temp_path, path).with_context(|| path.display().to_string())
+    durable::rename(&temp_path, path).with_context(|| path.display().to_string())
+}
+
+/// A file that tells scripts at which address the node listens.
+pub(super) struct AddressFile(PathBuf);
+
+impl AddressFile {
+    /// Removes the file of an earlier process, whose port may belong to another program now.
+    pub(super) fn remove_old(path: PathBuf) -> anyhow::Result<Self> {
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                Err(error).with_context(|| path.display().to_string())
+            }
+            Ok(()) | Err(_) => Ok(Self(path)),
+        }
+    }
+
+    pub(super) fn write(&self, address: SocketAddr) -> anyhow::Result<()> {
+        write_atomically(&self.0, &format!("{address}\n"))
+    }
+
+    /// Waits for the signal that stops the server, and removes the file.
+    pub(super) async fn remove_after(self, stopped: impl Future<Output = ()>) {
+        stopped.await;
+        // If this fails, the next start removes it.
+        let _ = fs::remove_file(&self.0);
+    }
 }
 
 /// Writes a small file atomically, so that no reader sees half of it.

@@ -36,7 +36,7 @@ use tracing_subscriber::{
 
 use super::{
     Failure,
-    files::{self, Credentials},
+    files::{self, AddressFile, Credentials},
     flags::ServeFlags,
     kubernetes::Pod,
     output::print_line,
@@ -128,8 +128,11 @@ async fn serve(config: Config, pod: Option<Pod>) -> Result<(), Failure> {
     let clock = Clock::start().with_offset(clock_offset_ms);
     let node = retry(async || Node::start(options.clone(), clock)).await.map_err(start_failure)?;
     let handle = node.handle();
+    // Only now is this process the owner of the directory. The files may be left by one that was killed.
+    let players_file = AddressFile::remove_old(data_dir.join("http.addr"))?;
+    let admin_file = AddressFile::remove_old(data_dir.join("admin.addr"))?;
     if let Some(address) = node.replication_addr() {
-        files::write_atomically(&data_dir.join("replication.addr"), &format!("{address}\n"))?;
+        AddressFile::remove_old(data_dir.join("replication.addr"))?.write(address)?;
         announce(log.format, &format!("replication listens on {address}/udp"));
     }
     let connections_max = connections_for_files(files_per_connection).min(memory.connections());
@@ -144,6 +147,7 @@ async fn serve(config: Config, pod: Option<Pod>) -> Result<(), Failure> {
     let scheme = if tls.is_some() { "https" } else { "http" };
     // The socket's address, because the configured port can be 0.
     state.players_url = Some(format!("{scheme}://{}", player_socket.local_addr()?));
+    state.is_open_to_players.send_replace(false);
     let app = App::from(state);
     let player_routes = routes::Routes::new(app.clone(), Listener::Players);
     let admin_routes = routes::Routes::new(app.clone(), Listener::Operators);
@@ -158,7 +162,7 @@ async fn serve(config: Config, pod: Option<Pod>) -> Result<(), Failure> {
     let (stop, stopped) = watch::channel(());
     let admin_listener = admin_socket.listen(BACKLOG)?;
     let address = admin_listener.local_addr()?;
-    files::write_atomically(&data_dir.join("admin.addr"), &format!("{address}\n"))?;
+    admin_file.write(address)?;
     announce(log.format, &format!("admin listens on {address}"));
     let admin = tokio::spawn(server::serve(
         admin_listener,
@@ -166,23 +170,32 @@ async fn serve(config: Config, pod: Option<Pod>) -> Result<(), Failure> {
         tls.clone().filter(|_| http.admin_tls),
         Connections::new(ADMIN_CONNECTIONS_MAX, Vec::new()),
         start_workers()?,
-        wait_until_dropped(stopped.clone()),
+        admin_file.remove_after(wait_until_dropped(stopped.clone())),
     ));
     let workers = start_workers()?;
-    let caught_up = wait_until_serving(app, handle);
     let player_connections = connections.clone();
     let players = tokio::spawn(async move {
         let address = player_socket.local_addr()?;
+        let prepared = async {
+            wait_until_caught_up(&handle).await;
+            app.prepare_for_players().await;
+        };
         tokio::select! {
-            () = caught_up => {}
+            () = prepared => {}
             () = wait_until_dropped(stopped.clone()) => return Ok(()),
         }
         let listener = player_socket.listen(BACKLOG).with_context(|| format!("http.listen: {address}"))?;
-        files::write_atomically(&data_dir.join("http.addr"), &format!("{address}\n"))?;
+        // Under one lock, because a script that sees either the file or the readiness then uses the other.
+        let mut written = Ok(());
+        app.is_open_to_players.send_modify(|is_open| {
+            written = players_file.write(address);
+            *is_open = written.is_ok();
+        });
+        written?;
         announce(log.format, &format!("{scheme} listens on {address}"));
         notify_systemd(NotifyState::Ready);
-        server::serve(listener, player_routes, tls, player_connections, workers, wait_until_dropped(stopped))
-            .await;
+        let stopped = players_file.remove_after(wait_until_dropped(stopped));
+        server::serve(listener, player_routes, tls, player_connections, workers, stopped).await;
         anyhow::Ok(())
     });
 
@@ -219,11 +232,11 @@ impl RunningNode {
         notify_systemd(NotifyState::Stopping);
         let handle = self.node.handle();
         if !drain.is_zero() && handle.health().readiness.is_some_and(Readiness::is_caught_up) {
+            self.connections.start_draining();
             tracing::info!(
                 seconds = drain.as_secs(),
                 "node drains: health checks fail, and requests are served"
             );
-            self.connections.start_draining();
             ended = tokio::select! {
                 () = sleep(drain) => None,
                 _ = terminate.recv() => None,
@@ -271,14 +284,6 @@ fn open_socket(address: SocketAddr) -> io::Result<TcpSocket> {
 
 fn start_workers() -> anyhow::Result<Workers> {
     Workers::start().context("cannot start the threads that serve requests")
-}
-
-/// Waits until the node can serve players.
-async fn wait_until_serving(app: App, node: Handle) {
-    wait_until_caught_up(&node).await;
-    if let Some(cells) = &app.cells {
-        cells.mark_new_cell(&node).await;
-    }
 }
 
 /// Waits until the node has caught up. Tells the operator and the service manager if that needs an

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use super::{
     Clock, Counters, arrivals::Arrivals, backup::ErasureLog, changes::Subscribers, damage::DamageNotice,
-    health::Health, mark::PublishedMark, purge_schedule::PurgeSchedule,
+    health::Health, mark::PublishedMark, members::MembersFile, purge_schedule::PurgeSchedule,
 };
 use crate::{
     cells::{CellMark, CellState},
@@ -28,6 +28,7 @@ pub(super) struct NodeContext {
     /// The origin of the replica's writes.
     pub(super) origin: Mutex<Origin>,
     pub(super) mark: PublishedMark,
+    pub(super) members_file: MembersFile,
 }
 
 impl NodeContext {

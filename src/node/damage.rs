@@ -54,7 +54,7 @@ impl DamageNotice {
         let notice = Self::default();
         let damaged = damaged_path(store);
         if damaged.exists() {
-            notice.publish(format!(
+            notice.publish(&format!(
                 "a damaged store was replaced earlier: remove {} if no positions are missing, otherwise \
                  restore a backup",
                 damaged.display()
@@ -65,14 +65,14 @@ impl DamageNotice {
 
     /// The end of the write-ahead log could not be read.
     pub(super) fn report_lost_log(&self, error: &str) {
-        self.publish(format!(
+        self.publish(&format!(
             "the end of the write-ahead log is damaged: its writes are lost unless a peer has them: {error}"
         ));
     }
 
-    fn publish(&self, damage: String) {
+    fn publish(&self, damage: &str) {
+        self.0.store(Some(Arc::new(damage.to_owned())));
         tracing::error!(damage, "store damaged: check disk and memory");
-        self.0.store(Some(Arc::new(damage)));
     }
 
     pub(super) fn read(&self) -> Option<Arc<String>> {
@@ -167,7 +167,7 @@ pub(super) fn replace_store(
     } else {
         "wait until the node has copied the rest from its peers"
     };
-    notice.publish(format!(
+    notice.publish(&format!(
         "replaced a damaged store by its {registers} readable registers; {incomplete_shards} of \
         {SHARDS} shards are incomplete: {remedy}, then remove {}, which the node empties after 12 hours",
         damaged.display()

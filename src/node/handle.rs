@@ -118,10 +118,11 @@ impl Handle {
 
     /// Marks the incarnation as ended, so that no new read uses its store.
     pub(super) fn end_incarnation(&self, incarnation: &Incarnation, exit_reason: &ExitReason) {
-        self.shared.incarnation.store(Arc::new(Incarnation { active: None, ..incarnation.clone() }));
-        self.shared.context.health.end_incarnation();
+        // First, so that a status that says `recovering` also says why.
         let failure = LastFailure { reason: exit_reason.to_string(), at: self.now().wall };
         *self.shared.last_failure.lock() = Some(failure);
+        self.shared.incarnation.store(Arc::new(Incarnation { active: None, ..incarnation.clone() }));
+        self.shared.context.health.end_incarnation();
     }
 
     /// Returns the current incarnation. Between two, returns the last one without its store.
@@ -270,7 +271,12 @@ impl Handle {
 
     /// What each request must check.
     pub fn health(&self) -> HealthFlags {
-        self.shared.context.health.flags()
+        let mut flags = self.shared.context.health.flags();
+        // A new driver reports its readiness before handles can reach it.
+        if self.incarnation().active.is_none() {
+            flags.readiness = None;
+        }
+        flags
     }
 
     /// When the certificate that the node presents to peers expires; `None` without replication.

@@ -150,7 +150,7 @@ impl RunningIncarnation {
         // Last, so that no task keeps the store open after an error.
         let mut tasks = JoinSet::new();
         if let Some(links) = &transport {
-            tasks.spawn(members::save(options.members.clone(), links.members()));
+            tasks.spawn(context.members_file.clone().keep_saved(links.members()));
         }
         let subscribers = Arc::clone(&context.subscribers);
         tasks.spawn(follow_changes(subscribers, reader.clone(), published.clone()));
@@ -164,8 +164,6 @@ impl RunningIncarnation {
             tasks.spawn(log_erasures(log, reader.clone(), published.clone(), current_time));
         }
         context.counters.incarnations.add(1);
-        let after = previous.map(|previous| tracing::field::display(&previous.exit_reason));
-        tracing::info!(name = %options.name, replica = %id, %origin, after, "incarnation started");
         let active = Some(ActiveResources { reader, inbox, links: Arc::new(Mutex::new(transport)) });
         let incarnation = Incarnation { replica: id, vector: published, active };
         Ok(Self { incarnation: Arc::new(incarnation), tasks, exit_reason })

@@ -36,10 +36,11 @@ impl PublishedMark {
         if **self.load() == mark {
             return;
         }
-        tracing::info!(state = mark.state.as_str(), shards = %mark.shards, "cell has a new mark");
+        let mark = Arc::new(mark);
         // First, so that a request that was routed by the mark is checked by the same shards.
         self.shards.store(pack(mark.shards), Ordering::Release);
-        self.mark.store(Arc::new(mark));
+        self.mark.store(Arc::clone(&mark));
+        tracing::info!(state = mark.state.as_str(), shards = %mark.shards, "cell has a new mark");
     }
 
     /// Whether the cell stores this profile.

@@ -1,15 +1,20 @@
 //! Saves the known members, so that a restarted node finds them without the addresses of its
 //! configuration, and still knows which were removed.
 
-use std::{io, path::PathBuf};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
-use tokio::{fs, sync::watch};
+use parking_lot::Mutex;
+use tokio::{sync::watch, task::spawn_blocking};
 
-use crate::membership::Members;
+use crate::{durable, membership::Members};
 
 /// Reads the saved members. If that fails, logs the error and returns none.
-pub(super) fn read(file: &PathBuf) -> Members {
-    let error = match std::fs::read(file).map(|bytes| Members::decode(&bytes)) {
+pub(super) fn read(file: &Path) -> Members {
+    let error = match fs::read(file).map(|bytes| Members::decode(&bytes)) {
         Ok(Ok(members)) => return members,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Members::default(),
         Ok(Err(error)) => error.to_string(),
@@ -19,24 +24,40 @@ pub(super) fn read(file: &PathBuf) -> Members {
     Members::default()
 }
 
-/// Saves the members at first, and after each change.
-pub(super) async fn save(file: PathBuf, mut members: watch::Receiver<Members>) {
-    loop {
-        let known = members.borrow_and_update().clone();
-        if let Err(error) = write(&file, &known.encode()).await {
-            tracing::warn!(file = %file.display(), %error, "cannot save members");
-        }
-        if members.changed().await.is_err() {
-            return;
-        }
-    }
+/// The file of the members.
+#[derive(Clone, Debug)]
+pub(super) struct MembersFile {
+    /// The lock keeps an earlier list from replacing a later one.
+    path: Arc<Mutex<PathBuf>>,
 }
 
-/// Replaces the file atomically.
-async fn write(file: &PathBuf, bytes: &[u8]) -> io::Result<()> {
-    let unfinished = file.with_extension("new");
-    fs::write(&unfinished, bytes).await?;
-    // A power failure must not leave an empty file.
-    fs::File::open(&unfinished).await?.sync_all().await?;
-    fs::rename(&unfinished, file).await
+impl MembersFile {
+    pub(super) fn new(path: PathBuf) -> Self {
+        Self { path: Arc::new(Mutex::new(path)) }
+    }
+
+    /// Saves the members at first, and after each change.
+    pub(super) async fn keep_saved(self, mut members: watch::Receiver<Members>) {
+        loop {
+            members.mark_unchanged();
+            if let Err(error) = self.save(members.clone()).await {
+                tracing::warn!(%error, "cannot save members");
+            }
+            if members.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Saves the current members, and syncs them.
+    pub(super) async fn save(&self, members: watch::Receiver<Members>) -> io::Result<()> {
+        let path = Arc::clone(&self.path);
+        let save = move || {
+            let path = path.lock();
+            let bytes = members.borrow().encode();
+            durable::replace(&path, &bytes)
+                .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
+        };
+        spawn_blocking(save).await?
+    }
 }

@@ -67,12 +67,12 @@ pub(super) async fn run_purges(node: Handle) {
         }
         let result = purge(&node, began.wall).await.map_err(|error| format!("{error:#}"));
         let now = node.now().mono;
-        match &result {
+        context.purges.finish(began, result.clone(), now);
+        match result {
             Ok(()) => tracing::info!(took = ?now.since(began.mono), "purged erased data from all files"),
             Err(_) if node.is_shutting_down() => {}
             Err(error) => tracing::error!(error, "purge failed: erased data is still on the disk"),
         }
-        context.purges.finish(began, result, now);
     }
 }
 

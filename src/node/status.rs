@@ -2,6 +2,8 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    io,
+    sync::Arc,
     time::Duration,
 };
 
@@ -113,7 +115,7 @@ impl Handle {
             })
             .await?;
         let mut peers = Vec::new();
-        for peer in self.peers() {
+        for peer in self.all_peers()? {
             let has_synced = peer.replica.is_some_and(|(replica, _)| synced.contains(&replica));
             peers.push((peer, has_synced));
         }
@@ -228,6 +230,15 @@ impl Handle {
         }
     }
 
+    /// Saves the list of members, so that a restart keeps its changes so far.
+    ///
+    /// # Errors
+    /// The disk has failed, or the replica restarts.
+    pub async fn save_members(&self) -> io::Result<()> {
+        let members = self.read_links(Transport::members).ok_or(io::Error::other(WriteError::Restarting))?;
+        self.shared.context.members_file.save(members).await
+    }
+
     /// Reserves capacity in the queue for a command that is not a write.
     fn query_permit(&self) -> Result<OwnedSemaphorePermit, WriteError> {
         self.shared.query_permits.clone().try_acquire_owned().map_err(|_| WriteError::Full)
@@ -262,8 +273,18 @@ impl Handle {
         answer.await.map_err(|_| WriteError::Restarting)
     }
 
+    /// Lists the peers. The list is empty while the replica restarts.
     pub(super) fn peers(&self) -> Vec<PeerStatus> {
-        self.read_links(Transport::status).unwrap_or_default()
+        self.all_peers().unwrap_or_default()
+    }
+
+    /// The same for a caller that speaks for all members, to which an empty list would mean "all agree".
+    pub(super) fn all_peers(&self) -> Result<Vec<PeerStatus>, WriteError> {
+        let incarnation = self.incarnation();
+        let active = incarnation.active.as_ref().ok_or(WriteError::Restarting)?;
+        let peers = active.links.lock().as_ref().map(Transport::status).unwrap_or_default();
+        // An incarnation is marked as ended before its links are closed.
+        if Arc::ptr_eq(&incarnation, &self.incarnation()) { Ok(peers) } else { Err(WriteError::Restarting) }
     }
 
     /// Calls the transport, if it is running.

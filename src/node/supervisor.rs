@@ -83,6 +83,7 @@ impl Node {
             subscribers: Arc::default(),
             origin: Mutex::default(),
             mark: PublishedMark::default(),
+            members_file: members::MembersFile::new(options.members.clone()),
         });
         let running = match RunningIncarnation::start(&options, &context, None) {
             Err(error) if error.is_store_damaged() => {
@@ -105,6 +106,7 @@ impl Node {
         }
         let incarnation = Arc::clone(&running.incarnation);
         let handle = Handle::new(options.name.clone(), Arc::clone(&context), incarnation);
+        log_start(&handle, None);
         tasks.spawn(record_arrivals(handle.clone(), Arc::clone(&context)));
         tasks.spawn(run_purges(handle.clone()));
         tasks.spawn(watch_damaged_store(handle.clone(), options.store.clone()));
@@ -144,6 +146,12 @@ impl Node {
         let _ = self.shutdown.send(());
         self.supervisor.await.unwrap_or(Err(NodeError::Panicked))
     }
+}
+
+/// Logs an incarnation that handles already use. `after` is why the one before it ended.
+fn log_start(node: &Handle, after: Option<&ExitReason>) {
+    let after = after.map(tracing::field::display);
+    tracing::info!(name = %node.name(), replica = %node.replica(), origin = %node.origin(), after, "incarnation started");
 }
 
 /// Records the node's vector until it is dropped.
@@ -186,12 +194,8 @@ impl Supervisor {
             if started_at.elapsed() >= RESTART_BACKOFF_MAX {
                 self.backoff.reset();
             }
-            tracing::error!(error = %exit_reason, "incarnation failed: restarting");
             let members = self.close(running, &exit_reason).await;
-            match self.restart(PreviousIncarnation { exit_reason, members }).await? {
-                Some(next) => running = next,
-                None => return Ok(()),
-            }
+            running = self.restart(PreviousIncarnation { exit_reason, members }).await?;
         }
     }
 
@@ -202,7 +206,7 @@ impl Supervisor {
         if let ExitReason::Shutdown = exit_reason {
             Ok(())
         } else {
-            Err(NodeError::UncleanShutdown(exit_reason))
+            Err(NodeError::UncleanShutdown(exit_reason.to_string()))
         }
     }
 
@@ -212,22 +216,22 @@ impl Supervisor {
         let reason = if let ExitReason::Shutdown = exit_reason {
             "the node is shutting down"
         } else {
+            tracing::error!(error = %exit_reason, "incarnation failed");
             "the replica is restarting"
         };
         running.close(reason).await
     }
 
-    /// Starts the next incarnation, with retries. Returns `None` if a shutdown is requested first.
-    async fn restart(
-        &mut self,
-        previous: PreviousIncarnation,
-    ) -> Result<Option<RunningIncarnation>, StartError> {
+    /// Starts the next incarnation, with retries. A shutdown that is requested first is an error.
+    async fn restart(&mut self, previous: PreviousIncarnation) -> Result<RunningIncarnation, NodeError> {
         let mut is_damaged = matches!(previous.exit_reason, ExitReason::StoreFailed(StoreError::Corrupt(_)));
         let previous = Arc::new(previous);
         loop {
             tokio::select! {
                 () = sleep(self.backoff.next_delay()) => {}
-                _ = &mut self.shutdown_requested => return Ok(None),
+                _ = &mut self.shutdown_requested => {
+                    return Err(NodeError::UncleanShutdown(previous.exit_reason.to_string()));
+                }
             }
             let options = Arc::clone(&self.options);
             let context = Arc::clone(&self.context);
@@ -241,13 +245,14 @@ impl Supervisor {
             match result.await.expect("starting does not panic") {
                 Ok(running) => {
                     self.handle.start_incarnation(Arc::clone(&running.incarnation));
-                    return Ok(Some(running));
+                    log_start(&self.handle, Some(&previous.exit_reason));
+                    return Ok(running);
                 }
                 Err(error) if error.is_temporary() => {
                     is_damaged = error.is_store_damaged();
                     tracing::error!(%error, "cannot restart yet: retrying");
                 }
-                Err(error) => return Err(error),
+                Err(error) => return Err(error.into()),
             }
         }
     }
@@ -256,9 +261,10 @@ impl Supervisor {
 /// The node has ended without a clean shutdown.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
-    /// The replica failed during the shutdown. The outcome of queued writes is unknown.
-    #[error("the node did not shut down cleanly")]
-    UncleanShutdown(#[source] ExitReason),
+    /// The replica failed during the shutdown, or had not recovered from this failure. Its last writes may be
+    /// neither synced nor replicated.
+    #[error("the node did not shut down cleanly: {0}")]
+    UncleanShutdown(String),
     /// A permanent error prevents a restart of the replica.
     #[error("the replica cannot be restarted")]
     CannotRestart(#[from] StartError),

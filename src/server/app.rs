@@ -6,7 +6,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 use crate::{
     node::{Backup, BackupOptions, Handle},
@@ -53,6 +53,8 @@ pub struct AppState {
     pub tls: Option<Tls>,
     /// The base URL of `http.listen`, for the console.
     pub players_url: Option<String>,
+    /// Whether that address listens. A server that opens it later sets this to `false` until then.
+    pub is_open_to_players: watch::Sender<bool>,
     pub(crate) metrics: RequestMetrics,
     /// Directory and schedule of backups. Without them, requests for backups fail.
     pub backups: Option<BackupOptions>,
@@ -93,6 +95,16 @@ impl App {
         self.metrics.history.record(&self.node, &self.metrics.latency).await;
     }
 
+    /// Does what remains between catching up and serving players.
+    pub async fn prepare_for_players(&self) {
+        if let Some(auth) = &self.guard.auth {
+            auth.wait_for_first_fetch().await;
+        }
+        if let Some(cells) = &self.cells {
+            cells.wait_until_marked(&self.node).await;
+        }
+    }
+
     /// Keeps in touch with the other cells, if there are any.
     pub async fn watch_cells(self) {
         if let Some(cells) = &self.cells {
@@ -113,6 +125,7 @@ impl AppState {
             budget: MemoryBudget::new(BODIES_BYTES),
             tls: None,
             players_url: None,
+            is_open_to_players: watch::Sender::new(true),
             metrics: RequestMetrics::default(),
             backups: None,
             last_backup: LastBackup::default(),

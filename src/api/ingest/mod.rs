@@ -199,7 +199,7 @@ async fn write(
             has_pause |= accepted.is_recorded;
         }
     }
-    let written = if writes.is_empty() && has_pause && durability == DurabilityLevel::Synced {
+    let written = if writes.is_empty() && has_pause {
         // A pause at the stored position writes nothing. But the heartbeat that stored it may not be synced yet.
         app.node.sync().await?
     } else {

@@ -33,11 +33,17 @@ systemctl enable --quiet playmark
 systemctl restart playmark
 
 # A reload closes the idle connections of players, so it needs a reason.
+reload_due=/etc/haproxy/playmark.reload-due
 if [ -d haproxy ] && ! { is_installed haproxy/haproxy.cfg && is_installed haproxy/playmark.pem; }; then
+  # If this run fails, the next one finds the files installed, although HAProxy does not use them yet.
+  touch $reload_due
   install -m 600 haproxy/playmark.pem haproxy/haproxy.cfg /etc/haproxy/
+fi
+if [ -e $reload_due ]; then
   haproxy -q -c -f /etc/haproxy/haproxy.cfg
   systemctl enable --quiet haproxy
   systemctl reload-or-restart haproxy
+  rm $reload_due
 fi
 
 if command -v prometheus >/dev/null; then

@@ -7,7 +7,7 @@
 
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
-use tokio::{task::spawn_blocking, time::interval};
+use tokio::{task::spawn_blocking, time::sleep};
 
 use super::Health;
 
@@ -17,17 +17,21 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Default reserve: the writes of one second, and a compaction of the store's first level.
 pub const RESERVE_BYTES: u64 = 256 * 1_024 * 1_024;
 
-/// Checks the disk of a directory until it is dropped.
-pub(crate) async fn watch_disk(directory: PathBuf, reserve: u64, health: Arc<Health>) {
-    let mut ticks = interval(CHECK_INTERVAL);
-    loop {
-        ticks.tick().await;
-        let path = directory.clone();
-        match spawn_blocking(move || free_bytes(&path)).await {
-            Ok(Ok(free)) => health.report_disk_space(free, reserve),
-            // If the disk has failed, the store reports it.
-            Ok(Err(error)) => tracing::debug!(%error, "cannot determine free disk space"),
-            Err(_) => return,
+/// Checks the disk of a directory now, and returns the task that repeats the check.
+pub(crate) fn watch_disk(directory: PathBuf, reserve: u64, health: Arc<Health>) -> impl Future<Output = ()> {
+    let check = move || match free_bytes(&directory) {
+        Ok(free) => health.report_disk_space(free, reserve),
+        // If the disk has failed, the store reports it.
+        Err(error) => tracing::debug!(%error, "cannot determine free disk space"),
+    };
+    // Otherwise a node that starts on a full disk would be ready for a moment.
+    check();
+    async move {
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            if spawn_blocking(check.clone()).await.is_err() {
+                return;
+            }
         }
     }
 }
@@ -56,6 +60,13 @@ fn free_bytes(directory: &PathBuf) -> io::Result<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn full_disk_is_known_before_the_task_runs() {
+        let health = Arc::new(Health::default());
+        let _task = watch_disk(std::env::temp_dir(), u64::MAX / 2, Arc::clone(&health));
+        assert!(health.flags().is_disk_full);
+    }
 
     #[test]
     fn disk_stays_full_until_more_than_the_reserve_is_free() {

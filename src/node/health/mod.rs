@@ -86,7 +86,7 @@ impl Health {
         let before = self.update(|flags| flags.readiness = Some(readiness)).readiness;
         if before.is_some_and(|before| before != readiness) {
             match readiness {
-                Readiness::CaughtUp => tracing::info!("caught up: serving requests"),
+                Readiness::CaughtUp => tracing::info!("caught up"),
                 Readiness::CatchingUp => tracing::info!("catching up with a peer"),
                 Readiness::NoReadyPeer => tracing::info!("no caught-up peer reachable"),
                 Readiness::Uninitialized => {}

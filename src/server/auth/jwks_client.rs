@@ -135,6 +135,12 @@ impl JwksClient {
         self.set.borrow().clone()
     }
 
+    /// Waits until the first fetch has ended, also if it has failed.
+    pub(super) async fn wait_for_first_fetch(&self) {
+        // `self.set` has seen only the initial value.
+        let _ = self.set.clone().changed().await;
+    }
+
     /// A number that grows after the keys were replaced.
     pub(super) fn generation(&self) -> u64 {
         self.refresh.changes.load(Ordering::Acquire)
@@ -166,12 +172,14 @@ async fn refresh_periodically(
             });
             match fetched.await.expect("fetching does not panic") {
                 Ok(set) => {
-                    tracing::debug!("issuer keys fetched");
                     publish(set, &sender, &refresh.changes);
+                    tracing::debug!("issuer keys fetched");
                     remaining = JWKS_LIFETIME.saturating_sub(REFRESH_INTERVAL_MIN);
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot fetch issuer keys: keeping the last ones");
+                    // The start waits for the first attempt.
+                    sender.send_modify(|_| {});
                 }
             }
             refresh.is_allowed.store(false, Ordering::Release);

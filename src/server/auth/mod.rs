@@ -131,6 +131,13 @@ impl Auth {
         Ok(Self { keys, tokens, verified: VerifiedTokens::new(cache_bytes) })
     }
 
+    /// Waits until the first fetch of the issuer's keys has ended. Until then, all its tokens get 503.
+    pub(crate) async fn wait_for_first_fetch(&self) {
+        if let Some(TokenVerifier { keys: Some(PublicKeys::Remote(issuer)), .. }) = &self.tokens {
+            issuer.wait_for_first_fetch().await;
+        }
+    }
+
     /// The credential files, each with what tells it from that of another node.
     pub(crate) fn fingerprints(&self) -> Vec<(&'static str, String)> {
         let mut fingerprints = Vec::new();

@@ -30,7 +30,7 @@ use self::{client::CellClient, directory::RemoteCell};
 use crate::{
     cells::{CellMark, Contradiction, Hop},
     file_watch::Reloaded,
-    node::{CellNote, Handle, Readiness},
+    node::{CellNote, Handle, Readiness, WriteError},
     playback::to_ms,
     server::{problems::Problem, tokens::Tokens},
 };
@@ -107,19 +107,27 @@ impl Cells {
         result
     }
 
+    /// Waits until a cluster that has just been initialised has its mark.
+    pub(crate) async fn wait_until_marked(&self, node: &Handle) {
+        while let Err(error) = self.mark_new_cell(node).await {
+            tracing::warn!(%error, "cannot write the mark of the new cell: retrying");
+            sleep(INTERVAL).await;
+        }
+    }
+
     /// Writes the mark of a cluster that has just been initialised. Does nothing for any other.
-    pub async fn mark_new_cell(&self, node: &Handle) {
+    async fn mark_new_cell(&self, node: &Handle) -> Result<(), WriteError> {
         // The mark is the first write of a new cell, so a cluster with writes was whole before it had the file.
         if !node.health().readiness.is_some_and(Readiness::is_caught_up) || !node.is_empty() {
-            return;
+            return Ok(());
         }
         let directory = self.directory();
         if let Some(own) = directory.layout.find(node.name().cluster())
             && let Some(mark) = CellMark::for_new_cell(&directory.layout, own)
-            && let Err(error) = node.write_mark(&mark).await
         {
-            tracing::warn!(%error, "cannot write the mark of the new cell: retrying");
+            node.write_mark(&mark).await?;
         }
+        Ok(())
     }
 
     /// Checks the addresses of the other cells, and keeps the members of the own one informed. Never returns.
@@ -156,7 +164,8 @@ impl Cells {
         let mut heartbeats_per_s = 0;
         let mut logged = None;
         loop {
-            self.mark_new_cell(node).await;
+            // The file may have been wrong at first.
+            self.wait_until_marked(node).await;
             let contradiction = self.contradiction(node);
             if let Some(error) = contradiction.as_ref().filter(|_| contradiction != logged) {
                 tracing::error!(%error, "cells_file contradicts the data of this cell: rejecting requests");

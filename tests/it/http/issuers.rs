@@ -89,15 +89,7 @@ async fn jwks_is_fetched_in_the_background_and_survives_an_issuer_outage() {
     let without_audience = node.with_bearer(&issuer.sign("EdDSA", "one", &claims));
     claims["aud"] = json!("playmark");
     let ada = node.with_bearer(&issuer.sign("EdDSA", "one", &claims));
-    wait_until(async || {
-        let response = open(&ada, "ada").await;
-        let status = response.status();
-        if status != 201 {
-            expect_problem(response, 503, "unavailable", "before the first fetch").await;
-        }
-        status == 201
-    })
-    .await;
+    assert_eq!(open(&ada, "ada").await.status(), StatusCode::CREATED, "a node that listens has the keys");
     expect_problem(open(&without_audience, "ada").await, 401, "unauthenticated", "no audience").await;
 
     // Unknown key ids do not trigger another fetch so soon.

@@ -117,6 +117,14 @@ async fn empty_data_directory_beside_one_with_data_is_rejected() {
     }
 }
 
+#[tokio::test]
+async fn data_directory_with_an_unfinished_restore_is_rejected() {
+    let home = TempDir::new().expect("a directory can be made");
+    fs::create_dir_all(home.path().join("data/restore.partial")).expect("a directory can be made");
+    expect_rejected(&ServeCommand::new(home.path()), 2, "has an unfinished restore").await;
+    assert!(!home.path().join("data/store").exists());
+}
+
 /// Expects the start to fail with this exit code and one line that names the key.
 async fn expect_rejected(serve: &ServeCommand, code: i32, reason: &str) {
     let lines = serve.expect_failure(code).await;

@@ -1,5 +1,6 @@
 //! The process of a node: start, failures and shutdown.
 
+mod announcements;
 mod configuration;
 mod corrupt_store;
 mod cursors;

@@ -103,6 +103,17 @@ async fn removed_node_disappears_at_all_nodes() {
 }
 
 #[tokio::test]
+async fn removal_survives_a_kill_right_after_its_answer() {
+    let cluster = DiscoveredCluster::start().await;
+    cluster.ap.kill().await;
+    cluster.us.run_command(&["remove", "ap-1"]).await.expect_success();
+    cluster.us.kill().await;
+    // So that only its own file can tell the node.
+    cluster.eu.kill().await;
+    assert!(find_peer(&*cluster.serve_us.start().await, "ap-1").await.is_none());
+}
+
+#[tokio::test]
 async fn first_of_two_nodes_on_copies_of_one_directory_gets_an_error() {
     let cluster = DiscoveredCluster::start().await;
     cluster.us.kill().await;
