@@ -64,7 +64,7 @@ compile_rocksdb() {
   local home=$1 stamp=$2 build=$PLAYMARK_CACHE/rocksdb-build log=$PLAYMARK_CACHE/rocksdb-build.log sources lz4 part
   shift 2
   say "compiling RocksDB, once for this user: 4 to 10 minutes on two cores"
-  cargo_here fetch --locked
+  cargo_here fetch --locked --quiet || return
   sources=$(crate_folder librocksdb-sys)
   lz4=$(crate_folder lz4-sys)
   rm -rf "$build"
@@ -78,14 +78,15 @@ compile_rocksdb() {
   # A separate process group (-m), so that an interrupt also ends the compilers.
   set -m
   (
-    cd "$build"
+    # The caller's `set -e` has no effect here, and a library without some parts would count as complete.
+    cd "$build" || exit
     printf '%s\n' *.cc | xargs -P "$(compilers)" -I{} "${CXX:-c++}" "${rocksdb_flags[@]}" "$@" \
-      -I"$sources/rocksdb/include" -I"$sources/rocksdb" -I"$sources" -I"$lz4/liblz4/lib" -c {} -o {}.o
+      -I"$sources/rocksdb/include" -I"$sources/rocksdb" -I"$sources" -I"$lz4/liblz4/lib" -c {} -o {}.o || exit
     ar crs librocksdb.a ./*.o
   ) >"$log" 2>&1 &
   set +m
   watch_rocksdb $! "$build" || { tail -n 30 "$log" >&2; fail "cannot compile RocksDB. Full log: $log"; }
-  mv "$build/librocksdb.a" "$home/librocksdb.a"
+  mv "$build/librocksdb.a" "$home/librocksdb.a" || return
   printf '%s\n' "$stamp" >"$home/stamp"
   rm -rf "$build"
 }
