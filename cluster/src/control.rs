@@ -315,9 +315,11 @@ pub async fn send_command(dir: &Path, command: &Command) -> Result<ExitCode> {
     let mut lines = BufReader::new(stream).lines();
     while let Some(line) = lines.next_line().await? {
         match serde_json::from_str(&line)? {
-            // Ignore a closed standard output (`| head`). The command still runs and sets the exit
-            // code.
-            ResponseLine::Output(text) => drop(writeln!(io::stdout(), "{text}")),
+            ResponseLine::Output(text) => match writeln!(io::stdout(), "{text}") {
+                // After a closed standard output (`| head`), the command still runs and sets the exit code.
+                Err(error) if error.kind() != io::ErrorKind::BrokenPipe => bail!("cannot print: {error}"),
+                Ok(()) | Err(_) => {}
+            },
             ResponseLine::Outcome(Outcome::Done) => return Ok(ExitCode::SUCCESS),
             ResponseLine::Outcome(Outcome::Failed) => return Ok(ExitCode::FAILURE),
         }

@@ -53,7 +53,7 @@ pub struct Difference {
     /// The title.
     pub title: Title,
     /// `ETag` from each node, or the error of the request.
-    pub responses: BTreeMap<NodeName, String>,
+    pub responses: BTreeMap<NodeName, Result<String, String>>,
 }
 
 /// Result of a convergence check.
@@ -226,13 +226,17 @@ async fn ask_for_titles(cluster: &LocalCluster, titles: &[Title]) -> Vec<Differe
 }
 
 /// Asks the nodes that store a title. With cells, the first response says which nodes these are.
-async fn ask_nodes(api: &Api, nodes: &[(String, NodeName)], title: &Title) -> BTreeMap<NodeName, String> {
+async fn ask_nodes(
+    api: &Api,
+    nodes: &[(String, NodeName)],
+    title: &Title,
+) -> BTreeMap<NodeName, Result<String, String>> {
     let may_store = |name: &NodeName| api.cell().is_none_or(|cell| name.matches(cell));
     let mut responses = BTreeMap::new();
     for (url, name) in nodes {
         if may_store(name) {
             let tag = api.resume_point_tag(url, &title.profile, &title.content).await;
-            responses.insert(name.clone(), tag.unwrap_or_else(|error| error.to_string()));
+            responses.insert(name.clone(), tag.map_err(|error| error.to_string()));
         }
     }
     responses.retain(|name, _| may_store(name));
@@ -243,7 +247,8 @@ impl Difference {
     fn has_different_responses(&self) -> bool {
         let mut responses = self.responses.values();
         let first = responses.next();
-        responses.any(|response| Some(response) != first)
+        // Equal errors are no agreement.
+        first.is_some_and(Result::is_err) || responses.any(|response| Some(response) != first)
     }
 }
 
@@ -282,7 +287,7 @@ impl fmt::Display for Convergence {
                 write!(f, "{} of {titles} titles have different answers:", differences.len())?;
                 for difference in differences.iter().take(DIFFERENCES_SHOWN_MAX) {
                     write!(f, "\n  {}:", difference.title)?;
-                    for (node, response) in &difference.responses {
+                    for (node, Ok(response) | Err(response)) in &difference.responses {
                         write!(f, " {node} {response}")?;
                     }
                 }

@@ -13,6 +13,7 @@ mod board;
 pub mod control;
 pub mod convergence;
 mod environment;
+mod files;
 pub mod history;
 mod http;
 mod lag;

@@ -11,12 +11,7 @@ pub use self::{
     recorder::Recorder,
 };
 
-use std::{
-    collections::BTreeSet,
-    fs::{self, File},
-    io::{BufWriter, Write},
-    path::Path,
-};
+use std::{collections::BTreeSet, fs, path::Path};
 
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
@@ -131,12 +126,12 @@ pub enum Includes {
 
 /// Writes a history to a file, one operation per line.
 pub(crate) fn save(file: &Path, history: &[Operation]) -> Result<()> {
-    let mut lines = BufWriter::new(File::create(file).with_context(|| file.display().to_string())?);
+    let mut lines = Vec::new();
     for operation in history {
         serde_json::to_writer(&mut lines, operation)?;
-        lines.write_all(b"\n")?;
+        lines.push(b'\n');
     }
-    lines.flush().with_context(|| file.display().to_string())
+    crate::files::replace(file, lines)
 }
 
 /// Reads a history from a file.

@@ -32,7 +32,7 @@ pub(crate) use self::state_dir::current_uid;
 pub use self::{
     disk_faults::{DiskFault, InjectedFault},
     node::{KILLED, ProcessState},
-    state_dir::{ExistingData, StateDir},
+    state_dir::StateDir,
 };
 
 use std::{

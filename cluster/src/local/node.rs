@@ -13,13 +13,16 @@ use tokio::{
     process::{Child, Command},
     sync::{Mutex, oneshot, watch},
     task::AbortHandle,
-    time::timeout,
+    time::{sleep, timeout},
 };
 
 use super::{config::NodeSpec, watchdog::Watchdog};
 
 /// Shutdown timeout. A node only syncs its disk, so if it takes longer, it hangs.
 pub(super) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Interval at which a pause checks whether the process has stopped.
+const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Number of log lines to show, so that other output still fits on the screen.
 const TAIL_LINES: usize = 12;
@@ -149,6 +152,10 @@ impl Node {
     pub(super) async fn pause(&self) -> Result<bool> {
         let ProcessState::Running { pid } = self.state() else { return Ok(false) };
         self.watchdog.pause(pid).await?;
+        // The shell sends the signal later, and each thread then stops by itself.
+        while has_running_thread(pid) && self.state() == (ProcessState::Running { pid }) {
+            sleep(PAUSE_POLL_INTERVAL).await;
+        }
         self.change_state(&ProcessState::Running { pid }, ProcessState::Paused { pid });
         Ok(true)
     }
@@ -173,7 +180,9 @@ impl Node {
     /// Kills the process like a power failure (SIGKILL), and waits for its exit. Returns whether it
     /// ran.
     pub(super) async fn kill(&self) -> bool {
-        let Some(process) = self.process.lock().await.take() else { return false };
+        // Locked until the end, so that a second caller does not say "already down" before it is.
+        let mut locked = self.process.lock().await;
+        let Some(process) = locked.take() else { return false };
         // If the process has already exited, its `monitor_process` task has ended.
         let ran = process.kill.send(()).is_ok();
         self.wait_until_down().await;
@@ -232,6 +241,19 @@ async fn monitor_process(
     // If the watchdog has exited, its list of processes is gone as well.
     let _ = watchdog.remove(pid).await;
     state.send_replace(ProcessState::Down { reason });
+}
+
+/// Whether a process has a thread that is neither stopped nor ended.
+fn has_running_thread(pid: u32) -> bool {
+    let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else { return false };
+    for thread in threads.flatten() {
+        let stat = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+        // The state follows the name, which ends at the last `)` (proc(5)).
+        if stat.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with(['T', 't', 'Z', 'X'])) {
+            return true;
+        }
+    }
+    false
 }
 
 fn describe_exit(status: ExitStatus) -> String {

@@ -20,15 +20,6 @@ pub struct StateDir {
     cleanup: Cleanup,
 }
 
-/// Treatment of the data of an earlier cluster.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ExistingData {
-    /// Delete it.
-    Delete,
-    /// Keep it, including the certificates, and continue with it.
-    Keep,
-}
-
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Cleanup {
     OnNextStart,
@@ -44,24 +35,28 @@ impl StateDir {
         Ok(Self { path, cleanup: Cleanup::OnDrop })
     }
 
-    /// Prepares the directory of this user's running cluster, and deletes earlier data unless it is
-    /// to be kept.
+    /// Opens or creates the directory of this user's running cluster.
     ///
     /// Logs and data remain after the cluster ends, until the next start.
-    pub fn prepare(path: PathBuf, existing: ExistingData) -> Result<Self> {
+    pub fn open(path: PathBuf) -> Result<Self> {
         // Nodes have other working directories.
         let path = path::absolute(path)?;
         create_private_dir(&path).with_context(|| path.display().to_string())?;
-        let contents = if existing == ExistingData::Keep { &[][..] } else { &CONTENTS };
-        for name in contents {
-            match fs::remove_dir_all(path.join(name)) {
+        Ok(Self { path, cleanup: Cleanup::OnNextStart })
+    }
+
+    /// Deletes the data and the certificates of an earlier cluster.
+    pub fn delete_earlier_cluster(&self) -> Result<()> {
+        for name in CONTENTS {
+            let folder = self.path.join(name);
+            match fs::remove_dir_all(&folder) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    bail!("{}: {error}", path.join(name).display())
+                    bail!("{}: {error}", folder.display())
                 }
                 _ => {}
             }
         }
-        Ok(Self { path, cleanup: Cleanup::OnNextStart })
+        Ok(())
     }
 
     /// Path of the directory.
@@ -116,15 +111,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn prepare_deletes_only_what_a_cluster_created() {
+    fn deletes_only_what_a_cluster_created() {
         let parent = StateDir::temporary().expect("the temporary directory is writable");
         let path = parent.path().join("cluster");
-        StateDir::prepare(path.clone(), ExistingData::Delete).expect("the directory is new");
+        StateDir::open(path.clone()).expect("the directory is new");
         fs::create_dir_all(path.join("nodes/eu-1")).expect("the test owns the directory");
         fs::write(path.join("notes"), "keep me").expect("the test owns the directory");
-        StateDir::prepare(path.clone(), ExistingData::Keep).expect("the test owns the directory");
+        let dir = StateDir::open(path.clone()).expect("the test owns the directory");
         assert!(path.join("nodes/eu-1").exists());
-        StateDir::prepare(path.clone(), ExistingData::Delete).expect("the test owns the directory");
+        dir.delete_earlier_cluster().expect("the test owns the directory");
         assert!(!path.join("nodes").exists());
         assert!(path.join("notes").exists());
     }
@@ -135,7 +130,7 @@ mod tests {
         let path = parent.path().join("cluster");
         fs::create_dir(&path).expect("the test owns the directory");
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("the test owns the directory");
-        let error = StateDir::prepare(path, ExistingData::Delete).expect_err("it is open");
+        let error = StateDir::open(path).expect_err("it is open");
         assert!(format!("{error:#}").contains("open to other users"));
     }
 }

@@ -21,7 +21,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::Args;
 use tokio::time::{Instant, sleep};
 
@@ -33,7 +33,7 @@ use self::{
 use crate::{
     convergence::Title,
     history::{self, Action, Answer, Operation, Recorder, Verdict},
-    local::{self, ExistingData, LocalCluster, ProcessState, StateDir},
+    local::{self, LocalCluster, ProcessState, StateDir},
     topology::Topology,
     up::shutdown_signal,
     viewers::{self, Viewers},
@@ -143,7 +143,7 @@ impl Run {
         spec.heartbeat_interval_max_ms = Some(10_000);
         spec.check()?;
         let binary = options.binary.clone().map_or_else(local::binary, Ok)?;
-        let state_dir = StateDir::prepare(options.dir.join("cluster"), ExistingData::Keep)?;
+        let state_dir = StateDir::open(options.dir.join("cluster"))?;
         println!("starting {} nodes in {} …", topology.nodes().len(), options.dir.display());
         let faults = Faults::new(topology.seed, &totals.faults);
         let titles = viewers::all_titles(options.viewers).into_iter().collect();
@@ -275,8 +275,8 @@ impl Run {
         }
         self.known = remaining;
         if !violations.is_empty() {
-            println!("histories/{number}-different.jsonl has all requests: cluster check-history FILE");
             history::save(&dir.join(format!("{number}-different.jsonl")), &history)?;
+            println!("histories/{number}-different.jsonl has all requests: cluster check-history FILE");
             let titles: BTreeSet<_> = violations.into_iter().map(|violation| violation.title).collect();
             let explanations = positions::explain(&self.cluster, &titles).await;
             fs::write(dir.join(format!("{number}-explained.jsonl")), explanations)?;
@@ -295,15 +295,15 @@ impl Run {
         self.totals.seconds = self.earlier_s + self.started_at.elapsed().as_secs();
         history::save(&self.options.dir.join("known.jsonl"), &self.known)?;
         self.totals.save(&self.options.dir.join("totals.json"))?;
+        let report = self.totals.to_markdown(&self.describe());
+        let own_report = self.options.dir.join("report.md");
+        for file in [Some(&own_report), self.options.report.as_ref()].into_iter().flatten() {
+            crate::files::replace(file, &report)?;
+        }
         let Totals { phases, heartbeats, positions, different, .. } = &self.totals;
         println!(
             "{phases} checks, {heartbeats} heartbeats, {positions} positions compared, {different} different"
         );
-        let report = self.totals.to_markdown(&self.describe());
-        let own_report = self.options.dir.join("report.md");
-        for file in [Some(&own_report), self.options.report.as_ref()].into_iter().flatten() {
-            fs::write(file, &report).with_context(|| file.display().to_string())?;
-        }
         Ok(())
     }
 

@@ -74,9 +74,7 @@ impl Totals {
 
     /// Replaces the file in one step.
     pub(super) fn save(&self, file: &Path) -> Result<()> {
-        let new = file.with_extension("new");
-        fs::write(&new, serde_json::to_vec_pretty(self)?).with_context(|| new.display().to_string())?;
-        fs::rename(&new, file).with_context(|| file.display().to_string())
+        crate::files::replace(file, serde_json::to_vec_pretty(self)?)
     }
 
     /// Counts a difference.

@@ -96,7 +96,10 @@ impl Controller {
         for name in skewed {
             Box::pin(self.run_command(&Command::Skew { name, offset_ms: 0 }, output)).await;
         }
-        Ok(Box::pin(self.run_command(&Command::Heal { from: None, to: None }, output)).await)
+        let outcome = Box::pin(self.run_command(&Command::Heal { from: None, to: None }, output)).await;
+        // A check leaves out the nodes that have not started again.
+        let do_all_run = self.cluster.running().len() == self.cluster.nodes().len();
+        Ok(if do_all_run { outcome } else { Outcome::Failed })
     }
 }
 

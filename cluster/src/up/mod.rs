@@ -26,7 +26,7 @@ use crate::{
     board::Board,
     control::{self, Command, ControlSocket, Execute, Outcome, OutputSender},
     convergence::{self, Convergence, Title, VersionVector},
-    local::{self, ExistingData, KILLED, LocalCluster, ProcessState, StateDir},
+    local::{self, KILLED, LocalCluster, ProcessState, StateDir},
     terminal::Terminal,
     topology::Topology,
     viewers::{ViewerStats, Viewers},
@@ -98,11 +98,13 @@ pub async fn run(up: Up) -> Result<ExitCode> {
         dir.display()
     );
     let mut shutdown_signal = std::pin::pin!(shutdown_signal()?);
+    let state_dir = StateDir::open(dir)?;
+    // It exists as long as any node may run, so that no second cluster starts in this directory.
+    let control = ControlSocket::bind(state_dir.path())?;
     let started = tokio::select! {
-        started = start(&up, dir) => started?,
+        started = start(&up, state_dir) => started?,
         () = &mut shutdown_signal => return Ok(ExitCode::SUCCESS),
     };
-    let control = ControlSocket::bind(started.cluster.dir())?;
     let controller = Arc::new(started);
     tokio::select! {
         () = control.run(Arc::clone(&controller)) => {}
@@ -110,9 +112,10 @@ pub async fn run(up: Up) -> Result<ExitCode> {
         () = controller.console.run(Arc::clone(&controller)) => {}
         () = &mut shutdown_signal => {}
     }
-    drop(control);
     controller.terminal.print_message("shutting down …");
     controller.cluster.shut_down().await;
+    controller.console.withdraw_url();
+    drop(control);
     controller.terminal.print_message(&format!(
         "stopped; logs and data remain in {} until the next start",
         controller.cluster.dir().display()
@@ -134,7 +137,7 @@ pub(crate) fn shutdown_signal() -> Result<impl Future<Output = ()>> {
     })
 }
 
-async fn start(up: &Up, dir: PathBuf) -> Result<Controller> {
+async fn start(up: &Up, state_dir: StateDir) -> Result<Controller> {
     let mut topology = Topology::load(&up.topology)?;
     let viewers = &mut topology.viewers;
     viewers.count = up.viewers.unwrap_or(viewers.count);
@@ -146,11 +149,15 @@ async fn start(up: &Up, dir: PathBuf) -> Result<Controller> {
     viewers.check()?;
     let binary = up.binary.clone().map_or_else(local::binary, Ok)?;
     let terminal = Terminal::stdout();
-    terminal.print_message(&format!("starting {} nodes in {} …", topology.nodes().len(), dir.display()));
-    let state_dir = StateDir::prepare(dir, if up.keep { ExistingData::Keep } else { ExistingData::Delete })?;
+    let dir = state_dir.path().display();
+    terminal.print_message(&format!("starting {} nodes in {dir} …", topology.nodes().len()));
+    if !up.keep {
+        state_dir.delete_earlier_cluster()?;
+    }
     // Open the console first, because the nodes must accept requests from its page.
     let console = ConsoleServer::open(state_dir.path()).await?;
     let cluster = LocalCluster::start(topology, &binary, state_dir, &console.origins()).await?;
+    console.publish_url()?;
     terminal.print_message(&format!("\nconsole: {}", console.url()));
     terminal.print_message(&welcome(&cluster)?);
     let viewers = Viewers::start(&cluster);
@@ -264,12 +271,19 @@ impl Controller {
         timeout: Duration,
         output: &OutputSender,
     ) -> Outcome {
+        if self.cluster.running().is_empty() {
+            self.log(output, "nothing was compared, because no node runs".to_owned()).await;
+            return Outcome::Failed;
+        }
         let result = self.measure_convergence(target, since, timeout).await;
         self.log(output, result.to_string()).await;
         for (name, state) in self.cluster.nodes() {
-            if let ProcessState::Down { reason } = state {
-                self.log(output, format!("not compared: {name} ({reason})")).await;
-            }
+            let reason = match state {
+                ProcessState::Running { .. } => continue,
+                ProcessState::Paused { .. } => "paused".to_owned(),
+                ProcessState::Down { reason } => reason,
+            };
+            self.log(output, format!("not compared: {name} ({reason})")).await;
         }
         let cuts = self.cluster.wan().cuts();
         if !cuts.is_empty() {

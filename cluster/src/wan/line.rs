@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    mem,
     net::SocketAddr,
     sync::{
         Arc, Mutex, MutexGuard,
@@ -77,6 +78,10 @@ impl Line {
     /// Cuts the line, including packets in flight, or undoes the cut.
     pub(super) fn set_cut(&self, cut: bool) {
         self.cut.store(cut, Relaxed);
+        if cut {
+            let in_flight = mem::take(&mut self.lock().packets);
+            self.counts.cut.fetch_add(in_flight.len() as u64, Relaxed);
+        }
     }
 
     pub(super) fn is_cut(&self) -> bool {
@@ -92,10 +97,13 @@ impl Line {
     /// Restores the conditions from the topology. Returns whether this changed anything.
     pub(super) fn restore(&self) -> bool {
         let mut in_flight = self.lock();
-        let mut initial = self.initial.clone();
-        initial.continue_from(&in_flight.shaper);
-        in_flight.shaper = initial;
-        self.is_altered.swap(false, Relaxed)
+        if !self.is_altered.swap(false, Relaxed) {
+            return false;
+        }
+        // Packets do not overtake each other. So those of a slow line would delay new ones, also after the heal.
+        self.counts.dropped.fetch_add(mem::take(&mut in_flight.packets).len() as u64, Relaxed);
+        in_flight.shaper = self.initial.clone();
+        true
     }
 
     pub(super) fn conditions(&self) -> LineConditions {

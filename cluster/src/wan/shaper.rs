@@ -78,12 +78,6 @@ impl Shaper {
         (self.delay, self.jitter, self.loss * 100.0)
     }
 
-    /// Replaces another shaper, and continues after the packets that it has in flight.
-    pub(super) fn continue_from(&mut self, other: &Self) {
-        self.free_at = other.free_at;
-        self.last_arrival = other.last_arrival;
-    }
-
     /// Decides about a packet of `bytes` that enters at `now`, while `waiting` others are in the
     /// line.
     pub(super) fn decide(&mut self, now: Duration, bytes: usize, waiting: usize) -> PacketOutcome {
@@ -206,9 +200,6 @@ mod tests {
         assert_eq!(arrival(changed.decide(Duration::from_secs(1), 100, 0)), Duration::from_millis(1_010));
         changed.alter(LineChange { loss_percent: Some(100.0), ..LineChange::default() });
         assert_eq!(changed.decide(Duration::from_secs(2), 100, 0), PacketOutcome::Lost);
-        let mut restored = shaper("delay_ms = 100", 1);
-        restored.continue_from(&changed);
-        assert_eq!(arrival(restored.decide(Duration::from_secs(3), 100, 0)), Duration::from_millis(3_100));
     }
 
     fn lossy_outcomes(seed: u64) -> Vec<PacketOutcome> {

@@ -89,14 +89,15 @@ async fn a_one_way_cut_leaves_the_other_direction_open() {
 
 #[tokio::test]
 async fn a_cut_drops_packets_in_flight() {
-    let test = start("delay_ms = 100").await;
+    // The packet cannot arrive before the cut, however slow the machine is.
+    let test = start("delay_ms = 60000").await;
     test.send(0, 1, "under way").await;
     while test.wan.traffic()[&test.direction()].in_flight == 0 {
         tokio::task::yield_now().await;
     }
     test.wan.cut(&test.direction());
-    assert_eq!(test.receive(1, SILENCE_TIMEOUT).await, None);
-    assert_eq!(test.wan.traffic()[&test.direction()].cut, 1);
+    let traffic = test.wan.traffic()[&test.direction()];
+    assert_eq!((traffic.in_flight, traffic.cut), (0, 1));
 }
 
 #[tokio::test]

@@ -42,6 +42,7 @@ use super::{
 };
 use crate::{
     control::{COMMAND_BYTES_MAX, Execute},
+    files,
     local::LocalCluster,
     viewers::ViewerStats,
 };
@@ -71,7 +72,7 @@ pub trait ConsoleBackend: Execute {
     fn command_log(&self) -> &CommandLog;
 }
 
-/// The address of the console. Dropping it removes the file with the URL.
+/// The address of the console.
 #[derive(Debug)]
 pub struct ConsoleServer {
     listener: TcpListener,
@@ -80,16 +81,27 @@ pub struct ConsoleServer {
 }
 
 impl ConsoleServer {
-    /// Binds a free port, and writes the URL to the state directory. Connections wait until
-    /// [`run`](Self::run).
+    /// Binds a free port. Connections wait until [`run`](Self::run).
     pub async fn open(dir: &Path) -> Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
             .await
             .context("cannot open a port for the console")?;
         let port = listener.local_addr()?.port();
         let server = Self { listener, port, file: dir.join(URL_FILE) };
-        fs::write(&server.file, server.url() + "\n").with_context(|| server.file.display().to_string())?;
+        // That of a cluster that was killed.
+        server.withdraw_url();
         Ok(server)
+    }
+
+    /// Writes the URL to the state directory. Call it when the nodes serve.
+    pub fn publish_url(&self) -> Result<()> {
+        files::replace(&self.file, self.url() + "\n")
+    }
+
+    /// Removes the URL from the state directory.
+    pub fn withdraw_url(&self) {
+        // If this fails, the next start replaces the file.
+        let _ = fs::remove_file(&self.file);
     }
 
     /// URL of the page.
@@ -116,13 +128,6 @@ impl ConsoleServer {
     }
 }
 
-impl Drop for ConsoleServer {
-    fn drop(&mut self) {
-        // If this fails, the next start overwrites the file.
-        let _ = fs::remove_file(&self.file);
-    }
-}
-
 async fn publish_overviews(
     backend: &impl ConsoleBackend,
     publisher: watch::Sender<Option<Arc<str>>>,
@@ -137,11 +142,12 @@ async fn publish_overviews(
             _ = ticks.tick() => {}
             () = backend.command_log().changed() => {}
         }
-        let inspection = inspect(cluster).await;
+        // The output first, so that the state is at least as new as what the output says.
         let local_cluster = LocalClusterOverview {
             topology: backend.topology().to_owned(),
             output: backend.command_log().lines(),
         };
+        let inspection = inspect(cluster).await;
         let overview = builder.build(inspection, backend.viewer_stats(), local_cluster);
         history.record(&overview);
         let text = serde_json::to_string(&overview).expect("an overview can be encoded as JSON");

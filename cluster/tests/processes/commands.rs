@@ -95,10 +95,25 @@ async fn check_reports_an_isolated_region() {
 }
 
 #[tokio::test]
+async fn check_fails_if_no_node_runs() {
+    let tool = start_tool().await;
+    for region in ["eu", "us", "ap"] {
+        tool.run_successfully(&["kill", region]).await;
+    }
+    let result = tool.run(&["check"]).await;
+    assert_eq!(result.status.code(), Some(1), "{}", String::from_utf8_lossy(&result.stdout));
+    tool.stop().await;
+}
+
+#[tokio::test]
 async fn heal_undoes_slow_and_loss() {
     let tool = start_tool().await;
     assert_eq!(
-        tool.run_successfully(&["slow", "eu", "us", "--delay-ms", "80"]).await,
+        tool.run_successfully(
+            // Longer than the heal waits. So the packets in flight must not delay later ones.
+            &["slow", "eu", "us", "--delay-ms", "60000"]
+        )
+        .await,
         "slowed eu→us, us→eu\n"
     );
     let stdout = tool.run_successfully(&["loss", "eu", "ap", "5", "--one-way"]).await;
@@ -121,6 +136,7 @@ async fn pauses_wipes_skews_adds_and_removes_single_nodes() {
     let tool = start_tool().await;
     assert_eq!(tool.run_successfully(&["pause", "us"]).await, "paused us-1\n");
     assert!(tool.run_successfully(&["status"]).await.contains("paused"));
+    assert!(tool.run_successfully(&["check"]).await.contains("not compared: us-1 (paused)"));
     assert!(tool.run_successfully(&["start", "us"]).await.contains("all regions converged"));
     let stdout = tool.run_successfully(&["wipe", "ap"]).await;
     assert!(
