@@ -321,6 +321,20 @@ fn tests_that_pages_name_exist() {
 }
 
 /// The project has no public address yet, so a link to one is invented, and leads to a stranger or nowhere.
+/// Otherwise a renamed file would give its tests for lost data a second chance.
+#[test]
+fn modules_that_are_never_repeated_exist() {
+    let files = [rust_files("tests"), rust_files("cluster/tests")].concat();
+    let names: BTreeSet<_> = files.iter().flat_map(|file| file.iter()).map(Path::new).collect();
+    for pattern in read("tests/harness/never-repeated.txt").lines().filter(|line| line.starts_with('^')) {
+        let (modules, _) = pattern.rsplit_once("::").expect("it names a module");
+        for module in modules.split(['^', '(', '|', ')', ':']).filter(|module| !module.is_empty()) {
+            let module = Path::new(module);
+            assert!(names.contains(module) || names.contains(&*module.with_extension("rs")), "{pattern}");
+        }
+    }
+}
+
 #[test]
 fn no_file_names_an_address_of_the_project() {
     // In two parts, so that this file has none of them.

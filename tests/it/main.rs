@@ -4,6 +4,7 @@
 
 mod cells;
 mod cells_view;
+mod flaky;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod http;

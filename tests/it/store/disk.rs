@@ -41,7 +41,9 @@ impl Disk {
 
     /// The command under which a process has these faults.
     pub(crate) fn wrapper(&self, faults: &[String]) -> Vec<String> {
-        let preload = format!("LD_PRELOAD={}", self.library.display());
+        // `tests/run races` preloads a library, too.
+        let others = std::env::var("LD_PRELOAD").unwrap_or_default();
+        let preload = format!("LD_PRELOAD={} {others}", self.library.display());
         let saved = format!("CUT_SAVED={}", self.home.path().join("saved").display());
         let mut wrapper = vec!["env".to_owned(), preload, saved];
         wrapper.extend_from_slice(faults);
