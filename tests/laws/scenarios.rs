@@ -18,8 +18,9 @@ use crate::{
     players::{Cluster, Request, any_cluster},
 };
 
-/// Number of random schedules with a fixed seed, and also with a new one.
-const SCHEDULES: u32 = 64;
+/// A random schedule takes as long as several cases of other properties. By default, 64 schedules run with a
+/// fixed seed, and as many with a new one.
+const CASES_PER_SCHEDULE: u32 = 4;
 /// Maximum number of steps to shrink a failing schedule.
 const SHRINK_STEPS_MAX: u32 = 400;
 /// One in this many deliveries ends the turn of its node.
@@ -52,7 +53,7 @@ pub(crate) fn check(
     let new = seed_from_env().unwrap_or_else(|| SmallRng::from_os_rng().random());
     for seed in [0, new] {
         let config = Config {
-            cases: SCHEDULES,
+            cases: Config::default().cases.div_ceil(CASES_PER_SCHEDULE),
             max_shrink_iters: SHRINK_STEPS_MAX,
             failure_persistence: None,
             ..Config::default()
