@@ -1,4 +1,5 @@
 //! What `tests/harness/real-time` makes of a test that fails. Each test here also plays that test, in a child process.
+#![expect(clippy::disallowed_methods, reason = "the environment tells a child what to do")]
 
 use std::{env, fs, path::Path, process::Command, thread};
 

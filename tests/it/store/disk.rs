@@ -40,8 +40,8 @@ impl Disk {
     }
 
     /// The command under which a process has these faults.
+    #[expect(clippy::disallowed_methods, reason = "`tests/run races` preloads a library, too")]
     pub(crate) fn wrapper(&self, faults: &[String]) -> Vec<String> {
-        // `tests/run races` preloads a library, too.
         let others = std::env::var("LD_PRELOAD").unwrap_or_default();
         let preload = format!("LD_PRELOAD={} {others}", self.library.display());
         let saved = format!("CUT_SAVED={}", self.home.path().join("saved").display());
