@@ -57,6 +57,12 @@ new_network() {
 on() { nsenter --net="$work/$1.net" "${@:2}"; }
 
 podman=(podman "${storage[@]}" --runtime runc --cgroup-manager cgroupfs)
+# For `tests/run races`. Containers do not inherit LD_PRELOAD, so each gets the library and ld.so.preload.
+if [ -n "${JITTER_LIBRARY:-}" ]; then
+  echo /jitter.so >"$work/ld.so.preload"
+  printf '%s\n' "$JITTER_LIBRARY:/jitter.so" "$work/ld.so.preload:/etc/ld.so.preload" >"$work/mounts.conf"
+  podman+=(--default-mounts-file "$work/mounts.conf")
+fi
 engine() { "${podman[@]}" "$@"; }
 
 # build_image NAME FOLDER OPTION…: builds an image from the Containerfile in the options or folder.
