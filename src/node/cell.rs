@@ -77,7 +77,7 @@ impl Handle {
     /// See [`WriteError`].
     pub async fn merge_copy(&self, writes: Vec<Write>, horizon: WallTime) -> Result<Merged, WriteError> {
         let now = self.now();
-        let origin = self.origin();
+        let incarnation = self.counters().incarnations.total();
         self.upkeep(move |replica| {
             replica.inherit_horizon(horizon, now);
             Ok(())
@@ -91,7 +91,7 @@ impl Handle {
         let stored = written.outcomes.iter().filter(|outcome| outcome.result == WriteResult::Stored).count();
         let merged = self.upkeep(move |replica| Ok(Merged::new(replica, stored))).await?;
         // The vector of a store that has failed meanwhile could lack these writes.
-        if self.origin() != origin {
+        if self.counters().incarnations.total() != incarnation {
             return Err(WriteError::OutcomeUnknown);
         }
         Ok(merged)

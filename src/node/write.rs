@@ -77,7 +77,8 @@ impl Handle {
     ) -> Result<WriteResponse, WriteError> {
         // To order hundreds of writes takes a slice of its own.
         next_slice().await;
-        let origin = self.origin();
+        // Not the origin, which the first write after a start can change.
+        let incarnation = self.counters().incarnations.total();
         let order = group_by_title(&writes);
         let mut writes: Vec<_> = writes.into_iter().map(Some).collect();
         let ordered: Vec<_> = order.iter().filter_map(|&index| writes[index].take()).collect();
@@ -99,7 +100,7 @@ impl Handle {
         };
         // If the store failed in between, it may have lost the first commits, which the last sync
         // does not cover.
-        if self.origin() != origin {
+        if self.counters().incarnations.total() != incarnation {
             return Err(WriteError::OutcomeUnknown);
         }
         // The caller expects the outcomes in the order of its writes.

@@ -4,7 +4,9 @@ use playmark::{admin::PeerStatusView, node::SOLO_TIMEOUT};
 use tokio::time::Instant;
 
 use crate::{
-    harness::{Authority, HttpClient, Node, ServeCommand, copy_directory, established_links},
+    harness::{
+        Authority, HttpClient, Node, ServeCommand, anonymous_heartbeat, copy_directory, established_links,
+    },
     wait::{wait_for, wait_until},
 };
 
@@ -80,6 +82,18 @@ async fn nodes_that_restart_together_need_not_wait_for_a_ready_peer() {
         assert_eq!(node.position("metropolis").await, Some(61_000));
     }
     assert!(began.elapsed() < SOLO_TIMEOUT, "{:?}", began.elapsed());
+}
+
+/// The first write then starts a new origin.
+#[tokio::test]
+async fn large_batch_is_stored_after_a_start_while_a_member_is_down() {
+    let cluster = DiscoveredCluster::start().await;
+    cluster.us.store_position("metropolis", 61_000).await;
+    cluster.ap.kill().await;
+    cluster.us.kill().await;
+    let us = cluster.serve_us.start_for_players().await;
+    let batch = (0..500).map(|film| anonymous_heartbeat(&format!("film {film}"), 61_000, "playing"));
+    assert_eq!(us.post_heartbeat(&batch.collect()).await.status(), 200);
 }
 
 #[tokio::test]
