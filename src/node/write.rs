@@ -119,6 +119,7 @@ impl Handle {
         permit: OwnedSemaphorePermit,
         durability: DurabilityLevel,
     ) -> Result<WriteResponse, WriteError> {
+        let incarnations = self.counters().incarnations.total();
         let (sender, answer) = oneshot::channel();
         let request = WriteRequest { writes, committed, durability, reply: Reply { sender, permit } };
         {
@@ -135,7 +136,21 @@ impl Handle {
         match with_timeout(WRITE_TIMEOUT, answer).await {
             Some(Ok(response)) => Ok(response),
             // The driver may have committed the write, or may still do so.
-            Some(Err(_)) | None => Err(WriteError::OutcomeUnknown),
+            None => Err(WriteError::OutcomeUnknown),
+            Some(Err(_)) => {
+                self.wait_until_unready(incarnations).await;
+                Err(WriteError::OutcomeUnknown)
+            }
+        }
+    }
+
+    /// Waits until the end of a failed incarnation shows in the node's readiness.
+    ///
+    /// Its writers are the first to notice. A client that got their error must not be told that all is well.
+    async fn wait_until_unready(&self, incarnations: u64) {
+        let closed = self.incarnation().active.as_ref().map(|active| active.inbox.closed());
+        if let Some(closed) = closed.filter(|_| self.counters().incarnations.total() == incarnations) {
+            with_timeout(WRITE_TIMEOUT, closed).await;
         }
     }
 }

@@ -78,7 +78,10 @@ impl LoadGenerator {
     /// Checks that each position is between the last acknowledged one and the last sent one.
     pub(crate) async fn assert_nothing_lost(&self, node: &HttpClient) {
         for Viewer { content, sent, acknowledged, .. } in &self.viewers {
-            let position = node.position(content).await.unwrap_or_default() / STEP_MS;
+            let point = node.resume_point(content).await;
+            // An error is no lost position.
+            let position_ms = point.get("position_ms").unwrap_or_else(|| panic!("{content}: {point}"));
+            let position = position_ms.as_u64().unwrap_or_default() / STEP_MS;
             assert!(
                 position >= *acknowledged,
                 "{content} is at {position}, but {acknowledged} was acknowledged"

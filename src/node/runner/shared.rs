@@ -62,6 +62,12 @@ impl Inbox {
     pub(crate) fn is_closed(&self) -> bool {
         self.commands.is_closed()
     }
+
+    /// Waits until the driver accepts no more commands. The future does not keep the store open.
+    pub(crate) fn closed(&self) -> impl Future<Output = ()> + use<> {
+        let commands = self.commands.clone();
+        async move { commands.closed().await }
+    }
 }
 
 impl Drop for Inbox {

@@ -5,10 +5,7 @@ use std::{fs, net::UdpSocket};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use tempfile::TempDir;
 
-use crate::{
-    harness::{Authority, HttpClient, ServeCommand, anonymous_heartbeat},
-    wait::wait_until,
-};
+use crate::harness::{Authority, HttpClient, ServeCommand, anonymous_heartbeat};
 
 #[tokio::test]
 async fn address_files_exist_only_while_the_node_listens() {
@@ -39,7 +36,7 @@ async fn shutdown_before_a_failed_store_has_recovered_is_not_clean() {
     prlimit(Some(pid), Resource::Fsize, Rlimit { current: Some(0), maximum: Some(0) }).expect("our child");
     let response = node.post_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "paused")).await;
     assert!(response.status().is_server_error());
-    wait_until(async || node.get("/readyz").await.status() == 503).await;
+    assert_eq!(node.get("/readyz").await.status(), 503, "the error comes after the end of readiness");
     node.signal("TERM").await;
     assert_eq!(node.wait_for_exit().await.0, Some(1));
 }
