@@ -305,7 +305,7 @@ impl ErasureLog {
     }
 
     /// Removes the lines that a later erasure of their whole profile makes obsolete, because they name its titles
-    /// and series. Also removes all marks but the last.
+    /// and series. Also removes erasures that were repeated later, and all marks but the last.
     pub(in crate::node) fn compact(&self, store: &impl Read) -> io::Result<()> {
         let logged = store.vector().map_err(io::Error::other)?;
         self.update(store, &logged, Marking::Never)?;
@@ -324,7 +324,9 @@ impl ErasureLog {
             let is_obsolete = key != profile_key
                 && tombstone
                     .is_some_and(|tombstone| tombstone.stamp >= stamp && logged.covers(tombstone.dot));
-            if is_obsolete { Ok(()) } else { compacted.write_all(text) }
+            let latest = store.register(&key).map_err(io::Error::other)?;
+            let is_repeated = latest.is_some_and(|latest| latest.stamp > stamp && logged.covers(latest.dot));
+            if is_obsolete || is_repeated { Ok(()) } else { compacted.write_all(text) }
         })?;
         compacted.write_all(&last_mark)?;
         compacted.into_inner()?.sync_all()?;

@@ -233,6 +233,26 @@ async fn purge_removes_registers_that_a_deletion_only_hides() {
     assert!(!span.is_shown(&node).await && !series.is_shown(&node).await);
 }
 
+#[tokio::test]
+async fn purge_keeps_only_the_last_line_of_a_repeated_erasure() {
+    let backups = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().expect("a directory can be made");
+    let node = ServeCommand::new(home.path()).with_flag("--backup-dir", backups.path()).start().await;
+    let lines = || {
+        let log = fs::read_to_string(super::backups::erasure_log(backups.path())).expect("it is text");
+        log.lines().filter(|line| line.contains("metropolis")).map(str::to_owned).collect::<Vec<_>>()
+    };
+    for _ in 0..3 {
+        erase(&node, "ada/titles/metropolis").await;
+        // It updates the log.
+        create_backup(&node).await;
+    }
+    let before = lines();
+    assert_eq!(before.len(), 3);
+    node.run_command(&["purge"]).await.expect_success();
+    assert_eq!(lines(), before[2..]);
+}
+
 /// The sweep needs a minute for this index. It runs in the order of the writes, and these come last.
 #[tokio::test]
 async fn purge_does_not_wait_for_the_sweep_of_a_long_index() {
