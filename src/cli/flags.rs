@@ -33,6 +33,9 @@ pub(super) struct ServeFlags {
     /// Name of the cluster.
     #[arg(long)]
     cluster: Option<String>,
+    /// Earlier name of the cluster, if you rename it. Without it, the node refuses data with another name.
+    #[arg(long, value_name = "CLUSTER")]
+    cluster_renamed_from: Option<String>,
     /// File with the cells of a service that consists of several clusters.
     #[arg(long)]
     cells_file: Option<String>,

@@ -194,6 +194,13 @@ fn read(reader: &mut Reader<'_>) -> Option<Config> {
         );
     }
     let cells = read_cells(reader, &secret);
+    let cluster_renamed_from = reader.string("cluster_renamed_from");
+    if cluster_renamed_from.is_some() && cells.is_some() {
+        reader.add_problem(
+            "cluster_renamed_from",
+            "a cell cannot be renamed: replace it with `playmark reshard`",
+        );
+    }
     let name = name?;
     if let Some(replication) = &replication {
         replication::check(reader, &name, &replication.peers);
@@ -201,6 +208,7 @@ fn read(reader: &mut Reader<'_>) -> Option<Config> {
     let erasures = backups.as_ref().map(|options| options.dir.clone());
     let node = node::Options {
         name,
+        cluster_renamed_from,
         store: data_dir.join("store"),
         members: data_dir.join("members"),
         erasures,
@@ -245,7 +253,7 @@ fn read_backups(reader: &mut Reader<'_>) -> Option<BackupOptions> {
 fn read_name(reader: &mut Reader<'_>) -> Option<NodeName> {
     let name = reader.string_or("name", "node");
     let region = reader.string_or("region", "local");
-    let cluster = reader.string_or("cluster", "local");
+    let cluster = reader.string_or("cluster", node::DEFAULT_CLUSTER);
     let region: Region = reader.parse("region", &region)?;
     let invalid_key = if NodeName::new(&name, region.clone(), "any").is_ok() { "cluster" } else { "name" };
     reader.check(invalid_key, NodeName::new(&name, region, &cluster))

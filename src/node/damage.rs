@@ -273,6 +273,7 @@ mod tests {
     fn options(home: &TempDir) -> Options {
         Options {
             name: NodeName::new("node", "eu".parse().expect("a region"), "demo").expect("a name"),
+            cluster_renamed_from: None,
             store: home.path().join("store"),
             members: home.path().join("members"),
             erasures: None,

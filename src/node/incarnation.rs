@@ -18,6 +18,7 @@ use crate::{
         arrivals::newest_write,
         backup::log_erasures,
         changes::follow_changes,
+        cluster_name,
         context::NodeContext,
         damage, identity, members,
         runner::{ChunkServer, Command, INBOX_COMMANDS_MAX, Inbox, Runner, SharedRunner},
@@ -84,11 +85,13 @@ impl RunningIncarnation {
         previous: Option<&PreviousIncarnation>,
     ) -> Result<Self, StartError> {
         damage::finish_replacement(&options.store)?;
+        cluster_name::check(options)?;
         // Only the first incarnation may create the store.
         let open = if previous.is_none() { RocksStore::open } else { RocksStore::reopen };
         let store = open(&options.store, options.rocks)?;
         let wal_damage = store.wal_damage().map(str::to_owned);
         let mut store = CachedStore::new(store, options.title_cache_bytes)?;
+        cluster_name::adopt(options, store.reader())?;
         let members = match previous {
             Some(previous) => previous.members.clone(),
             None => members::read(&options.members),

@@ -26,6 +26,7 @@ mod backup;
 mod cell;
 mod changes;
 mod clock;
+mod cluster_name;
 mod context;
 mod damage;
 mod handle;
@@ -61,6 +62,7 @@ pub use changes::{
     Subscription, TAIL_ENTRIES_MAX,
 };
 pub use clock::Clock;
+pub use cluster_name::DEFAULT_CLUSTER;
 pub use handle::{
     COVERED_TIMEOUT, Handle, InboxLevel, LastFailure, ReadError, Reservation, WRITE_TIMEOUT, WriteError,
 };

@@ -28,6 +28,8 @@ pub(super) const RETAIN_RULE: RetainRule =
 pub struct Options {
     /// The node's name, as in its certificate.
     pub name: NodeName,
+    /// The earlier name of its cluster, if the operator renames it. A store with this name gets the new one.
+    pub cluster_renamed_from: Option<String>,
     /// Directory of the store.
     pub store: PathBuf,
     /// File of the known members.

@@ -18,6 +18,7 @@ pub(crate) fn single_node_options(home: &TempDir) -> node::Options {
     let store = home.path().join("store");
     node::Options {
         name: NodeName::new("node", "local".parse().expect("a region"), "local").expect("a name"),
+        cluster_renamed_from: None,
         members: store.with_extension("members"),
         store,
         erasures: None,

@@ -40,6 +40,7 @@ use self::retention::remove_old_backups;
 use crate::{
     crdt::{Now, ReplicaId},
     durable,
+    node::cluster_name,
     rocks::RocksReader,
     store::{CachedReader, Read},
     transport::NodeName,
@@ -163,6 +164,7 @@ impl Backup {
         fs::create_dir_all(partial).map_err(file_error(partial))?;
         let store = partial.join(STORE);
         reader.tables().checkpoint(&store)?;
+        cluster_name::name_copy(&store, &self.manifest.cluster)?;
         if let Some(log) = erasures {
             // A restore requires a log that is at least as new as the backup.
             log.update(&reader, &reader.vector()?, Marking::Always(self.made_at)).context("erasure log")?;

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     crdt::{WallTime, WriteResult},
     durable,
-    node::{Clock, identity, options::RETAIN_RULE},
+    node::{Clock, cluster_name, identity, options::RETAIN_RULE},
     playback::Write,
     replica::{GcOptions, Linger, Replica, ReplicaOptions, StartMode},
     rocks::{RocksOptions, RocksStore},
@@ -138,6 +138,8 @@ fn restore_into(
         done += entry.bytes;
         on_progress(bytes, done);
     }
+    // The backups of earlier builds have the name only in their manifest.
+    cluster_name::name_copy(&copy, &manifest.cluster)?;
     let mut store = RocksStore::open(&copy, RocksOptions::default())?;
     identity::replace_replica_id(&mut store, mode == RestoreMode::LastCopy)?;
     let erasures = apply_erasures(store, logs)?;

@@ -45,6 +45,7 @@ impl Server {
         let store = home.path().join("store");
         let options = Options {
             name: NodeName::new("node", "local".parse().expect("a region"), "local").expect("a name"),
+            cluster_renamed_from: None,
             members: store.with_extension("members"),
             store,
             erasures: None,

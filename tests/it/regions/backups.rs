@@ -395,7 +395,8 @@ async fn restored_node_without_configured_peers_does_not_serve_the_backup() {
     let data = serve.store().with_file_name("");
     fs::remove_dir_all(&data).expect("it is ours");
     restore(&backup, &data, &[]).await.expect_success();
-    let errors = ServeCommand::new(&authority.home_dir("eu")).expect_failure(2).await;
+    let alone = ServeCommand::new(&authority.home_dir("eu")).with_flag("--cluster", "demo");
+    let errors = alone.expect_failure(2).await;
     assert!(errors.concat().contains("--last-copy"), "{errors:?}");
     assert_eq!(serve.start().await.status_view().await.readiness, "uninitialized");
 }

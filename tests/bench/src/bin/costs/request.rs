@@ -76,6 +76,7 @@ fn options(directory: &Path) -> Options {
     Options {
         name: NodeName::new("node", "local".parse().expect("a region"), "local").expect("a name"),
         members: directory.join("members"),
+        cluster_renamed_from: None,
         store: directory.join("store"),
         erasures: None,
         reserve_bytes: 0,
