@@ -16,12 +16,12 @@ use tracing::Instrument;
 
 pub(crate) use crate::server::request_log::REQUEST_ID;
 use crate::{
-    cells::Hop,
+    cells::{CellState, Hop},
     server::{
         app::App,
         auth::{Purpose, RequestAuth},
         budget,
-        cells::{BodyHash, Forwarding, Relayed, ToNode, check_whole_service},
+        cells::{BodyHash, FORWARDED, Forwarding, PROOF, Relayed, ToNode, check_whole_service, prove},
         client_network::ClientNetwork,
         cors::{self, Origins},
         guard::{Listener, Route, check_node},
@@ -62,13 +62,16 @@ pub(crate) struct Checked {
     /// The body that another node has signed.
     pub(crate) signed_body: Option<BodyHash>,
     purpose: Purpose,
+    is_export: bool,
 }
 
 impl Checked {
     /// Returns an error if the state of this node does not allow it to handle the request itself.
     pub(crate) fn check_node(&self, app: &App, method: &Method) -> Result<(), Problem> {
         check_node(&app.node, self.purpose, method)?;
-        if self.purpose != Purpose::Operate && app.cells.is_none() {
+        // A node on a copy of a cell's backup has no file. The store itself refuses the profiles of other cells.
+        let is_own_export = self.is_export && app.node.mark().state == CellState::Serving;
+        if self.purpose != Purpose::Operate && app.cells.is_none() && !is_own_export {
             check_whole_service(&app.node)?;
         }
         Ok(())
@@ -96,7 +99,9 @@ pub(crate) async fn handle_request<F: Future<Output = Response>>(
     let forwarding = verify_forwarding(app, &request);
     let mut hop = Hop::Client;
     let mut signed_body = None;
+    let mut proof = None;
     if let Ok(Some(forwarding)) = &forwarding {
+        proof = Some(prove(&app.tokens, &request.headers()[FORWARDED]));
         route.is_forwarded = true;
         client = forwarding.client;
         hop = forwarding.hop;
@@ -120,7 +125,8 @@ pub(crate) async fn handle_request<F: Future<Output = Response>>(
                 // If the request is forwarded, both cells log the same id.
                 request.headers_mut().insert(REQUEST_ID, logged.id.clone());
             }
-            let checked = Checked { auth, hop, client, signed_body, purpose: route.purpose };
+            let is_export = pattern == Some("/v1/profiles/{profile}/export");
+            let checked = Checked { auth, hop, client, signed_body, purpose: route.purpose, is_export };
             // In a box, so that an idle connection does not keep the memory of the largest handler.
             let running = Box::pin(handler(request, checked));
             let response = with_timeout(REQUEST_TIMEOUT, running.instrument(span)).await;
@@ -140,7 +146,8 @@ pub(crate) async fn handle_request<F: Future<Output = Response>>(
     if is_stale && response.status() < StatusCode::BAD_REQUEST && !is_relayed {
         response.headers_mut().insert(STALE, HeaderValue::from_static("true"));
     }
-    if route.is_forwarded {
+    if let Some(proof) = proof {
+        response.headers_mut().insert(PROOF, proof);
         response.extensions_mut().insert(ToNode);
     }
     if is_cacheable {
@@ -178,8 +185,10 @@ pub(crate) async fn handle_request<F: Future<Output = Response>>(
 
 /// What the node of another cell asserts about a request, if one has forwarded it.
 fn verify_forwarding<'a>(app: &App, request: &'a Request) -> Result<Option<Forwarding<'a>>, Problem> {
-    if app.cells.is_none() {
-        return Ok(None);
+    if app.cells.is_none() && request.headers().contains_key(FORWARDED) {
+        return Err(
+            Problem::UNAVAILABLE.because("this node has no cells_file, and rejects forwarded requests")
+        );
     }
     Forwarding::verify(request, &app.tokens, app.node.name().cluster(), app.node.now().wall)
 }

@@ -2,12 +2,15 @@
 //!
 //! A failed cell must not slow down the requests for others. So each cell has its own limit of waiting requests,
 //! and an address that does not answer its health check gets no requests.
+//!
+//! Clouds give the addresses of dead machines to others. So an address gets requests only after it has proven its
+//! cell in a health check, and each response must prove it again.
 
 use std::{error::Error, fmt, io, path::PathBuf, sync::Arc, time::Duration};
 
 use axum::{
     body::{Body, Bytes, HttpBody},
-    http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header, uri::PathAndQuery},
+    http::{HeaderMap, HeaderName, Method, Request, Uri, header, uri::PathAndQuery},
     response::Response,
 };
 use http_body_util::{BodyExt, Full, Limited};
@@ -22,9 +25,15 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     directory::{Address, AddressHealth, RemoteCell},
-    signature::FORWARDED,
+    signature::{FORWARDED, Forwarding, PROOF, is_proof},
 };
-use crate::{pem, server::problems::Problem};
+use crate::{
+    cells::Hop,
+    crdt::WallTime,
+    node::Handle,
+    pem,
+    server::{problems::Problem, tokens::Tokens},
+};
 
 /// Maximum number of requests that wait for one cell. Further ones are rejected.
 pub const FORWARDS_MAX: usize = 1_024;
@@ -45,7 +54,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of idle connections of a thread to one address. Those of a burst are closed after it.
 const IDLE_MAX: usize = 64;
 
-/// Maximum number of connections that a request tries. A Service can have several nodes behind one address.
+/// Number of connections that a request tries, if the cell has no more addresses. A Service can have several nodes behind one address.
 const ATTEMPTS_MAX: usize = 3;
 
 /// Time after which an idle connection is closed, before the other node does that.
@@ -83,6 +92,11 @@ pub(crate) struct Relayed;
 /// Marks the response to a request that another node has signed, as an extension.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ToNode;
+
+/// A response lacks the proof that it comes from the cell for which its request was meant.
+#[derive(Debug, thiserror::Error)]
+#[error("no proof that it is this cell: {0}")]
+struct Unproven(String);
 
 type Connector = HttpsConnector<HttpConnector>;
 
@@ -125,7 +139,8 @@ impl CellClient {
         &self,
         cell: &RemoteCell,
         request: &Outgoing,
-        signature: HeaderValue,
+        tokens: &Tokens,
+        forwarding: Forwarding<'_>,
     ) -> Result<Response, Problem> {
         let name = &cell.name;
         let addresses = cell.choose();
@@ -138,23 +153,31 @@ impl CellClient {
         };
         let attempts = async {
             let mut problem = Problem::UNAVAILABLE;
-            for address in addresses.iter().cycle().take(ATTEMPTS_MAX) {
-                let error = match self.send_to(address, request, &signature).await {
-                    // The viewer has made no mistake, and must not get the 403.
-                    Ok(response) if response.headers().contains_key(FORWARDED) => {
-                        return Err(Problem::UNAVAILABLE.because(format!(
-                            "the cell {name} rejects the signature of this node: all cells need the same \
-                             tokens.secret_file, and clocks that agree"
-                        )));
-                    }
+            // Each address at least once, so that strangers cannot hide a node.
+            for address in addresses.iter().cycle().take(ATTEMPTS_MAX.max(addresses.len())) {
+                if !address.health().is_proven()
+                    && !self.check_address(address, tokens, name, forwarding.time).await.is_proven()
+                {
+                    continue;
+                }
+                let error = match self.send_to(address, request, tokens, forwarding).await {
                     Ok(response) => return Ok(response),
                     Err(error) => error,
                 };
                 tracing::debug!(cell = name, url = %address.url, error = %innermost(&*error), "cannot forward request");
+                if error.is::<Unproven>() {
+                    record_health(name, address, AddressHealth::Stranger, &error.to_string());
+                }
                 // After the first attempt that may have arrived, the outcome stays unknown.
                 if !error.downcast_ref().is_some_and(legacy::Error::is_connect) {
                     problem = Problem::OUTCOME_UNKNOWN;
                 }
+            }
+            if addresses.iter().any(|address| address.health() == AddressHealth::Stranger) {
+                return Err(problem.because(format!(
+                    "what answers does not prove that it is the cell {name}: check `urls` in cells_file; all \
+                     cells need the same tokens.secret_file, and clocks that agree"
+                )));
             }
             Err(problem
                 .because(format!("the connection to the cell {name} has failed; send the request again")))
@@ -167,12 +190,16 @@ impl CellClient {
         })
     }
 
+    /// Returns a response only if it has the proof of its cell.
     async fn send_to(
         &self,
         address: &Address,
-        Outgoing { method, path, headers, body }: &Outgoing,
-        signature: &HeaderValue,
+        outgoing: &Outgoing,
+        tokens: &Tokens,
+        forwarding: Forwarding<'_>,
     ) -> Result<Response, axum::BoxError> {
+        let Outgoing { method, path, headers, body } = outgoing;
+        let signature = forwarding.sign(tokens, outgoing);
         let mut request = Request::new(Full::new(body.clone()));
         *request.method_mut() = method.clone();
         *request.uri_mut() = with_path(&address.url, path.clone());
@@ -182,53 +209,49 @@ impl CellClient {
         for name in OWN_HEADERS {
             head.headers.remove(name);
         }
+        let is_proven = head.headers.remove(PROOF).is_some_and(|proof| is_proof(tokens, &signature, &proof));
         // Streams and exports have no length.
         let body = match body.size_hint().exact() {
             Some(_) => Body::from(Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes()),
-            None => Body::new(body),
+            None if is_proven => Body::new(body),
+            None => Body::empty(),
         };
-        Ok(Response::from_parts(head, body))
+        let response = Response::from_parts(head, body);
+        if is_proven { Ok(response) } else { Err(Unproven(describe_error(response).await).into()) }
     }
 
     /// Checks the health of an address again and again. Never returns.
-    ///
-    /// The checks are signed, so they also fail for a node of another cell, or with another secret.
-    pub(super) async fn watch(&self, cell: &str, address: &Address, sign: impl Fn(&Outgoing) -> HeaderValue) {
-        let path = PathAndQuery::from_static("/readyz");
-        let request = Outgoing { method: Method::GET, path, headers: HeaderMap::new(), body: Bytes::new() };
+    pub(super) async fn watch(&self, address: &Address, tokens: &Tokens, cell: &str, node: &Handle) {
         loop {
-            self.check_address(cell, address, &request, &sign(&request)).await;
+            self.check_address(address, tokens, cell, node.now().wall).await;
             sleep(CHECK_INTERVAL).await;
         }
     }
 
+    /// Asks an address for its readiness and its proof. The request has nothing of a viewer.
     async fn check_address(
         &self,
-        cell: &str,
         address: &Address,
-        request: &Outgoing,
-        signature: &HeaderValue,
-    ) {
-        let url = &address.url;
-        let check = self.send_to(address, request, signature);
+        tokens: &Tokens,
+        cell: &str,
+        time: WallTime,
+    ) -> AddressHealth {
+        let path = PathAndQuery::from_static("/readyz");
+        let request = Outgoing { method: Method::GET, path, headers: HeaderMap::new(), body: Bytes::new() };
+        let forwarding = Forwarding { cell, hop: Hop::Forwarded, time, client: None, body: None };
+        let check = self.send_to(address, &request, tokens, forwarding);
         let (health, reason) = match timeout(SILENCE_TIMEOUT, check).await {
             Ok(Ok(response)) if response.status().is_success() => (AddressHealth::Ready, String::new()),
             Ok(Ok(response)) => (AddressHealth::NotReady, describe_error(response).await),
+            Ok(Err(error)) if error.is::<Unproven>() => (AddressHealth::Stranger, error.to_string()),
             Ok(Err(error)) if is_timeout(&*error) => {
                 (AddressHealth::Silent, "no answer to the connection".into())
             }
-            Ok(Err(error)) => (AddressHealth::NotReady, innermost(&*error).to_string()),
+            Ok(Err(error)) => (AddressHealth::Unreachable, innermost(&*error).to_string()),
             Err(_) => (AddressHealth::Silent, format!("no answer within {SILENCE_TIMEOUT:?}")),
         };
-        if health == address.health() {
-            return;
-        }
-        address.set_health(health);
-        if health == AddressHealth::Ready {
-            tracing::info!(cell, %url, "address of another cell is ready");
-        } else {
-            tracing::warn!(cell, %url, reason, "address of another cell is not ready");
-        }
+        record_health(cell, address, health, &reason);
+        health
     }
 
     fn pool(&self) -> &Client<Connector, Full<Bytes>> {
@@ -245,6 +268,20 @@ impl CellClient {
 impl fmt::Debug for CellClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("CellClient").finish_non_exhaustive()
+    }
+}
+
+/// Sets the health of an address, and logs a change.
+fn record_health(cell: &str, address: &Address, health: AddressHealth, reason: &str) {
+    if health == address.health() {
+        return;
+    }
+    address.set_health(health);
+    let url = &address.url;
+    if health == AddressHealth::Ready {
+        tracing::info!(cell, %url, "address of another cell is ready");
+    } else {
+        tracing::warn!(cell, %url, reason, "address of another cell is not ready");
     }
 }
 
@@ -281,6 +318,7 @@ mod tests {
     use tokio::net::{TcpSocket, TcpStream};
 
     use super::*;
+    use crate::playback::TokenKeys;
 
     /// A machine that has lost its power looks like this. Requests would try an address that is only not ready.
     #[tokio::test]
@@ -290,17 +328,13 @@ mod tests {
         let port = socket.local_addr().expect("it is bound");
         let client = CellClient::new(&CellTls::default()).expect("it reads no file");
         let address = Address::new(format!("http://{port}").parse().expect("it is a URL"));
-        let path = PathAndQuery::from_static("/readyz");
-        let request = Outgoing { method: Method::GET, path, headers: HeaderMap::new(), body: Bytes::new() };
-        let signature = HeaderValue::from_static("nobody reads it");
-
-        client.check_address("b", &address, &request, &signature).await;
-        assert_eq!(address.health(), AddressHealth::NotReady, "it refuses connections until it listens");
+        let tokens = Tokens::from(TokenKeys::new(&[1; 32]).expect("it is long enough"));
+        let check = || client.check_address(&address, &tokens, "b", WallTime::default());
+        assert_eq!(check().await, AddressHealth::Unreachable, "it refuses connections until it listens");
 
         // Linux queues one connection more than this, and then ignores new ones.
         let _listener = socket.listen(0).expect("it is bound");
         let _queued = TcpStream::connect(port).await.expect("it listens");
-        client.check_address("b", &address, &request, &signature).await;
-        assert_eq!(address.health(), AddressHealth::Silent);
+        assert_eq!(check().await, AddressHealth::Silent);
     }
 }

@@ -51,10 +51,21 @@ pub(super) enum AddressHealth {
     Ready,
     /// The file is new.
     Unchecked,
-    /// It has refused the connection, or is not ready. That is found out at once, so a request may still try it.
+    /// A node of the cell has answered that it is not ready. It may still serve some requests.
     NotReady,
+    /// Its connection has failed. That is found out at once, so a request may check it again.
+    Unreachable,
+    /// Something has answered without the proof that it is the cell.
+    Stranger,
     /// It has not answered. A request would only wait.
     Silent,
+}
+
+impl AddressHealth {
+    /// Whether the address has proven its cell, and may get the requests of viewers.
+    pub(super) fn is_proven(self) -> bool {
+        matches!(self, Self::Ready | Self::NotReady)
+    }
 }
 
 impl Directory {
@@ -114,7 +125,9 @@ impl RemoteCell {
             with_health(AddressHealth::Ready).chain(with_health(AddressHealth::Unchecked)).collect();
         // Not in turn: a client with a cycle of requests could then always reach the same node with one of them.
         chosen.shuffle(&mut rand::rng());
-        chosen.extend(with_health(AddressHealth::NotReady));
+        for health in [AddressHealth::NotReady, AddressHealth::Unreachable, AddressHealth::Stranger] {
+            chosen.extend(with_health(health));
+        }
         chosen
     }
 

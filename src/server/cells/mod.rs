@@ -13,7 +13,7 @@ pub use file::{CellEntry, CellsFile};
 
 pub(crate) use client::{Outgoing, Relayed, ToNode, describe_error};
 pub(crate) use directory::Directory;
-pub(crate) use signature::{BodyHash, Forwarding};
+pub(crate) use signature::{BodyHash, FORWARDED, Forwarding, PROOF, prove};
 
 use std::{
     future::pending,
@@ -28,7 +28,7 @@ use tokio::time::{Instant, sleep};
 
 use self::{client::CellClient, directory::RemoteCell};
 use crate::{
-    cells::{CellMark, Contradiction, Hop},
+    cells::{CellMark, Contradiction},
     file_watch::Reloaded,
     node::{CellNote, Handle, Readiness, WriteError},
     playback::to_ms,
@@ -99,7 +99,7 @@ impl Cells {
         request: &Outgoing,
     ) -> Result<Response, Problem> {
         let cell = directory.remote(forwarding.cell);
-        let result = self.client.send(cell, request, forwarding.sign(tokens, request)).await;
+        let result = self.client.send(cell, request, tokens, forwarding).await;
         // An operator's view asks all cells, also those that have not been started yet.
         if !request.path.path().starts_with("/v1/admin/") {
             cell.count(result.as_ref().is_ok_and(|response| !response.status().is_server_error()));
@@ -143,12 +143,7 @@ impl Cells {
             // Each at its own pace, so that a silent address does not delay the checks of the others.
             let mut checks = Vec::new();
             for RemoteCell { name: cell, addresses, .. } in others {
-                let sign = move |request: &Outgoing| {
-                    let time = node.now().wall;
-                    Forwarding { cell, hop: Hop::Forwarded, time, client: None, body: None }
-                        .sign(tokens, request)
-                };
-                checks.extend(addresses.iter().map(|address| self.client.watch(cell, address, sign)));
+                checks.extend(addresses.iter().map(|address| self.client.watch(address, tokens, cell, node)));
             }
             let checks = join_all(checks).then(|_| pending::<()>());
             tokio::select! {

@@ -10,6 +10,9 @@
 //!
 //! The request of a viewer needs its own credential, so its body is not signed. A step of an operator has no other
 //! credential than this signature. So `BODY` is the hash of its body, and a header that leaks is good for no other step.
+//!
+//! The response has `Playmark-Proof`, a signature of that header. Only a node of `CELL` makes one. So whoever else
+//! gets the address of a node is not taken for its cell.
 
 use std::time::Duration;
 
@@ -27,7 +30,8 @@ use crate::{
     server::{client_network::ClientNetwork, problems::Problem, tokens::Tokens},
 };
 
-pub(super) const FORWARDED: HeaderName = HeaderName::from_static("playmark-forwarded");
+pub(crate) const FORWARDED: HeaderName = HeaderName::from_static("playmark-forwarded");
+pub(crate) const PROOF: HeaderName = HeaderName::from_static("playmark-proof");
 
 /// Maximum difference between the time of a signature and the clock of its receiver.
 const AGE_MAX: Duration = Duration::from_mins(5);
@@ -96,10 +100,9 @@ impl<'a> Forwarding<'a> {
         let is_recent = |time: WallTime| Duration::from_millis(time.as_ms().abs_diff(now.as_ms())) <= AGE_MAX;
         let Some(forwarding) = Self::parse_signed(value, request, tokens).filter(|it| is_recent(it.time))
         else {
-            let problem =
-                Problem::FORBIDDEN.because("the signature of the forwarded request is invalid or old");
-            // It lets the sender tell this error from those of its viewer.
-            return Err(problem.with_header(FORWARDED, HeaderValue::from_static("invalid")));
+            return Err(
+                Problem::FORBIDDEN.because("the signature of the forwarded request is invalid or old")
+            );
         };
         if forwarding.cell != own {
             return Err(Problem::UNAVAILABLE.because(format!(
@@ -126,6 +129,23 @@ impl<'a> Forwarding<'a> {
             body: BodyHash::parse(words.next()?),
         })
     }
+}
+
+/// Creates the proof for the response to a request whose header this node has verified.
+pub(crate) fn prove(tokens: &Tokens, forwarded: &HeaderValue) -> HeaderValue {
+    let signature = tokens.keys().sign_forwarding(&proven_text(forwarded));
+    HeaderValue::try_from(URL_SAFE_NO_PAD.encode(signature)).expect("it is ASCII")
+}
+
+/// Whether a node of the cell that `forwarded` names has made this proof.
+pub(super) fn is_proof(tokens: &Tokens, forwarded: &HeaderValue, proof: &HeaderValue) -> bool {
+    let Ok(signature) = URL_SAFE_NO_PAD.decode(proof) else { return false };
+    tokens.keys().verify_forwarding(&proven_text(forwarded), &signature)
+}
+
+/// It has no line break, so it differs from each text that is signed for a request.
+fn proven_text(forwarded: &HeaderValue) -> String {
+    ["proof ", forwarded.to_str().unwrap_or_default()].concat()
 }
 
 fn signed_text(assertions: &str, method: &Method, path: &str) -> String {
@@ -155,6 +175,10 @@ mod tests {
         let header = sent.sign(&tokens(1), &outgoing);
         let request =
             |path| Request::post(path).header(FORWARDED, &header).body(Body::empty()).expect("it is valid");
+        let proof = prove(&tokens(1), &header);
+        let later = Forwarding { time: time.plus_ms(1), ..sent }.sign(&tokens(1), &outgoing);
+        assert!(is_proof(&tokens(1), &header, &proof));
+        assert!(!is_proof(&tokens(2), &header, &proof) && !is_proof(&tokens(1), &later, &proof));
         let same = request("/v1/heartbeats?cell=a");
         assert_eq!(Forwarding::verify(&same, &tokens(1), "a", time), Ok(Some(sent)));
         for (request, secret, cell, now, reason) in [

@@ -1,5 +1,7 @@
 //! Requests for profiles of other cells, and of several.
 
+use std::net::SocketAddr;
+
 use playmark::{
     admin::{CellStep, STEP_FORMAT},
     cells::{Pass, ReadFrom, home_shard},
@@ -8,8 +10,8 @@ use playmark::{
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use tokio::{
-    io::{AsyncBufReadExt, BufReader},
-    net::TcpListener,
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+    net::{TcpListener, TcpStream},
 };
 
 use super::{TWO_CELLS, heartbeat, position, stored_profiles};
@@ -183,13 +185,13 @@ async fn cell_counts_the_address_of_the_client_and_not_of_the_node() {
 #[tokio::test]
 async fn signature_of_a_step_is_valid_for_no_other() {
     let service = Service::start(TWO_CELLS).await;
-    // It receives what is meant for the cell `b`.
+    // It stands between the two cells.
     let eavesdropper = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
     let urls = [format!("http://{}", eavesdropper.local_addr().expect("it is bound"))];
     let file = cell_entry("a", "0-2047", &urls) + &cell_entry("b", "2048-4095", &urls);
     service.cell("a").reload(&service.file(), &file, "cells.toml").await;
     let header = tokio::select! {
-        header = with_timeout(overhear_signature(&eavesdropper)) => header,
+        header = with_timeout(overhear_signature(&eavesdropper, service.cell("b").address)) => header,
         () = async { loop { service.view("a").await; } } => unreachable!(),
     };
     let url = format!("http://{}{}", service.cell("b").address, CellStep::path("b"));
@@ -202,18 +204,23 @@ async fn signature_of_a_step_is_valid_for_no_other() {
     }
 }
 
-/// Returns the header of the first signed step. Closes each connection without a response.
-async fn overhear_signature(listener: &TcpListener) -> String {
+/// Returns the header of the first signed step. Passes health checks on to a node, which proves its cell.
+async fn overhear_signature(listener: &TcpListener, node: SocketAddr) -> String {
     loop {
-        let (stream, _) = listener.accept().await.expect("loopback does not fail");
-        let mut lines = BufReader::new(stream).lines();
-        while let Ok(Some(line)) = lines.next_line().await
-            && !line.is_empty()
-            && !line.starts_with("GET /readyz")
-        {
-            if let Some(header) = line.strip_prefix("playmark-forwarded: ") {
-                return header.to_owned();
-            }
+        let (mut stream, _) = listener.accept().await.expect("loopback does not fail");
+        let mut head = String::new();
+        let mut reader = BufReader::new(&mut stream);
+        while !head.ends_with("\r\n\r\n") && reader.read_line(&mut head).await.is_ok_and(|bytes| bytes > 0) {}
+        let Some(header) = head.lines().find_map(|line| line.strip_prefix("playmark-forwarded: ")) else {
+            continue;
+        };
+        if !head.starts_with("GET /readyz") {
+            return header.to_owned();
         }
+        let mut upstream = TcpStream::connect(node).await.expect("the node listens");
+        let head = head.replace("\r\n\r\n", "\r\nconnection: close\r\n\r\n");
+        upstream.write_all(head.as_bytes()).await.expect("the node reads");
+        // The sender may have given up.
+        let _ = tokio::io::copy(&mut upstream, &mut stream).await;
     }
 }
