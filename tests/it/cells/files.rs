@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use playmark::{
     cells::{CellMark, ShardRange},
     crdt::{Stamp, TitleId},
-    node::{DurabilityLevel, ReadError, WriteError},
+    node::{DurabilityLevel, ReadError, WriteError, list_backups},
     playback::{Write, slot::TOMBSTONE},
 };
 use reqwest::StatusCode;
@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use super::{TWO_CELLS, heartbeat, position};
 use crate::{
-    harness::{Node, ServeCommand, Service, cell_entry, expect_problem, start_in_process},
+    harness::{Node, ServeCommand, Service, cell_entry, expect_problem, playmark, start_in_process},
     wait::wait_until,
 };
 
@@ -106,8 +106,20 @@ async fn nodes_with_the_same_name_can_share_a_directory_for_backups() {
     };
     let is_backup: fn(&Path) -> bool = |path| path.is_dir() && path.extension().is_none();
     wait_until(async || count(is_backup) == 1).await;
+    service.cell("a").store_position("film", 70_000).await;
     service.add_cells("b=0-4095").await;
+    service.cell("b").run_command(&["reshard", "--from", "a"]).await.expect_success();
     wait_until(async || count(is_backup) == 2).await;
+
+    // The new cell has made its first backup when it had the data, and not while it was empty.
+    let listed = list_backups(backups.path(), "eu-1", "b").expect("it can be read");
+    let home = TempDir::new().expect("a directory can be made");
+    let data = home.path().join("data");
+    let backup = listed.values().next().expect("it has one");
+    let [from, to] = [backup, &data].map(|path| path.to_str().expect("a plain name"));
+    playmark(["restore", "--from", from, "--data-dir", to, "--last-copy"]).await.expect_success();
+    let restored = ServeCommand::new(home.path()).with_flag("--cluster", "b").start_for_players().await;
+    assert_eq!(restored.position("film").await, Some(70_000));
     assert_eq!(count(|path| path.extension().is_some_and(|it| it == "erasures")), 2);
 }
 
