@@ -188,8 +188,9 @@ pub(crate) async fn run_cell_step(State(app): State<App>, body: Body) -> Result<
         CellStep::Status { writes } => Ok(respond(&node.cell_status(writes).await?)),
         CellStep::Read { from, pass } => Ok(respond(&read_page(&app, from, pass).await?)),
         CellStep::Merge { writes, horizon } => {
-            if mark.state != CellState::Filling {
-                return Err(Problem::CONFLICT.because(format!("the cell {} is not filling", own.name)));
+            // A serving cell takes the late writes of a retired one, as long as that is listed.
+            if mark.state == CellState::Retired || directory.layout.predecessors(own).next().is_none() {
+                return Err(Problem::CONFLICT.because(format!("the cell {} replaces no other", own.name)));
             }
             check_writable(node, &Method::POST)?;
             Ok(respond(&node.merge_copy(writes, horizon).await?))
@@ -207,11 +208,16 @@ pub(crate) async fn run_cell_step(State(app): State<App>, body: Body) -> Result<
 
 async fn read_page(app: &App, from: ReadFrom, pass: Pass) -> Result<CopyPage, Problem> {
     let node = &app.node;
-    // Only a node that lacks something is asked to wait. The command then asks the cell again.
-    if pass == Pass::Last && !node.cell_status(VersionVector::default()).await?.is_drained() {
-        let detail =
-            format!("{} may lack reports of other nodes: all members must be up and linked", node.name());
-        return Err(Problem::UNAVAILABLE.because(detail));
+    let mut given_up = Vec::new();
+    if pass == Pass::Last {
+        let status = node.cell_status(VersionVector::default()).await?;
+        // Only a node that lacks something is asked to wait. The command then asks the cell again.
+        if !status.is_drained() {
+            let detail =
+                format!("{} may lack reports of other nodes: all members must be up and linked", node.name());
+            return Err(Problem::UNAVAILABLE.because(detail));
+        }
+        given_up = status.given_up;
     }
     let _permit = app.shard_scan_permit().await;
     let corrupt = node.corrupt_registers();
@@ -222,7 +228,7 @@ async fn read_page(app: &App, from: ReadFrom, pass: Pass) -> Result<CopyPage, Pr
             format!("{} has read a corrupt register, and must get it from a peer first", node.name());
         return Err(Problem::UNAVAILABLE.because(detail));
     }
-    Ok(page)
+    Ok(CopyPage { given_up, ..page })
 }
 
 fn respond(result: &impl Serialize) -> Response {

@@ -8,8 +8,8 @@ use indicatif::{HumanCount, HumanDuration};
 use playmark::{
     admin::{CellStep, CellsView, STEP_FORMAT, STEP_MEDIA_TYPE},
     cells::{
-        Cell, CellStatus, CopyPage, Layout, Merged, Obstacle, Pass, ReadFrom, ReshardError, ReshardHost,
-        ReshardProgress, reshard,
+        Cell, CellStatus, CopyPage, Layout, Merged, MissingWrites, Obstacle, Pass, ReadFrom, ReshardError,
+        ReshardHost, ReshardProgress, abandon, reshard,
     },
     crdt::{Monotonic, VersionVector, WallTime, decode, encode_named},
     node::Clock,
@@ -41,36 +41,71 @@ pub(super) struct ReshardFlags {
     /// The cell to replace by those that follow it in `cells_file`. Repeat it to merge cells.
     #[arg(long, value_name = "CELL", required = true)]
     from: Vec<String>,
+    /// The old cells are gone for good. The new ones serve what they have. Needs `--force`.
+    #[arg(long)]
+    lost: bool,
+    /// Continue although reports and erasures may be missing.
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     node: OneNode,
 }
 
-pub(super) fn run(ReshardFlags { from, node }: &ReshardFlags) -> Result<(), Failure> {
+pub(super) fn run(ReshardFlags { from, lost, force, node }: &ReshardFlags) -> Result<(), Failure> {
     let client = node.connect()?;
     let CellsView { cells } = client.get("/v1/admin/cells")?;
     if cells.is_empty() {
         return Err(Failure::Usage(anyhow!("--http {}: this node has no cells_file", client.address())));
+    }
+    let old = from.join(", ");
+    if *lost {
+        if let Some(cell) = cells.iter().find(|cell| from.contains(&cell.name) && cell.state.is_some()) {
+            return Err(Failure::Usage(anyhow!("--lost: {} is not lost, because it answers", cell.name)));
+        }
+        if !force {
+            return Err(Failure::Usage(anyhow!(
+                "--lost: the new cells may lack the last reports and erasures of {old}. If the command has never \
+                 said \"retired\", they may lack everything: restore {old} from a backup instead. Otherwise stop \
+                 its nodes for good, and add `--force`"
+            )));
+        }
     }
     let layout =
         Layout::new(cells.into_iter().map(|cell| Cell { name: cell.name, shards: cell.shards }).collect())?;
     let clock = Clock::start();
     let mut operator =
         Operator { client, clock, step_began_at: clock.now().mono, new: Vec::new(), pending: None };
-    reshard(&layout, from, &mut operator).map_err(|error| match error {
+    let outcome = if *lost {
+        abandon(&layout, from, &mut operator).map_err(to_failure)?;
+        format!("done, but without what only {old} had")
+    } else {
+        let missing = if *force { MissingWrites::Accept } else { MissingWrites::Refuse };
+        match reshard(&layout, from, missing, &mut operator).map_err(to_failure)?.as_slice() {
+            [] => "done".to_owned(),
+            nodes => format!(
+                "done, but without what only these have: {}. If one returns, run the command again",
+                nodes.join(", ")
+            ),
+        }
+    };
+    print_line(format_args!(
+        "{outcome}. Back up {}. Remove {old} from cells_file of all nodes, then delete the nodes and disks of {old}",
+        operator.new.join(", ")
+    ))?;
+    Ok(())
+}
+
+fn to_failure(error: ReshardError<anyhow::Error>) -> Failure {
+    match error {
         ReshardError::Host(error) => {
             Failure::Runtime(error.context("interrupted: run the same command again"))
         }
+        error @ ReshardError::GivenUp(_) => Failure::Runtime(anyhow!("{error}")),
         error @ (ReshardError::NotListed(_)
         | ReshardError::NoSuccessors(_)
         | ReshardError::OtherPredecessor { .. }
         | ReshardError::NotFilling(_)) => Failure::Usage(anyhow!("{error}")),
-    })?;
-    let old = from.join(", ");
-    print_line(format_args!(
-        "done. Back up {}. Remove {old} from cells_file of all nodes, then delete the nodes and disks of {old}",
-        operator.new.join(", ")
-    ))?;
-    Ok(())
+    }
 }
 
 /// Sends the steps to one node, and prints the progress.

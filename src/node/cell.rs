@@ -47,15 +47,19 @@ impl Handle {
         let incarnations = self.counters().incarnations.total();
         let was_ready = self.is_ready();
         let name = self.name().to_string();
+        // Before and after, so that a node that is removed or returns meanwhile is in one of the lists.
+        let mut given_up = self.given_up_members();
         let mut others = Vec::new();
         for peer in self.peers() {
             others.push((peer.name.to_string(), peer.replica.map(|(replica, _)| replica)));
         }
+        given_up.extend(self.given_up_members());
         let status = self.query(move |replica| CellStatus::read(replica, name, others, &writes)).await?;
         if !was_ready || self.counters().incarnations.total() != incarnations {
             return Err(WriteError::Restarting);
         }
-        status.map_err(|_| WriteError::Restarting)
+        let status = status.map_err(|_| WriteError::Restarting)?;
+        Ok(CellStatus { given_up: given_up.into_iter().collect(), ..status })
     }
 
     /// Reads registers for a successor of the cell, on a blocking thread.

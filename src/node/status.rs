@@ -273,6 +273,17 @@ impl Handle {
         answer.await.map_err(|_| WriteError::Restarting)
     }
 
+    /// The full names of the nodes that were removed, or that had an earlier disk.
+    pub(super) fn given_up_members(&self) -> BTreeSet<String> {
+        let Some(members) = self.read_links(Transport::members) else { return BTreeSet::new() };
+        let cluster = self.name().cluster();
+        members
+            .borrow()
+            .given_up()
+            .map(|member| format!("{}.{}.{cluster}", member.name, member.region))
+            .collect()
+    }
+
     /// Lists the peers. The list is empty while the replica restarts.
     pub(super) fn peers(&self) -> Vec<PeerStatus> {
         self.all_peers().unwrap_or_default()

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use playmark_core::{
     cells::{
-        Cell, CellMark, CellRouter, CellState, CellStatus, CopyPage, Layout, Merged, Pass, ReadFrom,
-        ReshardError, ReshardHost, ReshardProgress, reshard,
+        Cell, CellMark, CellRouter, CellState, CellStatus, CopyPage, Layout, Merged, MissingWrites, Pass,
+        ReadFrom, ReshardError, ReshardHost, ReshardProgress, reshard,
     },
     crdt::{Monotonic, VersionVector, WallTime, WriteResult},
     driver::WriteResponse,
@@ -68,8 +68,8 @@ impl Service {
         let mut command =
             Command { began_at: self.now, service: self, mishaps, pass: Pass::First, progress: None };
         loop {
-            match reshard(layout, from, &mut command) {
-                Ok(()) => return self.check_done(after),
+            match reshard(layout, from, MissingWrites::Refuse, &mut command) {
+                Ok(_) => return self.check_done(after),
                 Err(ReshardError::Host(StepError::Violation(violation))) => return Err(violation),
                 Err(ReshardError::Host(_)) => {
                     command.service.record(|_| "the command is interrupted".into());
@@ -245,7 +245,7 @@ impl Service {
     ) -> Result<Merged, StepError> {
         let place = process.place;
         let incarnation = self.running(process)?;
-        if incarnation.mark.state != CellState::Filling {
+        if incarnation.mark.state == CellState::Retired {
             return Err(StepError::Interrupted);
         }
         let now = self.node(place).now(self.now, incarnation);

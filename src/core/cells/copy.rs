@@ -46,6 +46,8 @@ pub struct CopyPage {
     pub next: ReadFrom,
     /// Whether the page reaches the end of the store, or of the changes so far.
     pub is_last: bool,
+    /// In the last pass, the members that the node had [given up](super::CellStatus::given_up) when it was drained.
+    pub given_up: Vec<String>,
 }
 
 impl CopyPage {
@@ -60,7 +62,8 @@ impl CopyPage {
             ReadFrom::Titles(after) => page.read_titles(store, after)?,
             ReadFrom::Changes(after) => page.read_changes(store, after, &vector)?,
         };
-        Ok(Self { writes: page.writes, vector, horizon: GcState::read(store)?.horizon, next, is_last })
+        let horizon = GcState::read(store)?.horizon;
+        Ok(Self { writes: page.writes, vector, horizon, next, is_last, given_up: Vec::new() })
     }
 }
 

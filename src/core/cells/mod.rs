@@ -33,7 +33,9 @@ mod status;
 pub use copy::{CopyPage, PAGE_BYTES_MAX, ReadFrom};
 pub use layout::{Cell, Layout, LayoutError};
 pub use mark::{CellMark, CellState};
-pub use reshard::{Merged, Obstacle, Pass, ReshardError, ReshardHost, ReshardProgress, reshard};
+pub use reshard::{
+    Merged, MissingWrites, Obstacle, Pass, ReshardError, ReshardHost, ReshardProgress, abandon, reshard,
+};
 pub use router::{CellRouter, Contradiction, Destination, Hop, Misrouted};
 pub use shards::{InvalidShards, ShardRange, home_shard};
 pub use status::{CellStatus, MemberStatus};

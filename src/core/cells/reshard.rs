@@ -10,9 +10,10 @@
 //! Correctness rests on the last pass alone. The steps before it keep reads fresh at the switch.
 //!
 //! The marks are the only state. Each step can be repeated, so after an interruption the procedure starts
-//! again, and leaves out what the marks show as done.
+//! again, and leaves out what the marks show as done. Only the last pass always runs: a node that was given up
+//! can return, and hand its writes to the retired cell.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +46,7 @@ pub trait ReshardHost {
     /// Reads a page. In the last pass, only from a node that was [drained](CellStatus::is_drained) before it read.
     fn read(&mut self, cell: &str, from: &ReadFrom, pass: Pass) -> Result<CopyPage, Self::Error>;
 
-    /// Raises the GC horizon of a filling cell, then writes registers and syncs them.
+    /// Raises the GC horizon of a new cell, then writes registers and syncs them.
     fn merge(&mut self, cell: &str, writes: Vec<Write>, horizon: WallTime) -> Result<Merged, Self::Error>;
 
     /// Retires a cell, at a node whose layout has this fingerprint.
@@ -121,6 +122,8 @@ pub enum Obstacle {
     OtherLayout(String),
     #[error("{0}: it does not reach all new cells; its log has the addresses")]
     NoRoute(String),
+    #[error("{0}: its disk is full; free some space, or lower its disk_reserve_mb")]
+    DiskFull(String),
     #[error("{0}: it has not confirmed the copy")]
     LacksCopy(String),
     #[error("{0}: it may hold reports that no other node has")]
@@ -144,12 +147,28 @@ pub enum ReshardError<E> {
          cell, whose nodes list the old cells from their first start"
     )]
     NotFilling(String),
+    #[error(
+        "these nodes were removed or have lost a disk, and may have had reports and erasures that no other node \
+         has: {}. Start them if you can, or continue without these writes with `--force`",
+        .0.join(", ")
+    )]
+    GivenUp(Vec<String>),
     /// A request has failed. Run the procedure again.
     #[error(transparent)]
     Host(#[from] E),
 }
 
+/// What the procedure does if an old cell has [given up](CellStatus::given_up) members.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MissingWrites {
+    /// It fails, if possible before the switch.
+    Refuse,
+    /// It continues without the writes that only they have.
+    Accept,
+}
+
 /// Replaces the cells `from` by their successors in the layout. Returns when no node needs the old cells any more.
+/// The result names the nodes whose writes may be missing.
 ///
 /// It waits without a limit for nodes that are down.
 ///
@@ -158,29 +177,37 @@ pub enum ReshardError<E> {
 pub fn reshard<H: ReshardHost>(
     layout: &Layout,
     from: &[String],
+    missing: MissingWrites,
     host: &mut H,
-) -> Result<(), ReshardError<H::Error>> {
+) -> Result<Vec<String>, ReshardError<H::Error>> {
     let mut run = Run::plan(layout, from, host)?;
     run.read_marks()?;
-    if run.targets.iter().any(|target| target.is_filling) {
-        // After an interruption, the old cells can be drained already.
-        if !run.find_undrained()?.is_empty() {
-            run.copy_all(Pass::First)?;
-            run.switch()?;
-            run.follow_until_drained()?;
-        }
-        run.copy_all(Pass::Last)?;
-        run.wait_for_targets(|_, member| (!member.has_writes).then_some(Obstacle::LacksCopy))?;
+    run.check_given_up(missing)?;
+    // After an interruption, the old cells can be drained already.
+    if !run.find_undrained()?.is_empty() {
+        run.copy_all(Pass::First)?;
+        run.switch(missing)?;
+        run.follow_until_drained()?;
     }
-    for Target { cell, .. } in &run.targets {
-        run.host.serve(&cell.name)?;
-    }
-    // A node that still considers its cell as filling needs the old cells.
-    run.wait_for_targets(|status, member| {
-        let knows = status.mark.state != CellState::Filling && member.has_mark;
-        (!knows).then_some(Obstacle::LacksMark)
-    })?;
-    Ok(())
+    // From here on, only the nodes that are read count.
+    run.given_up.clear();
+    run.copy_all(Pass::Last)?;
+    run.wait_for_targets(|_, member| (!member.has_writes).then_some(Obstacle::LacksCopy))?;
+    run.check_given_up(missing)?;
+    run.serve()?;
+    Ok(run.given_up.into_iter().collect())
+}
+
+/// Lets the successors of the lost cells `from` serve what they have.
+///
+/// # Errors
+/// See [`ReshardError`].
+pub fn abandon<H: ReshardHost>(
+    layout: &Layout,
+    from: &[String],
+    host: &mut H,
+) -> Result<(), ReshardError<H::Error>> {
+    Ok(Run::plan(layout, from, host)?.serve()?)
 }
 
 /// One run of the procedure.
@@ -189,6 +216,8 @@ struct Run<'a, H> {
     host: &'a mut H,
     sources: Vec<Source<'a>>,
     targets: Vec<Target<'a>>,
+    /// The members that the old cells have given up, as far as their answers have said.
+    given_up: BTreeSet<String>,
 }
 
 /// An old cell.
@@ -202,7 +231,6 @@ struct Source<'a> {
 /// A new cell.
 struct Target<'a> {
     cell: &'a Cell,
-    is_filling: bool,
     /// A node of the cell that covers it has everything that this run has copied.
     copied: VersionVector,
 }
@@ -230,32 +258,42 @@ impl<'a, H: ReshardHost> Run<'a, H> {
                         old: old.name.clone(),
                     });
                 }
-                targets.push(Target { cell, is_filling: true, copied: VersionVector::default() });
+                targets.push(Target { cell, copied: VersionVector::default() });
             }
         }
         host.show(ReshardProgress::Planned {
             old: names(sources.iter().map(|source| source.cell)),
             new: names(targets.iter().map(|target| target.cell)),
         });
-        Ok(Self { layout, host, sources, targets })
+        Ok(Self { layout, host, sources, targets, given_up: BTreeSet::new() })
     }
 
     /// Finds out what earlier runs have done.
     fn read_marks(&mut self) -> Result<(), ReshardError<H::Error>> {
         let nothing = VersionVector::default();
         // The targets first. If one serves because of another run, its sources were retired before.
-        for target in &mut self.targets {
-            target.is_filling =
-                self.host.status(&target.cell.name, &nothing)?.mark.state == CellState::Filling;
+        let mut serving = None;
+        for Target { cell, .. } in &self.targets {
+            if self.host.status(&cell.name, &nothing)?.mark.state != CellState::Filling {
+                serving = serving.or(Some(cell));
+            }
         }
         for source in &mut self.sources {
-            source.is_retired =
-                self.host.status(&source.cell.name, &nothing)?.mark.state == CellState::Retired;
+            let status = self.host.status(&source.cell.name, &nothing)?;
+            source.is_retired = status.mark.state == CellState::Retired;
+            self.given_up.extend(status.given_up);
         }
-        if let Some(target) = self.targets.iter().find(|target| !target.is_filling)
+        if let Some(cell) = serving
             && self.sources.iter().any(|source| !source.is_retired)
         {
-            return Err(ReshardError::NotFilling(target.cell.name.clone()));
+            return Err(ReshardError::NotFilling(cell.name.clone()));
+        }
+        Ok(())
+    }
+
+    fn check_given_up(&self, missing: MissingWrites) -> Result<(), ReshardError<H::Error>> {
+        if missing == MissingWrites::Refuse && !self.given_up.is_empty() {
+            return Err(ReshardError::GivenUp(self.given_up.iter().cloned().collect()));
         }
         Ok(())
     }
@@ -268,8 +306,9 @@ impl<'a, H: ReshardHost> Run<'a, H> {
             let mut registers = 0;
             let mut missing = 0;
             loop {
-                let CopyPage { writes, vector, horizon, next, is_last } =
+                let CopyPage { writes, vector, horizon, next, is_last, given_up } =
                     self.host.read(cell, &from, pass)?;
+                self.given_up.extend(given_up);
                 // Pages come from different nodes. Each one had at least this.
                 common = Some(common.map_or(vector.clone(), |common| common.common_with(&vector)));
                 registers += writes.len() as u64;
@@ -309,9 +348,11 @@ impl<'a, H: ReshardHost> Run<'a, H> {
     }
 
     /// Waits until viewers would not notice the switch, and retires the sources.
-    fn switch(&mut self) -> Result<(), H::Error> {
+    fn switch(&mut self, missing: MissingWrites) -> Result<(), ReshardError<H::Error>> {
         if self.sources.iter().any(|source| !source.is_retired) {
             self.follow_until_ready()?;
+            // The operator may have removed the node for which the procedure has waited.
+            self.check_given_up(missing)?;
         }
         for Source { cell, .. } in &self.sources {
             self.host.retire(&cell.name, self.layout.fingerprint())?;
@@ -328,6 +369,8 @@ impl<'a, H: ReshardHost> Run<'a, H> {
                 return Some(Obstacle::Down);
             }
             match member.note {
+                // It would not store the mark, and the procedure would wait after the switch.
+                Some(note) if note.is_disk_full => Some(Obstacle::DiskFull),
                 Some(note) if note.layout == fingerprint => {
                     note.misses_successor.then_some(Obstacle::NoRoute)
                 }
@@ -350,6 +393,7 @@ impl<'a, H: ReshardHost> Run<'a, H> {
                 let status = self.host.status(&source.cell.name, &nothing)?;
                 source.is_retired |= status.mark.state == CellState::Retired;
                 obstacles.extend(find_obstacles(&status, check_member));
+                self.given_up.extend(status.given_up);
             }
             // An earlier run has switched, and this one has at first asked a node that is cut off. The operator
             // must not believe that the change can still be undone.
@@ -399,6 +443,18 @@ impl<'a, H: ReshardHost> Run<'a, H> {
         Ok(obstacles)
     }
 
+    /// Lets the new cells serve by themselves.
+    fn serve(&mut self) -> Result<(), H::Error> {
+        for Target { cell, .. } in &self.targets {
+            self.host.serve(&cell.name)?;
+        }
+        // A node that still considers its cell as filling needs the old cells.
+        self.wait_for_targets(|status, member| {
+            let knows = status.mark.state != CellState::Filling && member.has_mark;
+            (!knows).then_some(Obstacle::LacksMark)
+        })
+    }
+
     /// Waits until `check` finds no obstacle at any new node.
     fn wait_for_targets(
         &mut self,
@@ -406,7 +462,7 @@ impl<'a, H: ReshardHost> Run<'a, H> {
     ) -> Result<(), H::Error> {
         loop {
             let mut obstacles = Vec::new();
-            for Target { cell, copied, .. } in &self.targets {
+            for Target { cell, copied } in &self.targets {
                 let status = self.host.status(&cell.name, copied)?;
                 obstacles.extend(find_obstacles(&status, |member| {
                     if member.is_up { check(&status, member) } else { Some(Obstacle::Down) }
@@ -434,8 +490,8 @@ fn merge_page<H: ReshardHost>(
     horizon: WallTime,
 ) -> Result<u64, H::Error> {
     let mut missing = 0;
-    for Target { cell, is_filling, copied } in targets {
-        if !*is_filling || !cell.shards.overlaps(source.shards) {
+    for Target { cell, copied } in targets {
+        if !cell.shards.overlaps(source.shards) {
             continue;
         }
         let own = writes.iter().filter(|write| cell.shards.has_profile(&write.key.title.profile));

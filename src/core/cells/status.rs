@@ -18,6 +18,8 @@ pub struct CellStatus {
     pub mark: CellMark,
     /// This node first, then all other members.
     pub members: Vec<MemberStatus>,
+    /// The names of nodes that were removed, or that had an earlier disk. Only these may have some writes.
+    pub given_up: Vec<String>,
 }
 
 /// A member of a cell. Without a link to it, nothing is known, and all flags are false.
@@ -83,10 +85,10 @@ impl CellStatus {
                     && replica.vector().covers_all(&peer.vector),
             });
         }
-        Ok(Self { mark: CellMark::read(replica.store().reader())?, members })
+        Ok(Self { mark: CellMark::read(replica.store().reader())?, members, given_up: Vec::new() })
     }
 
-    /// Whether the cell is retired, and this node holds every write that the cell has ever acknowledged.
+    /// Whether the cell is retired, and this node holds every write that its members have ever acknowledged.
     ///
     /// A member with a layout acknowledges only what it has committed before the mark.
     pub fn is_drained(&self) -> bool {

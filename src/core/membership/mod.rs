@@ -100,6 +100,15 @@ impl Members {
         current.into_values().map(|(_, replica)| replica).collect()
     }
 
+    /// The replicas that were removed, or whose name a later one has. No node waits for their writes.
+    pub fn given_up(&self) -> impl Iterator<Item = &Member> {
+        let is_replaced = |member: &Member| {
+            let mut namesakes = self.iter().filter(|(_, other)| other.has_name(&member.name, &member.region));
+            namesakes.any(|(_, other)| other.started_at > member.started_at)
+        };
+        self.0.values().filter(move |member| member.is_removed || is_replaced(member))
+    }
+
     /// Whether all replicas with this name were removed.
     pub fn is_name_removed(&self, name: &str, region: &Region) -> bool {
         let mut namesakes = self.0.values().filter(|member| member.has_name(name, region)).peekable();

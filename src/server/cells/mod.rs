@@ -172,6 +172,7 @@ impl Cells {
                 heartbeats_per_s,
                 driver_percent: node.driver_load_percent(),
                 misses_successor: !directory.reaches_successors(node.name().cluster()),
+                is_disk_full: node.health().is_disk_full,
             };
             // It fails while the store is reopened.
             let _ = node.set_note(latest).await;

@@ -2,6 +2,7 @@
 
 mod failures;
 mod files;
+mod mistakes;
 mod requests;
 mod reshard;
 

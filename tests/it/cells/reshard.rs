@@ -13,8 +13,8 @@ use std::{
 
 use playmark::{
     admin::{CellStep, STEP_FORMAT, STEP_MEDIA_TYPE},
-    cells::CellState,
-    crdt::encode_named,
+    cells::{CellState, CopyPage, Pass, ReadFrom},
+    crdt::{decode, encode_named},
     server::cells::CellsFile,
 };
 use reqwest::StatusCode;
@@ -89,8 +89,9 @@ async fn one_cell_becomes_two_and_one_again_despite_kills_and_a_cut() {
     let viewers = Viewers::start(&[service.cell("a"), service.cell("b"), service.cell("ab")], 1).await;
     let command = ["reshard", "--from", "a", "--from", "b"];
     service.cell("ab").run_command(&command).await.expect_success();
-    // A repeated command finds nothing to do.
-    assert!(!service.cell("b").run_command(&command).await.expect_success().contains("pass"));
+    // A repeated command looks for late writes, and finds none.
+    let output = service.cell("b").run_command(&command).await.expect_success();
+    assert!(!output.contains("first pass") && output.contains("last pass of b"), "{output}");
     expected.extend(viewers.stop().await);
     service.remove_cells(&["a", "b"]).await;
     check_data(service.cell("ab"), &expected).await;
@@ -198,7 +199,7 @@ async fn check_data(node: &HttpClient, expected: &BTreeMap<String, u64>) {
 }
 
 /// Runs the command for the cell `demo`, and kills it when it prints a line with this text.
-async fn reshard_until(node: &HttpClient, text: &str) {
+pub(super) async fn reshard_until(node: &HttpClient, text: &str) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_playmark"));
     command.args(["reshard", "--from", "demo", "--http", &node.admin_address.to_string()]);
     let mut process = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("it can be started");
@@ -208,6 +209,24 @@ async fn reshard_until(node: &HttpClient, text: &str) {
     })
     .await;
     process.kill().await.expect("it is our child");
+}
+
+/// Runs the steps up to the switch, for a cell `demo` whose registers fit into a page.
+pub(super) async fn copy_and_retire(service: &Service) {
+    let run_step = async |cell: &str, step: CellStep| {
+        let body = encode_named(STEP_FORMAT, &step);
+        let response = service.cell(cell).post(&CellStep::path(cell), STEP_MEDIA_TYPE, body).await;
+        assert_eq!(response.status(), StatusCode::OK);
+        response.bytes().await.expect("it has a body")
+    };
+    let page = run_step("demo", CellStep::Read { from: ReadFrom::Titles(None), pass: Pass::First }).await;
+    let CopyPage { writes, horizon, .. } = decode(STEP_FORMAT, &page).expect("it is a page");
+    let layout = CellsFile::read(&service.file()).expect("it is valid").layout().expect("it is valid");
+    for cell in layout.cells().iter().filter(|cell| cell.name != "demo") {
+        let own = writes.iter().filter(|write| cell.shards.has_profile(&write.key.title.profile));
+        run_step(&cell.name, CellStep::Merge { writes: own.cloned().collect(), horizon }).await;
+    }
+    retire(service, service.cell("demo")).await;
 }
 
 /// Runs only the switch, at this node of `demo`.

@@ -100,6 +100,9 @@ pub struct CellNote {
     /// Whether a cell that replaces its own fails its health checks.
     #[serde(rename = "4")]
     pub misses_successor: bool,
+    /// Whether its disk is full, so that it stores nothing that others send.
+    #[serde(rename = "5", default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_disk_full: bool,
 }
 
 impl Status {

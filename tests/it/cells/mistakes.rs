@@ -1,0 +1,175 @@
+//! Mistakes of an operator at one node, which must cost no more than that node.
+
+use std::{
+    fs,
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
+
+use axum::{Router, extract::Request};
+use reqwest::StatusCode;
+use tempfile::TempDir;
+use tokio::net::TcpListener;
+
+use super::{
+    TWO_CELLS, heartbeat, position,
+    reshard::{copy_and_retire, reshard_until},
+};
+use crate::{
+    harness::{HttpClient, Node, ServeCommand, Service, cell_entry, expect_problem, playmark},
+    transport::relay::Relay,
+    wait::wait_until,
+};
+
+#[tokio::test]
+async fn node_refuses_the_restored_backup_of_another_cell() {
+    let backups = TempDir::new().expect("a directory can be made");
+    let config = format!("[backup]\ndir = \"{}\"", backups.path().display());
+    let mut service = Service::start_with_config(TWO_CELLS, &config).await;
+    let profile = service.cell("b").profile();
+    service.cell("b").store_heartbeat(&heartbeat(&profile, 70_000)).await;
+    let output = service.cell("b").run_command(&["backup"]).await.expect_success();
+    let backup = output.split_once(": ").expect("it says where it is").0;
+    let spare = TempDir::new().expect("a directory can be made");
+    let data = spare.path().join("data");
+    let to = data.to_str().expect("a plain name");
+    playmark(["restore", "--from", backup, "--data-dir", to, "--last-copy"]).await.expect_success();
+    let before = file_sizes(&data.join("store"));
+
+    let cell = service.cell_mut("a");
+    cell.nodes.remove(0).stop().await;
+    let serve = cell.commands[0].clone().replace_flag("--data-dir", &data);
+    let error = serve.expect_failure(2).await.concat();
+    assert!(error.contains(r#"data of the cluster "b", but this node belongs to "a""#), "{error}");
+    assert_eq!(file_sizes(&data.join("store")), before);
+
+    // Nor does the setting help that the error names, with or without the file of cells.
+    for serve in [serve.clone(), serve.without_flag("--cells-file")] {
+        let error = serve.with_flag("--cluster-renamed-from", "b").expect_failure(2).await.concat();
+        assert!(error.contains("a cell cannot be renamed"), "{error}");
+    }
+
+    // The first step of "Undoing a mistake".
+    let node = ServeCommand::new(spare.path()).with_flag("--cluster", "b").start_for_players().await;
+    let export = node.get(&format!("/v1/profiles/{profile}/export")).await;
+    assert_eq!(export.status(), StatusCode::OK);
+    assert!(export.text().await.expect("it is text").contains("70000"));
+    let foreign = node.get(&format!("/v1/profiles/{}/export", cell.profile())).await;
+    assert_eq!(foreign.status(), StatusCode::SERVICE_UNAVAILABLE);
+}
+
+#[tokio::test]
+async fn stranger_at_the_address_of_a_cell_gets_no_request_and_loses_none() {
+    let service = Service::start(TWO_CELLS).await;
+    let (_home, other_service) = Node::start_in_temp_dir().await;
+    let has_seen_viewer = Arc::new(AtomicBool::new(false));
+    let web_server = serve_anything(Arc::clone(&has_seen_viewer)).await;
+    let url = |node: &HttpClient| format!("http://{}", node.address);
+    let [a, b] = ["a", "b"].map(|name| service.cell(name));
+    let list = |urls: &[String]| cell_entry("a", "0-2047", &[url(a)]) + &cell_entry("b", "2048-4095", urls);
+    let strangers = [url(&other_service), web_server];
+
+    a.reload(&service.file(), &list(&[&strangers[..], &[url(b)]].concat()), "file reloaded").await;
+    for profile in b.profiles().take(40) {
+        a.store_heartbeat(&heartbeat(&profile, 70_000)).await;
+        assert_eq!(position(b, &profile).await, Some(70_000), "{profile}");
+    }
+
+    a.reload(&service.file(), &list(&strangers), "file reloaded").await;
+    let to_b = heartbeat(&b.profile(), 80_000);
+    // An earlier reload may have been the one that was logged.
+    wait_until(async || !a.post_heartbeat(&to_b).await.status().is_success()).await;
+    let problem = expect_problem(a.post_heartbeat(&to_b).await, 503, "unavailable", "only strangers").await;
+    assert!(problem["detail"].to_string().contains("does not prove that it is the cell b"), "{problem}");
+    assert!(!has_seen_viewer.load(Relaxed));
+    other_service.assert_no_writes("requests for another service").await;
+    a.wait_until_logged(&["has no cells_file"]).await;
+}
+
+#[tokio::test]
+async fn split_names_a_removed_node_and_loses_nothing_if_that_returns() {
+    let mut service = Service::start("demo=0-4095").await;
+    let link = Relay::bind().await;
+    link.set_target_address(service.cell("demo").commands[0].replication_address());
+    service.add_node("demo", link.address).await;
+    let [first, second] = [0, 1].map(|index| HttpClient::clone(&service.cell("demo").nodes[index]));
+    first.store_heartbeat(&heartbeat("closed", 70_000)).await;
+    link.set_cut(true);
+    wait_until(async || first.status_view().await.peers[0].state != "up").await;
+    first.run_command(&["remove", "eu-2", "--force"]).await.expect_success();
+    second.store_heartbeat(&heartbeat("cut off", 90_000)).await;
+    assert_eq!(second.delete("/v1/profiles/closed/account").await.status(), StatusCode::ACCEPTED);
+    service.add_cells(TWO_CELLS).await;
+
+    // Only the first node is asked, because the second one still knows both.
+    let error = first.run_command(&["reshard", "--from", "demo"]).await.expect_failure(1);
+    assert!(error.contains("eu-2.eu.demo") && error.contains("--force"), "{error}");
+    let output = first.run_command(&["reshard", "--from", "demo", "--force"]).await.expect_success();
+    assert!(output.contains("done, but without what only these have: eu-2.eu.demo"), "{output}");
+
+    link.set_cut(false);
+    wait_until(async || first.status_view().await.peers.iter().any(|peer| peer.state == "up")).await;
+    let output = first.run_command(&["reshard", "--from", "demo"]).await.expect_success();
+    assert!(output.contains("done. Back up"), "{output}");
+    service.remove_cell("demo").await;
+    let node = service.cell("a");
+    assert_eq!(position(node, "cut off").await, Some(90_000));
+    expect_problem(node.post_heartbeat(&heartbeat("closed", 70_000)).await, 410, "erased", "").await;
+}
+
+#[tokio::test]
+async fn command_does_not_switch_while_a_disk_is_full() {
+    let mut service = Service::start("demo=0-4095").await;
+    service.cell("demo").store_position("film", 70_000).await;
+    let old = service.cell_mut("demo");
+    old.nodes.remove(0).stop().await;
+    let full = old.commands[0].clone().with_variable("PLAYMARK_DISK_RESERVE_MB", "1000000");
+    old.nodes.push(full.start_for_players().await);
+    service.add_cells(TWO_CELLS).await;
+    reshard_until(service.cell("a"), "eu-1.eu.demo: its disk is full").await;
+    assert_eq!(service.cell("demo").position("film").await, Some(70_000));
+}
+
+#[tokio::test]
+async fn new_cells_serve_what_they_have_if_the_old_one_is_lost() {
+    let mut service = Service::start("demo=0-4095").await;
+    service.cell("demo").store_position("film", 70_000).await;
+    service.add_cells(TWO_CELLS).await;
+    let lost = ["reshard", "--from", "demo", "--lost", "--force"];
+    let error = service.cell("a").run_command(&lost).await.expect_failure(2);
+    assert!(error.contains("demo is not lost"), "{error}");
+
+    copy_and_retire(&service).await;
+    service.cell_mut("demo").nodes.remove(0).kill().await;
+    let node = service.cell("a");
+    assert_eq!(node.get_resume_point("film").await.status(), StatusCode::SERVICE_UNAVAILABLE);
+    assert!(node.run_command(&lost[..4]).await.expect_failure(2).contains("--force"));
+    let output = node.run_command(&lost).await.expect_success();
+    assert!(output.contains("without what only demo had"), "{output}");
+    service.remove_cell("demo").await;
+    assert_eq!(service.cell("b").position("film").await, Some(70_000));
+}
+
+/// Starts a web server that answers 200 to everything, and returns its URL.
+async fn serve_anything(has_seen_viewer: Arc<AtomicBool>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
+    let url = format!("http://{}", listener.local_addr().expect("it is bound"));
+    let router = Router::new().fallback(move |request: Request| {
+        has_seen_viewer.fetch_or(request.uri().path() != "/readyz", Relaxed);
+        async { "{}" }
+    });
+    tokio::spawn(axum::serve(listener, router).into_future());
+    url
+}
+
+fn file_sizes(directory: &Path) -> Vec<(String, u64)> {
+    let entries = fs::read_dir(directory).expect("it exists").flatten();
+    let mut sizes: Vec<_> = entries
+        .map(|entry| (entry.path().display().to_string(), entry.metadata().expect("it exists").len()))
+        .collect();
+    sizes.sort();
+    sizes
+}
