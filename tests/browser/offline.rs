@@ -66,9 +66,10 @@ async fn playback_without_any_node_is_dated_by_the_clocks_of_the_device() {
 async fn offline_playback_with_a_token_keeps_its_time() {
     let player = TestPlayer::start_offline(60 * MINUTE_MS, 3_500).await;
     let TestPlayer { browser, site, node, .. } = &player;
-    for minutes in [10, 10, 10] {
-        browser.evaluate(&format!("void pass({})", minutes * MINUTE_MS)).await;
-        browser.seek(minutes + 40).await;
+    // A seek to where the film already is would not be reported.
+    for position_s in [30, 50, 70] {
+        browser.evaluate(&format!("void pass({})", 10 * MINUTE_MS)).await;
+        browser.seek(position_s).await;
     }
     browser.pause().await;
     let position_ms = browser.position_ms().await;
