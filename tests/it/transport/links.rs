@@ -146,17 +146,17 @@ async fn control_frames_go_first_if_bandwidth_is_low() {
     let (_, _to_a) = b.wait_up().await;
 
     // Enqueue control frames first. Otherwise deltas may fill the window before them.
-    let urgent = [full_frames(Priority::Control, 20), full_frames(Priority::Delta, 20)].concat();
+    let urgent = [full_frames(Priority::Control, 50), full_frames(Priority::Delta, 50)].concat();
     send_all(&to_b, full_frames(Priority::Bulk, 60));
     assert_eq!(b.next_frame().await.1[0], Priority::Bulk as u8);
     send_all(&to_b, urgent);
     let mut arrived = [0; 3];
-    while arrived[Priority::Control as usize] < 20 {
+    while arrived[Priority::Control as usize] < 50 {
         arrived[usize::from(b.next_frame().await.1[0])] += 1;
     }
-    // Only frames that were already being sent arrive earlier.
+    // Only one window of frames can arrive earlier: those that are on the way, or overtake a lost packet.
     let [_, deltas, bulk] = arrived;
-    assert!(deltas < 10 && bulk < 15, "{deltas} deltas and {bulk} of bulk before 20 of control");
+    assert!(deltas < 25 && bulk < 25, "{deltas} deltas and {bulk} of bulk before 50 of control");
 }
 
 /// Frames of the maximum size. The first byte of each is its priority.
