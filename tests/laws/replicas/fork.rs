@@ -118,6 +118,34 @@ fn an_interrupted_recovery_continues_after_a_restart() {
     }
 }
 
+#[test]
+fn copy_that_ran_beside_another_reissues_what_it_wrote_before_its_restart() {
+    let mut net = Net::new(3);
+    net.restart(0, |options| options.boot_id = Some(1));
+    net.write(0, &key(1), 10, b"before the copy");
+    net.advance_time(STATUS_INTERVAL);
+    let second = net.replicas[0].store().snapshot();
+    net.is_lost = |_, _, _| true;
+    net.write(0, &key(2), 20, b"at the first copy alone");
+    net.advance_time(Duration::from_millis(10));
+    let first = net.replicas[0].store().snapshot();
+    let continued = |seed| ReplicaOptions { boot_id: Some(1), ..options(0, seed) };
+    // Only feeds may bring the write, because anti-entropy can take long in a large store.
+    net.is_lost = |_, _, message| matches!(message, Message::Comparison(_));
+    net.open(0, continued(250), second);
+    net.write(0, &key(3), 30, b"at the second copy");
+    net.advance_time(STALL_TIMEOUT + 2 * STATUS_INTERVAL);
+
+    net.open(0, continued(260), first);
+    let status = Message::Status(net.status(1));
+    let handled = net.replicas[0].handle_message(id(1), status, net.now);
+    assert!(matches!(handled, Err(HandleError::Forked(_))), "{handled:?}");
+    net.start_origin(0, 300);
+    net.advance_time(STALL_TIMEOUT + 3 * STATUS_INTERVAL);
+    assert_eq!(net.value(1, &key(2)).as_deref(), Some(&b"at the first copy alone"[..]));
+    net.assert_converged();
+}
+
 fn after(net: &Net, wall_ms: i64, mono_ms: u64) -> Now {
     Now {
         wall: WallTime::from_ms(net.now.wall.as_ms().saturating_add_signed(wall_ms)),

@@ -28,6 +28,9 @@
 //! A clock step by a time service looks the same. That costs an entry in the version vector, and
 //! another copy of the writes that no peer has confirmed.
 //!
+//! Two copies of a directory can also run side by side, and the first may find out only at its next start. So
+//! a replica saves how far its peers have confirmed its writes.
+//!
 //! The two runs may have written at the same time by their clocks, in the first seconds after the
 //! snapshot. Version vectors cannot tell those writes apart. Anti-entropy repairs them, and also
 //! forks that stay undetected.
@@ -35,7 +38,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use crate::{
-    crdt::{Monotonic, Now, Origin, ReplicaId, Span, Version, decode, encode},
+    crdt::{Dot, Monotonic, Now, Origin, ReplicaId, Span, Version, decode, encode},
     replica::{Message, core::Core},
     store::StoreError,
 };
@@ -43,8 +46,14 @@ use crate::{
 /// Metadata key: the writes of forked origins that must be reissued, as a list of spans.
 const UNCONFIRMED_KEY: &str = "fork-unconfirmed";
 
-/// Format of that list.
-const UNCONFIRMED_FORMAT: u8 = 1;
+/// Metadata key: a write up to which a peer has confirmed the current origin.
+const CONFIRMED_KEY: &str = "origin-confirmed";
+
+/// Interval at which that is saved, in the time of the versions. A fork may reissue that much more.
+const CONFIRMED_INTERVAL_MS: u64 = 1_000;
+
+/// Format of both.
+const FORMAT: u8 = 1;
 
 /// Maximum number of writes that are reissued in one turn. The rest follows in the next turns.
 const REISSUED_PER_TURN_MAX: usize = 512;
@@ -91,9 +100,13 @@ pub enum ForkDetected {
 /// Detects forks, and reissues the writes that peers may have missed because of one.
 #[derive(Debug, Clone)]
 pub(in crate::replica) struct ForkDetector {
-    /// The greatest version of the current origin that a peer holds, or that was stored when the
-    /// process started. Another run can differ only in later writes.
+    /// The greatest version of the current origin that a peer holds. If none ever has, the one that was stored
+    /// when the process started. Another run can differ only in later writes.
     confirmed: Version,
+    /// Whether a peer has said how far it holds this origin.
+    has_claim: bool,
+    /// The value of `confirmed` that this process has saved for the current origin.
+    saved: Option<Version>,
     last_checked: Now,
     /// Writes of forked origins that must be reissued.
     unconfirmed: Vec<Span>,
@@ -107,14 +120,19 @@ impl ForkDetector {
     pub(in crate::replica) fn open(core: &Core, new_origin: Origin, now: Now) -> Result<Self, StoreError> {
         let mut unconfirmed = Vec::new();
         if let Some(saved) = core.store.reader().metadata(UNCONFIRMED_KEY)? {
-            unconfirmed = decode(UNCONFIRMED_FORMAT, &saved).map_err(|error| StoreError::CannotDecode {
+            unconfirmed = decode(FORMAT, &saved).map_err(|error| StoreError::CannotDecode {
                 kind: "list of unconfirmed writes".into(),
                 error: error.to_string(),
             })?;
         }
         let origin = core.options.origin;
+        let saved = core.store.reader().metadata(CONFIRMED_KEY)?;
+        let saved = saved.and_then(|bytes| decode::<Dot>(FORMAT, &bytes).ok());
+        let stored = core.vector().get(origin);
         Ok(Self {
-            confirmed: core.vector().get(origin),
+            confirmed: saved.filter(|dot| dot.origin == origin).map_or(stored, |dot| dot.version.min(stored)),
+            has_claim: false,
+            saved: None,
             last_checked: now,
             unconfirmed,
             silent_members: (origin != new_origin).then(BTreeSet::new),
@@ -157,6 +175,7 @@ impl ForkDetector {
         message: &Message,
     ) -> Option<ForkDetected> {
         let origin = core.options.origin;
+        self.has_claim = true;
         let claimed = match message {
             Message::Status(status) => status.vector.get(origin),
             Message::Subscribe(subscribe) => subscribe.after.get(&origin).copied().unwrap_or_default(),
@@ -186,6 +205,7 @@ impl ForkDetector {
             self.save_unconfirmed(core);
         }
         self.confirmed = Version::ZERO;
+        self.saved = None;
         self.silent_members = None;
         core.start_origin(origin);
     }
@@ -196,6 +216,7 @@ impl ForkDetector {
 
     /// Reissues some of the unconfirmed writes.
     pub(in crate::replica) fn before_commit(&mut self, core: &mut Core, now: Now) -> Result<(), StoreError> {
+        self.save_confirmed(core);
         let Some(span) = self.unconfirmed.last_mut() else { return Ok(()) };
         if core.vector().get(span.origin) < span.up_to {
             // Its last writes are not in the change index before this commit.
@@ -216,8 +237,20 @@ impl ForkDetector {
         Ok(())
     }
 
+    fn save_confirmed(&mut self, core: &mut Core) {
+        let is_due = self
+            .saved
+            .is_none_or(|saved| self.confirmed.wall().ms_since(saved.wall()) >= CONFIRMED_INTERVAL_MS);
+        // Only beside other changes, so that it costs no commit.
+        if self.has_claim && is_due && !core.stage.is_empty() {
+            let dot = Dot { origin: core.options.origin, version: self.confirmed };
+            core.stage.set_metadata(CONFIRMED_KEY, encode(FORMAT, &dot));
+            self.saved = Some(self.confirmed);
+        }
+    }
+
     fn save_unconfirmed(&self, core: &mut Core) {
-        core.stage.set_metadata(UNCONFIRMED_KEY, encode(UNCONFIRMED_FORMAT, &self.unconfirmed));
+        core.stage.set_metadata(UNCONFIRMED_KEY, encode(FORMAT, &self.unconfirmed));
     }
 }
 
@@ -230,6 +263,8 @@ mod tests {
     fn clock_jump_is_measured_between_two_calls() {
         let mut detector = ForkDetector {
             confirmed: Version::ZERO,
+            has_claim: false,
+            saved: None,
             last_checked: at(10_000, 0),
             unconfirmed: Vec::new(),
             silent_members: None,
