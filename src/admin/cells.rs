@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::{
-    cells::{Cell, CellState, CellStatus, CopyPage, Hop, Pass, ReadFrom, ShardRange},
+    cells::{Cell, CellState, CellStatus, CopyPage, Hop, Obstacle, Pass, ReadFrom, ShardRange},
     crdt::{VersionVector, WallTime, decode, encode_named},
     playback::Write,
     server::{
@@ -191,6 +191,11 @@ pub(crate) async fn run_cell_step(State(app): State<App>, body: Body) -> Result<
             // A serving cell takes the late writes of a retired one, as long as that is listed.
             if mark.state == CellState::Retired || directory.layout.predecessors(own).next().is_none() {
                 return Err(Problem::CONFLICT.because(format!("the cell {} replaces no other", own.name)));
+            }
+            if node.health().is_disk_full {
+                return Err(
+                    Problem::UNAVAILABLE.because(Obstacle::DiskFull(node.name().to_string()).to_string())
+                );
             }
             check_writable(node, &Method::POST)?;
             Ok(respond(&node.merge_copy(writes, horizon).await?))

@@ -26,6 +26,11 @@ impl Handle {
         self.write_unchecked(vec![mark.to_write()], DurabilityLevel::Synced).await.map(|_| ())
     }
 
+    /// Says whether other cells are about to replace this one. The node then uses the reserve of its disk.
+    pub fn set_being_replaced(&self, is_being_replaced: bool) {
+        self.shared.context.health.report_replacement(is_being_replaced);
+    }
+
     /// Sets what the node tells the other members of its cell.
     ///
     /// # Errors

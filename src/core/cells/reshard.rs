@@ -437,7 +437,7 @@ impl<'a, H: ReshardHost> Run<'a, H> {
                 if member.is_up && member.note.is_none() {
                     return Some(Obstacle::OtherLayout);
                 }
-                (!is_retired || !member.is_drained).then_some(Obstacle::NotDrained)
+                (!is_retired || !member.is_drained).then_some(or_full_disk(member, Obstacle::NotDrained))
             }));
         }
         Ok(obstacles)
@@ -465,7 +465,12 @@ impl<'a, H: ReshardHost> Run<'a, H> {
             for Target { cell, copied } in &self.targets {
                 let status = self.host.status(&cell.name, copied)?;
                 obstacles.extend(find_obstacles(&status, |member| {
-                    if member.is_up { check(&status, member) } else { Some(Obstacle::Down) }
+                    let obstacle = if member.is_up {
+                        check(&status, member)
+                    } else {
+                        Some(Obstacle::Down as NodeObstacle)
+                    };
+                    obstacle.map(|obstacle| or_full_disk(member, obstacle))
                 }));
             }
             if obstacles.is_empty() {
@@ -501,6 +506,11 @@ fn merge_page<H: ReshardHost>(
         missing += merged.stored;
     }
     Ok(missing)
+}
+
+/// A full disk is the cause of whatever a node lacks.
+fn or_full_disk(member: &MemberStatus, obstacle: NodeObstacle) -> NodeObstacle {
+    if member.note.is_some_and(|note| note.is_disk_full) { Obstacle::DiskFull } else { obstacle }
 }
 
 fn find_obstacles(

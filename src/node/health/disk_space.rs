@@ -4,18 +4,32 @@
 //! *reserve* free. If less is left, it rejects writes except erasures, and drops data from peers, but still
 //! answers reads. The reserve is for writes in progress and for the store's compactions. When
 //! enough space is free, the node continues, and peers send what it has missed.
+//!
+//! Full disks are a usual reason to split a cell. Its nodes must then learn of the switch, and collect each other's
+//! last writes. So they use their reserve for the data of peers.
 
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
 use tokio::{task::spawn_blocking, time::sleep};
 
-use super::Health;
+use super::{Health, HealthFlags};
 
 /// Interval of the checks. A disk takes a few hundred megabytes at most in that time.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Default reserve: the writes of one second, and a compaction of the store's first level.
 pub const RESERVE_BYTES: u64 = 256 * 1_024 * 1_024;
+
+/// Free space below which even the node of a cell that is being replaced drops the data of its peers.
+const LAST_RESERVE_BYTES: u64 = RESERVE_BYTES / 4;
+
+impl HealthFlags {
+    /// Whether the node has no space for what its peers send.
+    pub fn drops_peer_data(&self) -> bool {
+        let uses_reserve = self.is_being_replaced && self.disk_free_bytes >= Some(LAST_RESERVE_BYTES);
+        self.is_disk_full && !uses_reserve
+    }
+}
 
 /// Checks the disk of a directory now, and returns the task that repeats the check.
 pub(crate) fn watch_disk(directory: PathBuf, reserve: u64, health: Arc<Health>) -> impl Future<Output = ()> {
@@ -37,6 +51,11 @@ pub(crate) fn watch_disk(directory: PathBuf, reserve: u64, health: Arc<Health>) 
 }
 
 impl Health {
+    /// Publishes whether the node's cell is being replaced.
+    pub(in crate::node) fn report_replacement(&self, is_being_replaced: bool) {
+        self.update(|flags| flags.is_being_replaced = is_being_replaced);
+    }
+
     /// Publishes the free space. A full disk counts as full until a quarter more than the reserve is
     /// free.
     fn report_disk_space(&self, free: u64, reserve: u64) {
@@ -66,6 +85,17 @@ mod tests {
         let health = Arc::new(Health::default());
         let _task = watch_disk(std::env::temp_dir(), u64::MAX / 2, Arc::clone(&health));
         assert!(health.flags().is_disk_full);
+    }
+
+    #[test]
+    fn cell_that_is_being_replaced_uses_most_of_its_reserve() {
+        let health = Health::default();
+        health.report_disk_space(LAST_RESERVE_BYTES, RESERVE_BYTES);
+        assert!(health.flags().drops_peer_data());
+        health.report_replacement(true);
+        assert!(!health.flags().drops_peer_data());
+        health.report_disk_space(LAST_RESERVE_BYTES - 1, RESERVE_BYTES);
+        assert!(health.flags().drops_peer_data());
     }
 
     #[test]

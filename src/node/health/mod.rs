@@ -56,6 +56,8 @@ pub struct HealthFlags {
     /// Whether free disk space is below the reserve. The node must then reject all writes but
     /// erasures.
     pub is_disk_full: bool,
+    /// Whether other cells are about to replace that of the node.
+    pub is_being_replaced: bool,
 }
 
 impl Health {

@@ -73,7 +73,7 @@ impl Host for NodeHost {
     }
 
     fn is_disk_full(&self) -> bool {
-        self.context.health.flags().is_disk_full
+        self.context.health.flags().drops_peer_data()
     }
 
     fn new_origin(&mut self, fork: &ForkDetected) -> Origin {

@@ -138,7 +138,7 @@ impl Runner {
         self.host.events.extend(events.drain(..));
         let NodeContext { clock, health, .. } = &*self.host.context;
         // A node with a full disk drops its peers' data, so an empty queue does not show that it is current.
-        if !health.flags().is_disk_full {
+        if !health.flags().drops_peer_data() {
             if is_drained {
                 health.gap.record_drained(clock.now().mono);
             }

@@ -167,12 +167,13 @@ impl Cells {
             }
             logged = contradiction;
             let directory = self.directory();
+            node.set_being_replaced(self.has_successors(node));
             let latest = CellNote {
                 layout: directory.fingerprint,
                 heartbeats_per_s,
                 driver_percent: node.driver_load_percent(),
                 misses_successor: !directory.reaches_successors(node.name().cluster()),
-                is_disk_full: node.health().is_disk_full,
+                is_disk_full: node.health().drops_peer_data(),
             };
             // It fails while the store is reopened.
             let _ = node.set_note(latest).await;
