@@ -30,6 +30,7 @@ pub mod limits;
 pub(crate) mod metrics;
 pub(crate) mod middleware;
 pub(crate) mod openapi;
+pub(crate) mod places;
 pub(crate) mod problems;
 mod request_log;
 mod serve;

@@ -1,6 +1,6 @@
 //! Event streams, and their maximum number on a node and for a viewer.
 
-use std::{collections::HashMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{convert::Infallible, time::Duration};
 
 use axum::{
     body::Body,
@@ -8,14 +8,14 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::stream::unfold;
-use parking_lot::Mutex;
 use rand::Rng;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
     crdt::ProfileId,
     server::{
-        auth::{RequestAuth, Subject},
+        auth::RequestAuth,
+        places::{Full, Place, Places, Viewer},
         problems::Problem,
     },
 };
@@ -41,36 +41,12 @@ pub struct Streams {
     pub max: usize,
     /// Maximum silence on a stream.
     pub keep_alive_interval: Duration,
-    open: Arc<Mutex<OpenStreams>>,
-}
-
-/// The numbers of open streams.
-#[derive(Debug, Default)]
-struct OpenStreams {
-    total: usize,
-    /// Only viewers with a stream, so it has at most [`Streams::max`] entries.
-    by_viewer: HashMap<Viewer, u32>,
-}
-
-/// Whose limit a stream counts against.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-enum Viewer {
-    /// The subject of a credential for some profiles, whichever of them it follows.
-    Subject(Subject),
-    /// The profile, if the node does not know the viewer: behind a gateway, or without authentication.
-    Profile(ProfileId),
-}
-
-/// An open stream. Dropping it frees its place.
-#[derive(Debug)]
-pub(crate) struct StreamPermit {
-    open: Arc<Mutex<OpenStreams>>,
-    viewer: Viewer,
+    open: Places,
 }
 
 impl Streams {
     pub(super) fn new(max: usize) -> Self {
-        Self { max, keep_alive_interval: KEEP_ALIVE_INTERVAL, open: Arc::default() }
+        Self { max, keep_alive_interval: KEEP_ALIVE_INTERVAL, open: Places::default() }
     }
 
     /// Opens a stream of a profile, unless the node or the viewer has the maximum number. A
@@ -80,44 +56,21 @@ impl Streams {
         auth: &RequestAuth,
         profile: &ProfileId,
         viewer_max: u32,
-    ) -> Result<StreamPermit, Problem> {
-        let viewer = match auth.viewer() {
-            Some(subject) => Viewer::Subject(subject.clone()),
-            None => Viewer::Profile(profile.clone()),
-        };
-        self.acquire_for(viewer, viewer_max)
-    }
-
-    fn acquire_for(&self, viewer: Viewer, viewer_max: u32) -> Result<StreamPermit, Problem> {
-        let mut open = self.open.lock();
-        if viewer_max > 0 && open.by_viewer.get(&viewer).is_some_and(|count| *count >= viewer_max) {
-            let detail =
-                format!("the viewer has {viewer_max} event streams (limits.streams_per_viewer); close one");
-            // By then, a keep-alive has been sent to each of them, which finds those that are closed.
-            let retry_after = HeaderValue::from(KEEP_ALIVE_INTERVAL.as_secs());
-            let problem = Problem::TOO_MANY_REQUESTS.because(detail).with("policy", "streams");
-            return Err(problem.with_header(header::RETRY_AFTER, retry_after));
-        }
-        if open.total >= self.max {
-            let detail =
-                "this node has the maximum number of event streams; use another node, or retry later";
-            return Err(Problem::UNAVAILABLE.because(detail));
-        }
-        open.total += 1;
-        *open.by_viewer.entry(viewer.clone()).or_default() += 1;
-        Ok(StreamPermit { open: Arc::clone(&self.open), viewer })
-    }
-}
-
-impl Drop for StreamPermit {
-    fn drop(&mut self) {
-        let mut open = self.open.lock();
-        open.total -= 1;
-        let count = open.by_viewer.get_mut(&self.viewer).expect("each permit is counted");
-        *count -= 1;
-        if *count == 0 {
-            open.by_viewer.remove(&self.viewer);
-        }
+    ) -> Result<Place, Problem> {
+        self.open.acquire(Viewer::new(auth, profile), viewer_max, self.max).map_err(|full| match full {
+            Full::Viewer => {
+                let detail = format!(
+                    "the viewer has {viewer_max} event streams (limits.streams_per_viewer); close one"
+                );
+                // By then, a keep-alive has been sent to each of them, which finds those that are closed.
+                let retry_after = HeaderValue::from(KEEP_ALIVE_INTERVAL.as_secs());
+                let problem = Problem::TOO_MANY_REQUESTS.because(detail).with("policy", "streams");
+                problem.with_header(header::RETRY_AFTER, retry_after)
+            }
+            Full::Node => Problem::UNAVAILABLE.because(
+                "this node has the maximum number of event streams; use another node, or retry later",
+            ),
+        })
     }
 }
 
@@ -130,7 +83,7 @@ pub(crate) trait EventSource: Send + 'static {
 /// Responds with server-sent events, until the source ends or the stream is too old.
 ///
 /// Operators need no permit, so that viewers cannot keep them out. Their connections are limited.
-pub(crate) fn respond(permit: Option<StreamPermit>, source: impl EventSource) -> Response {
+pub(crate) fn respond(permit: Option<Place>, source: impl EventSource) -> Response {
     let head =
         [(header::CONTENT_TYPE, "text/event-stream"), (header::CACHE_CONTROL, "no-store"), (NO_BUFFER, "no")];
     // Random, so that streams that began together do not end together.
@@ -157,11 +110,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn stream_ends_after_its_lifetime_and_frees_its_place() {
         let streams = Streams::new(1);
-        let ada = Viewer::Subject(Subject::Token("ada".into()));
-        let response = respond(Some(streams.acquire_for(ada.clone(), 0).expect("there is space")), Silence);
-        assert!(streams.acquire_for(ada.clone(), 0).is_err());
+        let ada = Viewer::Profile(ProfileId::parse("ada").expect("an id"));
+        let acquire = || streams.open.acquire(ada.clone(), 1, streams.max);
+        let response = respond(Some(acquire().expect("there is space")), Silence);
+        assert!(acquire().is_err());
         let body = axum::body::to_bytes(response.into_body(), 1).await.expect("it ends in order");
-        assert!(body.is_empty() && streams.acquire_for(ada, 0).is_ok());
-        assert!(streams.open.lock().by_viewer.is_empty());
+        assert!(body.is_empty() && acquire().is_ok());
     }
 }

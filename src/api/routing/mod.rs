@@ -42,6 +42,7 @@ use crate::{
         cells::{BodyHash, CELL, Cells, Directory, Forwarding, Outgoing, Relayed, STEPS_PATH},
         guard::check_caught_up,
         middleware::{Checked, REQUEST_ID},
+        places::Viewer,
     },
 };
 
@@ -185,10 +186,10 @@ impl Routing<'_> {
         };
         let route = Route { routing: self, directory: &directory, router };
         match &self.routed_by {
-            RoutedBy::Path(profile) => Ok(route.deliver(route.find(profile)?, request).await),
+            RoutedBy::Path(profile) => route.deliver_for(profile, request).await,
             RoutedBy::Body => match json::parse::<WithProfile>(&request.body) {
                 Ok((WithProfile { profile: Profile(profile) }, _)) => {
-                    Ok(route.deliver(route.find(&profile)?, request).await)
+                    route.deliver_for(&profile, request).await
                 }
                 Err(_) => Ok(self.call_local(&request).await),
             },
@@ -239,6 +240,16 @@ impl<'a> Route<'a> {
             None => parts.push(Part { destination, items: vec![item] }),
         }
         Ok(())
+    }
+
+    /// Brings a request for one profile to its cell.
+    async fn deliver_for(&self, profile: &ProfileId, request: Outgoing) -> Result<Response, Problem> {
+        let Routing { cells, checked, .. } = self.routing;
+        let destination = self.find(profile)?;
+        let is_forwarded = matches!(destination, Destination::Cell(..));
+        let _place =
+            is_forwarded.then(|| cells.acquire_place(Viewer::new(&checked.auth, profile))).transpose()?;
+        Ok(self.deliver(destination, request).await)
     }
 
     /// Brings a request for profiles of one cell to that cell.

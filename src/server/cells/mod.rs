@@ -32,7 +32,11 @@ use crate::{
     file_watch::Reloaded,
     node::{CellNote, Handle, Readiness, WriteError},
     playback::to_ms,
-    server::{problems::Problem, tokens::Tokens},
+    server::{
+        places::{Place, Places, Viewer},
+        problems::Problem,
+        tokens::Tokens,
+    },
 };
 
 /// Names the cell that has answered a request.
@@ -43,6 +47,10 @@ pub(crate) const STEPS_PATH: &str = "/v1/admin/cells/{cell}/steps";
 
 /// Interval between two notes to the members of the own cell.
 const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Maximum number of requests of one viewer that wait for other cells. Some wait for seconds, so a few viewers could
+/// otherwise take all places of a cell.
+const VIEWER_FORWARDS_MAX: u32 = 32;
 
 /// The settings of a node that is part of a service with cells.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -58,6 +66,8 @@ pub struct CellsOptions {
 pub struct Cells {
     directory: Reloaded<Directory>,
     client: CellClient,
+    /// The forwarded requests of viewers.
+    waiting: Places,
     /// Set when the node has started. From then on, a new file must agree with its mark.
     node: Arc<OnceLock<Handle>>,
 }
@@ -79,12 +89,27 @@ impl Cells {
             }
         };
         let directory = Reloaded::start([file.as_path()], read, || {})?;
-        Ok(Self { directory, client: CellClient::new(tls)?, node })
+        Ok(Self { directory, client: CellClient::new(tls)?, waiting: Places::default(), node })
     }
 
     /// The current list of cells.
     pub(crate) fn directory(&self) -> Arc<Directory> {
         self.directory.current()
+    }
+
+    /// Counts a request against the share of its viewer, until the result is dropped.
+    ///
+    /// # Errors
+    /// Too many of her requests wait already.
+    pub(crate) fn acquire_place(&self, viewer: Viewer) -> Result<Place, Problem> {
+        // Each cell limits the total.
+        self.waiting.acquire(viewer, VIEWER_FORWARDS_MAX, usize::MAX).map_err(|_| {
+            let detail = format!(
+                "{VIEWER_FORWARDS_MAX} requests of this viewer wait for another cell; send fewer at a time"
+            );
+            let problem = Problem::TOO_MANY_REQUESTS.because(detail).with("policy", "forwards");
+            problem.with_header(axum::http::header::RETRY_AFTER, 1.into())
+        })
     }
 
     /// Sends a request to a cell of `directory`. Returns its response, which is streamed if it has no length.

@@ -41,7 +41,7 @@ problems! {
          setting. The operator can allow host names (`http.allowed_hosts`) and origins (`http.cors_origins`).";
     TOO_MANY_REQUESTS: 429 "too-many-requests" "Too many requests" {"policy": "subject"}
         "more than 100 requests in 1s (\"subject\"); wait 10ms"
-        "The request exceeds a rate limit, or the viewer has too many event streams. `policy` names the limit, and \
+        "The request exceeds a rate limit, or the viewer has too many event streams or forwarded requests. `policy` names the limit, and \
          `RateLimit-Policy` has the value of a rate."
         "Wait for the time in `Retry-After`, then send the same request again.";
     NOT_FOUND: 404 "not-found" "Not found" {}

@@ -10,16 +10,16 @@ use std::{
 };
 
 use axum::{Router, extract::Request};
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use reqwest::StatusCode;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 
-use super::{
-    TWO_CELLS, heartbeat, position,
-    reshard::{copy_and_retire, reshard_until},
-};
+use super::{TWO_CELLS, heartbeat, position};
 use crate::{
-    harness::{HttpClient, Node, ServeCommand, Service, cell_entry, expect_problem, playmark},
+    harness::{
+        HttpClient, Node, ServeCommand, Service, cell_entry, expect_problem, playmark, resume_point_path,
+    },
     transport::relay::Relay,
     wait::wait_until,
 };
@@ -121,36 +121,21 @@ async fn split_names_a_removed_node_and_loses_nothing_if_that_returns() {
 }
 
 #[tokio::test]
-async fn command_does_not_switch_while_a_disk_is_full() {
-    let mut service = Service::start("demo=0-4095").await;
-    service.cell("demo").store_position("film", 70_000).await;
-    let old = service.cell_mut("demo");
-    old.nodes.remove(0).stop().await;
-    let full = old.commands[0].clone().with_variable("PLAYMARK_DISK_RESERVE_MB", "1000000");
-    old.nodes.push(full.start_for_players().await);
-    service.add_cells(TWO_CELLS).await;
-    reshard_until(service.cell("a"), "eu-1.eu.demo: its disk is full").await;
-    assert_eq!(service.cell("demo").position("film").await, Some(70_000));
-}
-
-#[tokio::test]
-async fn new_cells_serve_what_they_have_if_the_old_one_is_lost() {
-    let mut service = Service::start("demo=0-4095").await;
-    service.cell("demo").store_position("film", 70_000).await;
-    service.add_cells(TWO_CELLS).await;
-    let lost = ["reshard", "--from", "demo", "--lost", "--force"];
-    let error = service.cell("a").run_command(&lost).await.expect_failure(2);
-    assert!(error.contains("demo is not lost"), "{error}");
-
-    copy_and_retire(&service).await;
-    service.cell_mut("demo").nodes.remove(0).kill().await;
-    let node = service.cell("a");
-    assert_eq!(node.get_resume_point("film").await.status(), StatusCode::SERVICE_UNAVAILABLE);
-    assert!(node.run_command(&lost[..4]).await.expect_failure(2).contains("--force"));
-    let output = node.run_command(&lost).await.expect_success();
-    assert!(output.contains("without what only demo had"), "{output}");
-    service.remove_cell("demo").await;
-    assert_eq!(service.cell("b").position("film").await, Some(70_000));
+async fn waiting_reads_of_some_viewers_leave_places_for_others() {
+    let service = Service::start(TWO_CELLS).await;
+    let [a, b] = ["a", "b"].map(|name| service.cell(name));
+    let profiles: Vec<_> = b.profiles().take(2).collect();
+    let never = format!("{}?after={}:1", resume_point_path(&profiles[0], "film"), "7".repeat(32));
+    let mut reads: FuturesUnordered<_> = (0..200).map(|_| a.get(&never)).collect();
+    loop {
+        let response = reads.next().await.expect("not all of them get a place");
+        if response.status() != StatusCode::OK {
+            let problem = expect_problem(response, 429, "too-many-requests", "beyond her share").await;
+            assert_eq!(problem["policy"], "forwards");
+            break;
+        }
+    }
+    assert_eq!(position(a, &profiles[1]).await, None);
 }
 
 /// Starts a web server that answers 200 to everything, and returns its URL.

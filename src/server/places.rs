@@ -1,0 +1,91 @@
+//! Places for what a node keeps open, of which each viewer gets only a share.
+
+use std::{collections::HashMap, sync::Arc};
+
+use parking_lot::Mutex;
+
+use crate::{
+    crdt::ProfileId,
+    server::auth::{RequestAuth, Subject},
+};
+
+/// The places that are taken.
+#[derive(Debug, Default)]
+pub(crate) struct Places(Arc<Mutex<Counts>>);
+
+#[derive(Debug, Default)]
+struct Counts {
+    total: usize,
+    /// Only viewers with a place, so it has at most `total` entries.
+    by_viewer: HashMap<Viewer, u32>,
+}
+
+/// Whose share a place counts against.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) enum Viewer {
+    /// The subject of a credential for some profiles, whichever of them it uses.
+    Subject(Subject),
+    /// The profile, if the node does not know the viewer: behind a gateway, or without authentication.
+    Profile(ProfileId),
+}
+
+/// A place. Dropping it frees it.
+#[derive(Debug)]
+pub(crate) struct Place {
+    counts: Arc<Mutex<Counts>>,
+    viewer: Viewer,
+}
+
+/// Who has no place left.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Full {
+    Viewer,
+    Node,
+}
+
+impl Viewer {
+    /// The viewer behind a request about a profile.
+    pub(crate) fn new(auth: &RequestAuth, profile: &ProfileId) -> Self {
+        auth.viewer().map_or_else(|| Self::Profile(profile.clone()), |subject| Self::Subject(subject.clone()))
+    }
+}
+
+impl Places {
+    /// Takes a place, unless the viewer or the node has the maximum number. A `viewer_max` of 0 is no limit.
+    pub(crate) fn acquire(&self, viewer: Viewer, viewer_max: u32, max: usize) -> Result<Place, Full> {
+        let mut counts = self.0.lock();
+        if viewer_max > 0 && counts.by_viewer.get(&viewer).is_some_and(|count| *count >= viewer_max) {
+            return Err(Full::Viewer);
+        }
+        if counts.total >= max {
+            return Err(Full::Node);
+        }
+        counts.total += 1;
+        *counts.by_viewer.entry(viewer.clone()).or_default() += 1;
+        Ok(Place { counts: Arc::clone(&self.0), viewer })
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        let mut counts = self.counts.lock();
+        counts.total -= 1;
+        let count = counts.by_viewer.get_mut(&self.viewer).expect("each place is counted");
+        *count -= 1;
+        if *count == 0 {
+            counts.by_viewer.remove(&self.viewer);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn viewer_without_a_place_is_forgotten() {
+        let places = Places::default();
+        drop(places.acquire(Viewer::Subject(Subject::Token("ada".into())), 1, 1).expect("there is space"));
+        assert!(places.0.lock().by_viewer.is_empty());
+    }
+}
