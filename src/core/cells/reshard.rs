@@ -122,7 +122,7 @@ pub enum Obstacle {
     OtherLayout(String),
     #[error("{0}: it does not reach all new cells; its log has the addresses")]
     NoRoute(String),
-    #[error("{0}: its disk is full; free some space, or lower its disk_reserve_mb")]
+    #[error("{0}: its disk is full; free some space, or enlarge it")]
     DiskFull(String),
     #[error("{0}: it has not confirmed the copy")]
     LacksCopy(String),
@@ -271,10 +271,12 @@ impl<'a, H: ReshardHost> Run<'a, H> {
     /// Finds out what earlier runs have done.
     fn read_marks(&mut self) -> Result<(), ReshardError<H::Error>> {
         let nothing = VersionVector::default();
-        // The targets first. If one serves because of another run, its sources were retired before.
         let mut serving = None;
         for Target { cell, .. } in &self.targets {
-            if self.host.status(&cell.name, &nothing)?.mark.state != CellState::Filling {
+            let mark = self.host.status(&cell.name, &nothing)?.mark;
+            // Then an earlier run has retired the sources. A node with a restored disk may not know that.
+            let was_filled = self.sources.iter().any(|source| mark.predecessors.contains(&source.cell.name));
+            if mark.state != CellState::Filling && !was_filled {
                 serving = serving.or(Some(cell));
             }
         }
