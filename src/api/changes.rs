@@ -19,6 +19,7 @@ use crate::{
     crdt::{Key, Span, TitleId, VersionVector},
     fairness::Slice,
     node::{CursorStatus, ReadError, TAIL_ENTRIES_MAX},
+    playback::OpeningOrder,
     server::{App, Problem, middleware::STALE},
 };
 
@@ -168,6 +169,9 @@ impl ChangePage {
         }
         if title.is_profile_entry() {
             self.push_line(app, title.clone(), ChangedData::whole_profile(&title.profile));
+            return Ok(());
+        }
+        if OpeningOrder::read(&app.node, &title.profile)? == OpeningOrder::Before {
             return Ok(());
         }
         let snapshot = TitleSnapshot::read(app, title)?;

@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 use crate::{
     api::{
         command_execution::{command_context, execute, reserve},
-        generation::{Generation, closing_writes},
         params::{
             DurabilityQuery, ProfileParams, TitleParams, check_span, parse_profile, parse_series_path,
             write_headers,
@@ -20,9 +19,12 @@ use crate::{
         schemas,
         title_scan::TitleScan,
     },
-    crdt::{Dot, ProfileId, ReplicaId, TitleId},
+    crdt::{Dot, ProfileId, ReplicaId, Span, TitleId, Version},
     node::{DurabilityLevel, NodeName, ReplicationStatus},
-    playback::{DeletionScope, ProfileState, Write, members, slot::TOMBSTONE},
+    playback::{
+        CLOCKS_APART_MS_MAX, Closing, CommandContext, DeletionScope, Generation, OpeningOrder, ProfileState,
+        TitleState, Write, closing_writes, members, slot::TOMBSTONE,
+    },
     server::{App, Problem},
 };
 
@@ -54,6 +56,9 @@ pub(crate) struct ErasureProgress {
     /// Whether this replica and all configured or formerly connected peers have confirmed. Never true while
     /// the cell replaces another or is being replaced, because the other one may have a copy.
     complete: bool,
+    /// What to do, if the erasure cannot become complete by itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    detail: Option<&'static str>,
     replicas: Vec<ReplicaProgress>,
 }
 
@@ -94,7 +99,7 @@ pub(crate) async fn erase_title(
     durability: DurabilityLevel,
 ) -> Result<Response, Problem> {
     let current = app.node.title(&title)?;
-    let write = command_context(&app, &title, &current).erase_title();
+    let write = erasure_context(&app, &title, &current).erase_title();
     reserve(&app, &write, &current).await?;
     write_tombstones(&app, &title.profile, &[write], durability).await
 }
@@ -157,14 +162,22 @@ async fn erase(
     mut durability: DurabilityLevel,
 ) -> Result<Response, Problem> {
     let entry = profile.profile_entry();
-    let deletion = command_context(app, &entry, &app.node.title(&entry)?).delete(scope);
+    let current = app.node.title(&entry)?;
+    let context = command_context(app, &entry, &current);
+    let deletion = match scope {
+        // It ends before the request, so a lead would only raise the dates of later sessions.
+        DeletionScope::Span(_, to_ms) if to_ms <= context.now.as_ms() => context.delete(scope),
+        DeletionScope::Span(..) | DeletionScope::Series(_) => {
+            erasure_context(app, &entry, &current).delete(scope)
+        }
+    };
     // Includes what earlier deletions hide, which may have arrived after them.
     let everything = ProfileState::default();
     let mut scan = TitleScan::new(app, profile, &everything);
     let mut tombstones = Vec::new();
     while let Some(titles) = scan.next().await? {
         for (title, state) in &titles {
-            tombstones.extend(command_context(app, title, state).erase_deleted(&deletion));
+            tombstones.extend(erasure_context(app, title, state).erase_deleted(&deletion));
         }
         // A span can cover millions of registers, so they do not wait for the end of the scan.
         while tombstones.len() >= TOMBSTONES_MAX {
@@ -196,13 +209,13 @@ pub(crate) async fn erase_profile(
 ) -> Result<Response, Problem> {
     let entry = profile.profile_entry();
     let current = app.node.title(&entry)?;
-    let tombstone = command_context(&app, &entry, &current).erase_profile();
+    let tombstone = erasure_context(&app, &entry, &current).erase_profile();
     let mut scan = TitleScan::new(&app, &profile, &current.profile);
     let mut tombstones = Vec::new();
     while let Some(titles) = scan.next().await? {
         for (title, state) in &titles {
             if state.registers.iter().any(|(_, register)| register.stamp > tombstone.stamp) {
-                tombstones.push(command_context(&app, title, state).erase_title());
+                tombstones.push(erasure_context(&app, title, state).erase_title());
             }
         }
     }
@@ -227,10 +240,21 @@ pub(crate) async fn close_profile(
     path: Result<Path<String>, PathRejection>,
     durability: DurabilityLevel,
 ) -> Result<Response, Problem> {
-    // A repeated request closes the same generation, and so changes nothing.
+    // A repeated request closes the same generation, with a later date.
     let (Generation::Open(generation) | Generation::Closed(generation)) =
-        Generation::latest(&app, parse_profile(&path?)?)?;
-    write_tombstones(&app, &generation, &closing_writes(&generation), durability).await
+        Generation::latest(&app.node, parse_profile(&path?)?)?;
+    let writes = closing_writes(&generation, Closing::read(&app.node, &generation)?, app.node.now().wall);
+    write_tombstones(&app, &generation, &writes, durability).await
+}
+
+/// Creates the context of an erasure. A node that is alone has seen all reports, so its date needs no lead.
+fn erasure_context<'a>(app: &App, title: &'a TitleId, current: &'a TitleState) -> CommandContext<'a> {
+    let context = command_context(app, title, current);
+    if app.node.replicates() || is_cell_changing(app) { context.with_erasure_lead() } else { context }
+}
+
+fn is_cell_changing(app: &App) -> bool {
+    app.cells.as_ref().is_some_and(|cells| cells.is_changing(&app.node))
 }
 
 /// Writes the tombstones of an erasure. The last one names it.
@@ -288,7 +312,30 @@ pub(crate) async fn get_erasure(
     for (peer, has_synced) in peers {
         replicas.push(ReplicaProgress::new(&peer.name, peer.replica.map(|(replica, _)| replica), has_synced));
     }
-    let is_changing = app.cells.as_ref().is_some_and(|cells| cells.is_changing(node));
-    let complete = !is_changing && replicas.iter().all(|replica| replica.confirmed);
-    Ok(Json(ErasureProgress { erasure: dot.to_string(), complete, replicas }))
+    let mut complete = !is_cell_changing(&app) && replicas.iter().all(|replica| replica.confirmed);
+    let mut detail = None;
+    if let Some((profile, closing)) = find_closing(&app, dot)? {
+        // A peer may have opened the profile meanwhile, and confirms before its own writes are here.
+        complete &= node.has_writes_before(dot, closing.time.plus_ms(CLOCKS_APART_MS_MAX)).await?;
+        if let Generation::Open(generation) = Generation::latest(node, profile)?
+            && OpeningOrder::read(node, &generation)? == OpeningOrder::Unknown
+        {
+            complete = false;
+            detail = Some(
+                "another node has opened the profile at about the same time, and it is still open; close it again \
+                 unless that is for a new owner",
+            );
+        }
+    }
+    Ok(Json(ErasureProgress { erasure: dot.to_string(), complete, detail, replicas }))
+}
+
+/// If a write has closed a profile, returns that and its latest closing.
+fn find_closing(app: &App, dot: Dot) -> Result<Option<(ProfileId, Closing)>, Problem> {
+    let after = Version::from_u64(dot.version.as_u64().saturating_sub(1));
+    let entries = app.node.changes(Span { origin: dot.origin, after, up_to: dot.version }, 1)?;
+    let Some((_, key)) = entries.into_iter().find(|(_, key)| *key == Closing::key(&key.title.profile)) else {
+        return Ok(None);
+    };
+    Ok(Closing::read(&app.node, &key.title.profile)?.map(|closing| (key.title.profile, closing)))
 }

@@ -37,7 +37,7 @@ use crate::{
     node::{CursorStatus, ReadError},
     playback::{
         Completion, Deletion, DeletionScope, PlayerState, Sample, SessionId, Settings, SlotKind, TitleState,
-        Watched, members, slot::TOMBSTONE,
+        Watched, members, slot::OPENING, slot::TOMBSTONE,
     },
     server::{App, Problem},
 };
@@ -296,7 +296,11 @@ impl ExportedProfile {
             exported_ms: app.node.now().wall.as_ms(),
             settings: EffectiveSettings::new(&scope.settings, &app.policy),
             erased: erased(&registers),
-            registers: registers.iter().map(|(slot, register)| RegisterView::new(*slot, register)).collect(),
+            registers: registers
+                .iter()
+                .filter(|(slot, _)| *slot != OPENING)
+                .map(|(slot, register)| RegisterView::new(*slot, register))
+                .collect(),
         })
     }
 }

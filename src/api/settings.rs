@@ -11,14 +11,13 @@ use serde::Serialize;
 use crate::{
     api::{
         command_execution::{command_context, execute},
-        generation::Generation,
         params::{DurabilityQuery, ProfileParams, parse_profile, write_headers},
         requests::UpdateSettings,
         views::EffectiveSettings,
     },
     crdt::ProfileId,
     node::DurabilityLevel,
-    playback::Settings,
+    playback::{Closing, Generation, Settings, close_generation, opening_write},
     server::{App, Problem, body::JsonBody, etag, openapi::params::IfNoneMatchHeader},
 };
 
@@ -93,7 +92,7 @@ pub(crate) async fn open_profile(
     path: Result<Path<String>, PathRejection>,
     durability: DurabilityLevel,
 ) -> Result<Response, Problem> {
-    let closed = match Generation::latest(&app, parse_profile(&path?)?)? {
+    let closed = match Generation::latest(&app.node, parse_profile(&path?)?)? {
         Generation::Open(generation) => {
             // The request that has opened it may still wait for its sync.
             let headers = write_headers(None, app.node.sync().await?.durability);
@@ -105,8 +104,14 @@ pub(crate) async fn open_profile(
     let entry = generation.profile_entry();
     let current = app.node.title(&entry)?;
     let context = command_context(&app, &entry, &current);
-    // A shared device may still have the previous owner's samples, and ask for their tokens now.
-    let writes = vec![context.erase_profile(), context.change_settings(&Settings::default())];
+    let writes = vec![
+        // If a closing has only overtaken it, it has no such tombstone yet.
+        close_generation(&closed),
+        // A shared device may still have the previous owner's samples, and ask for their tokens now.
+        context.erase_profile(),
+        opening_write(&generation, Closing::read(&app.node, &generation)?, context.now),
+        context.change_settings(&Settings::default()),
+    ];
     let (dot, achieved) = execute(&app, writes, durability).await?;
     let view = build_view(&app, &generation)?;
     Ok((StatusCode::CREATED, write_headers(dot, achieved), Json(view)).into_response())

@@ -31,7 +31,7 @@ use crate::{
         incarnation::Incarnation,
         runner::{Command, PLAYER_PLACES, PLAYER_WRITES_MAX, Queued},
     },
-    playback::{ProfileState, SessionId, TitleState},
+    playback::{ProfileState, ReadRegister, SessionId, TitleState},
     replica::{SetDigest, is_restored},
     rocks::RocksReader,
     store::{CachedReader, Read, StoreError, TitleRegisters},
@@ -548,4 +548,12 @@ pub enum WriteError {
         /// Length in bytes.
         bytes: usize,
     },
+}
+
+impl ReadRegister for Handle {
+    type Error = ReadError;
+
+    fn read_register(&self, key: &Key) -> Result<Option<Register>, ReadError> {
+        self.register(key)
+    }
 }

@@ -2,7 +2,8 @@
 //!
 //! An erasure takes effect immediately, but its data stays readable on the disk. A *purge* removes it, in this order:
 //!
-//! 1. **Registers** that a deletion of a series or a span only hides, because they arrived after it.
+//! 1. **Registers** that a deletion of a series or a span only hides, because they arrived after it. Likewise
+//!    those of a generation that a closing has overtaken.
 //! 2. **Index entries** of deleted titles, which have their keys. They get the key of the tombstone.
 //! 3. **The journal**, which has all recent changes. The tables get the changes of steps 1 and 2 with that.
 //! 4. **RocksDB's files**, with old values and the keys of deleted ones.
@@ -27,7 +28,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::{
     crdt::{Dot, ProfileId, SHARDS, Span, TitleId, VersionVector, WallTime},
     node::{DurabilityLevel, Handle, Readiness, WriteError, damage, purge_schedule::save_purge_time},
-    playback::{ProfileState, Write, slot::TOMBSTONE},
+    playback::{OpeningOrder, ProfileState, Write, close_generation, slot::TOMBSTONE},
     rocks::{Rewrite, RewriteProgress, RocksReader},
     store::{CachedReader, Read, StoreError},
 };
@@ -91,10 +92,10 @@ pub(super) async fn watch_damaged_store(node: Handle, store: PathBuf) {
 async fn purge(node: &Handle, began: WallTime) -> Result<()> {
     ensure!(!node.health().is_disk_full, "the disk is full");
     let incarnation = node.counters().incarnations.total();
+    let erased = Arc::new(scan_profiles(node).await?);
     while node.upkeep(|replica| Ok(replica.is_pruning())).await? {
         sleep(BUSY_PAUSE).await;
     }
-    let erased = Arc::new(scan_profiles(node).await?);
     for span in node.vector().missing_in(&VersionVector::default()) {
         redirect_entries(node, span, &erased).await?;
     }
@@ -116,6 +117,9 @@ async fn scan_profiles(node: &Handle) -> Result<ProfileFilter> {
     loop {
         let page = run_paced(node, move |store| read_profiles(store.tables(), after.as_ref())).await?;
         for profile in page.profiles {
+            if OpeningOrder::read(node, &profile)? == OpeningOrder::Before {
+                write(node, vec![close_generation(&profile)]).await?;
+            }
             let state = node.profile_state(&profile)?;
             if state.tombstone.is_some() {
                 erased.insert(&profile);

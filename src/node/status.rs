@@ -122,6 +122,27 @@ impl Handle {
         Ok(ReplicationStatus { is_stored, is_synced, peers })
     }
 
+    /// Whether this node holds what its peers had written up to a time, when they received a write.
+    ///
+    /// Peers without a link are not checked.
+    pub async fn has_writes_before(&self, dot: Dot, time: WallTime) -> Result<bool, WriteError> {
+        let end = Version::new(time, u16::MAX);
+        self.query(move |replica| {
+            replica.peers().values().all(|peer| {
+                let is_held = |(origin, version): (&Origin, &Version)| {
+                    replica.vector().get(*origin) >= end.min(*version)
+                };
+                peer.vector.covers(dot) && peer.vector.iter().all(is_held)
+            })
+        })
+        .await
+    }
+
+    /// Whether other nodes can accept writes of this cluster.
+    pub fn replicates(&self) -> bool {
+        self.read_links(|_| ()).is_some()
+    }
+
     /// Waits until each of these nodes has a link, and has synced all writes that this node holds now.
     ///
     /// That includes the writes of other origins, because this node may have their only copy. It waits

@@ -3,7 +3,10 @@
 use std::{collections::HashMap, sync::Arc};
 
 use crate::{
-    api::{generation::find_open_generation, title_quota::TitleQuota},
+    api::{
+        generation::{check_not_overtaken, find_open_generation},
+        title_quota::TitleQuota,
+    },
     crdt::{TitleId, WallTime},
     node::ReadError,
     playback::{
@@ -77,6 +80,7 @@ impl<'a> Admission<'a> {
         let claims = heartbeat.token.as_deref().map(|token| self.verify(token)).transpose()?;
         // A token is its own credential, and names the generation of the profile.
         let (title, session) = if let Some(claims) = &claims {
+            check_not_overtaken(self.app, &claims.title.profile)?;
             (claims.title.clone(), claims.session)
         } else {
             let (TitleId { profile, content }, session) = heartbeat.title_and_session()?;

@@ -188,8 +188,9 @@ fn derive_token(
     })
 }
 
-/// Finds the erasures of a title whose dates would delete a session, although they came before it: a clock was
-/// ahead. Returns the latest date, or `None` if one of them may really be later than the session's start.
+/// Finds the erasures of a title whose dates would delete a session, although they came before it: they have a
+/// lead, or a clock was ahead. Returns the latest date, or `None` if one of them may really be later than the
+/// session's start.
 fn find_misdated_erasure(
     app: &App,
     title: &TitleId,
@@ -202,7 +203,8 @@ fn find_misdated_erasure(
             if slot.kind != TOMBSTONE.kind || register.stamp.time < anchor {
                 continue;
             }
-            if !app.node.has_had_for(register.dot, age) {
+            // The version is the time of the request, or of a later copy.
+            if register.dot.version.wall() >= anchor && !app.node.has_had_for(register.dot, age) {
                 return Ok(None);
             }
             latest = latest.max(Some(register.stamp.time));

@@ -17,6 +17,7 @@ mod completion;
 mod deletion;
 mod event;
 mod full_profile;
+mod generation;
 mod ingest;
 pub mod json;
 mod limits;
@@ -36,6 +37,7 @@ pub use completion::Completion;
 pub use deletion::{Deletion, DeletionScope, Deletions};
 pub use event::Event;
 pub use full_profile::erase_oldest;
+pub use generation::{Closing, Generation, OpeningOrder, ReadRegister, closing_writes, opening_write};
 pub use ingest::{
     Accepted, Bookmark, CommandContext, CommandKind, HEARTBEATS_MAX, Heartbeat, HeartbeatReply, ImportRow,
     Imported, OfflineCommand, OfflineSession, POSITION_MIN_MS, Progress, RawHeartbeat, RawRow, RejectReason,
@@ -56,7 +58,7 @@ pub use sample::{DEVICE_CHARS_MAX, Device, Sample};
 pub use settings::Settings;
 pub use slot::{SessionId, SlotKind, Write};
 pub use token::{
-    CLOCK_TOLERANCE_MS, Claims, RENEW_BEHIND_MS, Rights, SECRET_BYTES_MIN, SecretTooShort, TOKEN_CHARS_MAX,
-    TokenError, TokenKeys,
+    CLOCK_TOLERANCE_MS, CLOCKS_APART_MS_MAX, Claims, RENEW_BEHIND_MS, Rights, SECRET_BYTES_MIN,
+    SecretTooShort, TOKEN_CHARS_MAX, TokenError, TokenKeys,
 };
 pub use watched::Watched;

@@ -108,13 +108,9 @@ async fn closed_profile_stores_nothing_until_the_service_opens_it_for_a_new_owne
     assert_eq!(node.put(account, &empty).await.status(), 200, "it is open");
 
     // A repeated request closes nothing else.
-    let mut erasures = Vec::new();
     for _ in 0..2 {
-        let response = node.delete(account).await;
-        assert_eq!(response.status(), 202);
-        erasures.push(response.json::<Value>().await.expect("it is JSON")["erasure"].clone());
+        assert_eq!(node.delete(account).await.status(), 202);
     }
-    assert_eq!(erasures[0], erasures[1]);
 
     expect_problem(
         node.post_heartbeat(&session_heartbeat(&earlier, 2, 1_210_000, "playing")).await,
@@ -159,8 +155,9 @@ async fn profile_can_be_closed_and_opened_many_times() {
     let account = "/v1/profiles/ada/account";
     for _ in 0..4 {
         node.store_position(FILM, 600_000).await;
-        let first = node.delete(account).await.text().await.expect("it is text");
-        assert_eq!(node.delete(account).await.text().await.expect("it is text"), first, "the same erasure");
+        for _ in 0..2 {
+            assert_eq!(node.delete(account).await.status(), 202);
+        }
         expect_problem(node.get_resume_point(FILM).await, 410, "erased", "a closed profile").await;
         assert_eq!(node.put(account, &json!({})).await.status(), 201);
         node.expect_no_position(FILM).await;

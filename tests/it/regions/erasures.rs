@@ -1,11 +1,13 @@
 //! An erasure is complete once every region has synced it to disk.
 
+use playmark::{node::Clock, playback::CLOCKS_APART_MS_MAX};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
 use crate::{
-    harness::{HttpClient, Node, ThreeRegions, resume_point_after, session_heartbeat, title_path},
-    wait::wait_for,
+    harness::{Authority, HttpClient, Node, ThreeRegions, resume_point_after, session_heartbeat, title_path},
+    transport::relay::Relay,
+    wait::{wait_for, wait_until},
 };
 
 async fn get_erasure(node: &HttpClient, dot: &str) -> Option<Value> {
@@ -88,4 +90,154 @@ async fn settings_and_erasures_of_a_profile_apply_in_all_regions() {
         assert!(node.position("metropolis").await.is_none(), "{region}");
     }
     cluster.wait_until_converged().await;
+}
+
+/// Two regions whose link can be cut.
+struct TwoRegions {
+    eu: Node,
+    ap: Node,
+    link: Relay,
+    _authority: Authority,
+}
+
+impl TwoRegions {
+    /// Starts them, and cuts the link. The clock of `eu` is 1.5 s ahead, which nodes accept.
+    async fn start_and_cut() -> Self {
+        let authority = Authority::create().await;
+        let serve_eu = authority.prepare_node("eu", &[]).await;
+        let serve_eu = serve_eu.with_variable("PLAYMARK_TESTING__CLOCK_OFFSET_MS", "1500");
+        let eu = serve_eu.start_for_players().await;
+        let link = Relay::bind().await;
+        link.set_target_address(serve_eu.replication_address());
+        let serve_ap = authority.prepare_node("ap", &[("eu", link.address)]).await;
+        let ap = serve_ap.with_flag("--replication-advertise", "none").start().await;
+        ap.wait_until_ready().await;
+        link.set_cut(true);
+        Self { eu, ap, link, _authority: authority }
+    }
+}
+
+/// Sends a request to erase, and returns the id of the erasure.
+async fn erase(node: &Node, path: &str) -> String {
+    let response = node.delete(&format!("/v1/profiles/{path}")).await;
+    assert_eq!(response.status(), StatusCode::ACCEPTED, "{path}");
+    response.headers()["playmark-dot"].to_str().expect("it is ASCII").to_owned()
+}
+
+async fn read(node: &Node, profile: &str) -> reqwest::Response {
+    node.get(&title_path("resume-points", profile, "film")).await
+}
+
+async fn position(node: &Node, profile: &str) -> Option<u64> {
+    read(node, profile).await.json::<Value>().await.expect("it is JSON")["position_ms"].as_u64()
+}
+
+/// Opens a session, and reports from a player whose clock is this far ahead. Returns the heartbeat.
+async fn play(node: &Node, profile: &str, ahead_ms: u32, position_ms: u64) -> Value {
+    let request = json!({ "profile": profile, "content": "film", "series": "films" });
+    let session = node.post_json("/v1/sessions", &request).await.json().await.expect("it is JSON");
+    let heartbeat = session_heartbeat(&session, ahead_ms, position_ms, "stopped");
+    let response = node.post_heartbeat(&heartbeat).await;
+    assert!(response.status().is_success(), "{response:?}");
+    heartbeat
+}
+
+#[tokio::test]
+async fn erasure_covers_a_report_that_is_dated_ahead_and_has_not_arrived() {
+    let TwoRegions { eu, ap, link, _authority } = TwoRegions::start_and_cut().await;
+    let paths = ["title/titles/film", "series/series/films", "span/history?from_ms=1", "profile"];
+    let profiles = paths.map(|path| path.split('/').next().expect("it has a profile"));
+    let mut last = String::new();
+    for (profile, path) in profiles.into_iter().zip(paths) {
+        play(&eu, profile, 4_900, 200_000).await;
+        last = erase(&ap, path).await;
+    }
+    let marker = eu.store_position("marker", 61_000).await;
+    link.set_cut(false);
+    wait_until_complete(&ap, &last).await;
+    wait_until_complete(&eu, &marker).await;
+    for profile in profiles {
+        assert_eq!([position(&eu, profile).await, position(&ap, profile).await], [None; 2], "{profile}");
+    }
+}
+
+#[tokio::test]
+async fn sessions_that_begin_right_after_an_erasure_count() {
+    let TwoRegions { ap, eu: _eu, link: _link, _authority } = TwoRegions::start_and_cut().await;
+    erase(&ap, "ada").await;
+    play(&ap, "ada", 1, 200_000).await;
+    assert_eq!(position(&ap, "ada").await, Some(200_000));
+
+    erase(&ap, "bob").await;
+    let erased_at = Clock::wall();
+    wait_until(async || Clock::wall().ms_since(erased_at) > 2_000).await;
+    let offline = json!({ "content": "film", "session": "tablet", "elapsed_ms": 1, "started_ago_ms": 1 });
+    let synced = ap.post_json("/v1/sync", &json!({ "profile": "bob", "sessions": [offline] })).await;
+    let synced: Value = synced.json().await.expect("it is JSON");
+    ap.post_heartbeat(&session_heartbeat(&synced["sessions"][0], 1, 300_000, "stopped")).await;
+    assert_eq!(position(&ap, "bob").await, Some(300_000), "{synced}");
+}
+
+#[tokio::test]
+async fn closing_during_a_cut_ends_the_accounts_that_were_opened_before_it() {
+    let TwoRegions { eu, ap, link, _authority } = TwoRegions::start_and_cut().await;
+    let reopen = async |profile: &str| {
+        let path = format!("{profile}/account");
+        erase(&eu, &path).await;
+        assert_eq!(eu.put(&format!("/v1/profiles/{path}"), &json!({})).await.status(), StatusCode::CREATED);
+        play(&eu, profile, 1, 200_000).await
+    };
+    let of_later = erase(&ap, "later/account").await;
+    let heartbeat = reopen("earlier").await;
+    let opened_at = Clock::wall().plus_ms(1_500);
+    wait_until(async || Clock::wall().ms_since(opened_at) > CLOCKS_APART_MS_MAX).await;
+    let of_earlier = erase(&ap, "earlier/account").await;
+    reopen("later").await;
+    link.set_cut(false);
+
+    for node in [&ap, &eu] {
+        wait_until_complete(node, &of_earlier).await;
+        assert_eq!(read(node, "earlier").await.status(), StatusCode::GONE);
+        assert_eq!(node.post_heartbeat(&heartbeat).await.status(), StatusCode::GONE);
+        wait_until_complete(node, &of_later).await;
+        wait_until(async || position(node, "later").await == Some(200_000)).await;
+    }
+    let reports =
+        async || eu.get_text("/v1/changes").await.lines().filter(|line| line.contains("200000")).count();
+    assert_eq!(reports().await, 1, "readers of changes get only the later one");
+    assert_eq!(eu.put("/v1/profiles/earlier/account", &json!({})).await.status(), StatusCode::CREATED);
+    assert_eq!(position(&eu, "earlier").await, None);
+    assert_eq!(eu.post_heartbeat(&heartbeat).await.status(), StatusCode::GONE);
+}
+
+#[tokio::test]
+async fn closing_is_not_complete_if_clocks_cannot_tell_whether_it_came_before_an_opening() {
+    let TwoRegions { eu, ap, link, _authority } = TwoRegions::start_and_cut().await;
+    // A busy machine can take so long between two requests that their order is certain.
+    let mut closing = None;
+    for profile in (0..).map(|attempt| format!("ada-{attempt}")) {
+        let path = format!("{profile}/account");
+        erase(&eu, &path).await;
+        let closed_at = Clock::wall().plus_ms(1_500);
+        wait_until(async || Clock::wall() > closed_at).await;
+        let began_at = Clock::wall();
+        eu.put(&format!("/v1/profiles/{path}"), &json!({})).await;
+        let dot = erase(&ap, &path).await;
+        if Clock::wall().ms_since(began_at) < 2_000 {
+            closing = Some((profile, dot));
+            break;
+        }
+    }
+    let (profile, dot) = closing.expect("the loop has no other end");
+    link.set_cut(false);
+    let erasure = wait_for(async || {
+        let erasure = get_erasure(&ap, &dot).await?;
+        assert_eq!(erasure["complete"], false, "{erasure}");
+        (erasure["detail"].is_string() && is_confirmed(&erasure, "eu") == Some(true)).then_some(erasure)
+    });
+    assert!(erasure.await["detail"].to_string().contains("close it again"));
+    assert_eq!(read(&ap, &profile).await.status(), StatusCode::OK);
+
+    wait_until_complete(&ap, &erase(&ap, &format!("{profile}/account")).await).await;
+    assert_eq!(read(&eu, &profile).await.status(), StatusCode::GONE);
 }

@@ -7,13 +7,19 @@
 use crate::{
     crdt::{ContentId, Origin, RegisterValue, Slot, Stamp, TitleId, WallTime},
     playback::{
-        Deletion, DeletionScope, Device, Policy, Sample, Series, SessionId, Settings, TitleState, Watched,
-        Write,
+        CLOCK_TOLERANCE_MS, CLOCKS_APART_MS_MAX, Deletion, DeletionScope, Device, Policy, Sample, Series,
+        SessionId, Settings, TitleState, Watched, Write,
         ingest::accept::{write_end, write_position},
         policy::{bookmark_event, find_end},
         slot,
     },
 };
+
+/// Time by which a report that another node has accepted can be ahead of this node's time.
+const ERASURE_LEAD_MS: u64 = CLOCK_TOLERANCE_MS + CLOCKS_APART_MS_MAX;
+
+/// Maximum lead of an erasure. Sessions begin after it, so each repetition needs more.
+const ERASURE_LEAD_MS_MAX: u64 = 60_000;
 
 /// A position that the viewer sets. Playback resumes there.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -44,6 +50,13 @@ pub struct CommandContext<'a> {
 }
 
 impl CommandContext<'_> {
+    /// Advances the time, so that an erasure also covers the reports that are still on their way from other nodes.
+    #[must_use]
+    pub fn with_erasure_lead(self) -> Self {
+        let ahead = self.state.next_time(self.now).plus_ms(ERASURE_LEAD_MS);
+        Self { now: ahead.min(self.now.plus_ms(ERASURE_LEAD_MS_MAX)), ..self }
+    }
+
     /// Marks the title as watched or unwatched. What the mark does not say comes from the title's state.
     pub fn mark_watched(&self, mut mark: Watched) -> Write {
         let point = self.state.resume();
