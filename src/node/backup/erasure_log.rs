@@ -32,12 +32,13 @@ use tokio::{
 };
 
 use crate::{
+    cells::CellMark,
     crdt::{
         ContentId, Key, Monotonic, Now, ProfileId, Register, RegisterValue, Span, Stamp, TitleId,
         VersionVector, WallTime, decode, encode,
     },
     durable,
-    playback::{Deletion, DeletionScope, Write, slot::TOMBSTONE},
+    playback::{Closing, Deletion, DeletionScope, Write, slot::TOMBSTONE},
     store::Read,
 };
 
@@ -61,6 +62,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Interval between two marks while nothing is erased.
 const MARK_INTERVAL: Duration = Duration::from_mins(1);
+
+/// Size below which only a purge compacts a log.
+const COMPACTED_BYTES_MIN: u64 = 16 * 1024;
 
 /// The erasure log of a node.
 #[derive(Debug)]
@@ -103,6 +107,12 @@ pub(super) enum LogLine {
 pub(super) struct LogMark {
     pub(super) cluster: String,
     pub(super) complete_ms: WallTime,
+    /// The cells that this one replaces.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) predecessors: Vec<String>,
+    /// The cells that replace this one, and log the later erasures of its profiles.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) successors: Vec<String>,
 }
 
 /// A line of the erasure log: a title or a profile was erased, or a part of a profile was deleted.
@@ -115,6 +125,9 @@ struct LogRecord {
     /// The part of the profile, if one was deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deletion: Option<DeletionScope>,
+    /// The date of the request, if the profile was closed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    closed_ms: Option<WallTime>,
     time_ms: WallTime,
     counter: u32,
     /// 32 hexadecimal digits.
@@ -137,6 +150,7 @@ impl LogRecord {
         Some(Self {
             profile: profile.clone(),
             content: if is_profile { None } else { Some(content.clone()) },
+            closed_ms: Closing::decode(register).filter(|_| deletion.is_none()).map(|closing| closing.time),
             deletion,
             time_ms: time,
             counter,
@@ -146,7 +160,7 @@ impl LogRecord {
 
     /// The write that repeats the erasure; `None` if the line is invalid.
     fn into_write(self) -> Option<Write> {
-        let Self { profile, content, deletion, time_ms: time, counter, writer } = self;
+        let Self { profile, content, deletion, closed_ms, time_ms: time, counter, writer } = self;
         let writer = u128::from_str_radix(&writer, 16).ok()?.to_be_bytes();
         let stamp = Stamp { time, counter, writer };
         if let Some(scope) = deletion {
@@ -156,7 +170,9 @@ impl LogRecord {
             Some(content) => TitleId { profile, content },
             None => profile.profile_entry(),
         };
-        Some(Write { key: title.key(TOMBSTONE), stamp, value: RegisterValue::default() })
+        let value =
+            closed_ms.map_or_else(RegisterValue::default, |time| Closing { time, generation: 0 }.encode());
+        Some(Write { key: title.key(TOMBSTONE), stamp, value })
     }
 }
 
@@ -209,6 +225,7 @@ pub(in crate::node) async fn log_erasures<S: Read + Clone + Send + 'static>(
     mut vector: watch::Receiver<VersionVector>,
     current_time: impl Fn() -> Option<Now>,
 ) {
+    let mut compacted_bytes = log.bytes();
     loop {
         // The time first, so that the vector covers everything before it.
         let marking = current_time().map_or(Marking::Never, Marking::IfDue);
@@ -218,10 +235,13 @@ pub(in crate::node) async fn log_erasures<S: Read + Clone + Send + 'static>(
         let update = move || {
             // If the file is lost while the node runs, an empty one would replace the uploaded copy.
             let is_early = marking == Marking::Never && !writer.file.exists();
-            if is_early { Ok(()) } else { writer.update(&reader, &up_to, marking) }
+            if !is_early {
+                writer.update(&reader, &up_to, marking)?;
+            }
+            writer.compact_if_doubled(&reader, compacted_bytes)
         };
         match spawn_blocking(update).await {
-            Ok(Ok(())) => {}
+            Ok(Ok(bytes)) => compacted_bytes = bytes,
             Ok(Err(error)) => {
                 tracing::error!(file = %log.file.display(), %error, "cannot write erasure log");
                 sleep(RETRY_DELAY).await;
@@ -287,7 +307,10 @@ impl ErasureLog {
         };
         // A time from before the last mark has waited for the lock.
         if let Some(now) = mark.filter(|now| Some(now.mono) >= *marked_at) {
-            let mark = LogMark { cluster: self.cluster.clone(), complete_ms: now.wall };
+            let CellMark { predecessors, successors, .. } =
+                CellMark::read(store).map_err(io::Error::other)?;
+            let mark =
+                LogMark { cluster: self.cluster.clone(), complete_ms: now.wall, predecessors, successors };
             log.write_all(encode_line(&JsonLine::Mark(mark)).as_bytes())?;
             *marked_at = Some(now.mono);
         }
@@ -304,6 +327,20 @@ impl ErasureLog {
         fs::rename(unfinished, target)
     }
 
+    fn bytes(&self) -> u64 {
+        fs::metadata(&self.file).map_or(0, |file| file.len())
+    }
+
+    /// Keeps a viewer from filling the disk with one erasure that she repeats. Takes and returns the size after the
+    /// last compaction.
+    fn compact_if_doubled(&self, store: &impl Read, compacted_bytes: u64) -> io::Result<u64> {
+        if self.bytes() < COMPACTED_BYTES_MIN.max(2 * compacted_bytes) {
+            return Ok(compacted_bytes);
+        }
+        self.compact(store)?;
+        Ok(self.bytes())
+    }
+
     /// Removes the lines that a later erasure of their whole profile makes obsolete, because they name its titles
     /// and series. Also removes erasures that were repeated later, and all marks but the last.
     pub(in crate::node) fn compact(&self, store: &impl Read) -> io::Result<()> {
@@ -312,11 +349,18 @@ impl ErasureLog {
         let _only_writer = self.marked_at.lock();
         let unfinished = self.file.with_added_extension("compacted");
         let mut compacted = BufWriter::new(File::create(&unfinished)?);
-        let mut last_mark = Vec::new();
+        let mut last_mark: Option<LogMark> = None;
         visit_lines(&self.file, |line, text| {
-            let LogLine::Erasure(Write { key, stamp, .. }) = line else {
-                last_mark = text.to_vec();
-                return Ok(());
+            let Write { key, stamp, .. } = match line {
+                LogLine::Erasure(write) => write,
+                LogLine::Mark(mut mark) => {
+                    // A retired cell no longer knows them.
+                    if let Some(last) = last_mark.take().filter(|_| mark.predecessors.is_empty()) {
+                        mark.predecessors = last.predecessors;
+                    }
+                    last_mark = Some(mark);
+                    return Ok(());
+                }
             };
             let profile_key = key.title.profile.profile_entry().key(TOMBSTONE);
             let tombstone = store.register(&profile_key).map_err(io::Error::other)?;
@@ -328,7 +372,9 @@ impl ErasureLog {
             let is_repeated = latest.is_some_and(|latest| latest.stamp > stamp && logged.covers(latest.dot));
             if is_obsolete || is_repeated { Ok(()) } else { compacted.write_all(text) }
         })?;
-        compacted.write_all(&last_mark)?;
+        if let Some(mark) = last_mark {
+            compacted.write_all(encode_line(&JsonLine::Mark(mark)).as_bytes())?;
+        }
         compacted.into_inner()?.sync_all()?;
         durable::rename(&unfinished, &self.file)
     }
@@ -468,6 +514,29 @@ mod tests {
         let golden = b"\x01\x81\xc4\x10\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\xcd\x01\x02";
         assert_eq!(encode(PROGRESS_FORMAT, &up_to), golden);
         assert_eq!(decode::<VersionVector>(PROGRESS_FORMAT, golden), Ok(up_to));
+    }
+
+    #[test]
+    fn log_does_not_grow_with_the_repetitions_of_an_erasure() {
+        let directory = tempfile::TempDir::new().expect("a directory can be made");
+        let log = ErasureLog::new(directory.path(), "eu-1", "demo");
+        let mut store = MemoryStore::default();
+        let mut compacted_bytes = 0;
+        let content = "x".repeat(256);
+        for time in 1..=100 {
+            let write = tombstone("ada", Some(&content), time);
+            let dot = Dot { origin: Origin::from_random(1), version: Version::from_u64(time) };
+            let mut batch = Batch::default();
+            batch.registers.insert(write.key.clone(), Some(register(&write, dot)));
+            batch.changes.push((dot, Some(write.key.clone())));
+            batch.vector.advance(dot.origin, dot.version);
+            store.commit(&batch, CommitMode::Synced).expect("memory can be written");
+            log.update(&store, &batch.vector, Marking::Never).expect("the disk can be written");
+            compacted_bytes =
+                log.compact_if_doubled(&store, compacted_bytes).expect("the disk can be written");
+            assert!(log.bytes() < COMPACTED_BYTES_MIN);
+            assert_eq!(read(&log.file).expect("it is there").last(), Some(&write));
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Creates a data directory from a backup and the erasure logs next to it.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     fs::{self, File},
     io,
     path::{Path, PathBuf},
@@ -9,17 +10,18 @@ use std::{
 
 use super::{
     ERASURES_EXTENSION, Manifest, STORE,
-    erasure_log::{LogLine, visit_lines},
+    erasure_log::{LogLine, LogMark, visit_lines},
     file_error, hash_file, list_directory, read_manifest,
 };
 use crate::{
+    cells::CellMark,
     crdt::{WallTime, WriteResult},
     durable,
     node::{Clock, cluster_name, identity, options::RETAIN_RULE},
     playback::Write,
     replica::{GcOptions, Linger, Replica, ReplicaOptions, StartMode},
     rocks::{RocksOptions, RocksStore},
-    store::CommitMode,
+    store::{CommitMode, Store},
 };
 
 /// Age up to which a log counts as current. A running node marks it every minute.
@@ -59,9 +61,9 @@ pub struct Restored {
 /// A restore could bring erased data back. It has changed nothing.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ErasuresUnknown {
-    /// No log of the backup's cluster is next to it.
-    #[error("{} has no erasure log of this cluster, so all that was erased after the backup would return", .0.display())]
-    NoLog(PathBuf),
+    /// No log of the backup's cluster, or of a cell that has replaced it, is next to the backup.
+    #[error("{} has no erasure log of the cluster {}, so all that was erased there after the backup would return", .0.display(), .1)]
+    NoLog(PathBuf, String),
     /// The logs were copied before the backup was made.
     #[error("the erasure logs in {} are older than the backup, so all that was erased after it would return", .0.display())]
     OlderThanBackup(PathBuf),
@@ -108,7 +110,7 @@ pub fn restore(
         manifest,
         logs: logs.files.len(),
         erasures: restored?,
-        complete_up_to: logs.complete_up_to,
+        complete_up_to: logs.complete_up_to.ok(),
     })
 }
 
@@ -152,34 +154,89 @@ fn restore_into(
 struct ErasureLogs {
     directory: PathBuf,
     files: Vec<PathBuf>,
-    /// The time of the latest mark.
-    complete_up_to: Option<WallTime>,
+    /// The time up to which all cells that now serve the backup's profiles have logs, or a cell that has none.
+    complete_up_to: Result<WallTime, String>,
+}
+
+/// What the marks of all logs in a directory say about their clusters.
+#[derive(Default)]
+struct Lineage {
+    /// The time of each cluster's latest mark.
+    ends: BTreeMap<String, WallTime>,
+    /// The cells that each retired cell names.
+    successors: BTreeMap<String, Vec<String>>,
+    /// Pairs of an old cell and a new one, whichever of them says so. The change may not have ended.
+    changes: BTreeSet<(String, String)>,
+}
+
+impl Lineage {
+    fn add(&mut self, LogMark { cluster, complete_ms, predecessors, successors }: LogMark) {
+        self.changes.extend(predecessors.into_iter().map(|old| (old, cluster.clone())));
+        self.changes.extend(successors.iter().map(|new| (cluster.clone(), new.clone())));
+        if !successors.is_empty() {
+            self.successors.insert(cluster.clone(), successors);
+        }
+        let end = self.ends.entry(cluster).or_default();
+        *end = complete_ms.max(*end);
+    }
+
+    /// The clusters of the same service as this one.
+    fn relatives<'a>(&'a self, cluster: &'a str) -> BTreeSet<&'a str> {
+        let mut found = BTreeSet::from([cluster]);
+        while let Some((old, new)) = self
+            .changes
+            .iter()
+            .find(|(old, new)| found.contains(old.as_str()) != found.contains(new.as_str()))
+        {
+            found.extend([old.as_str(), new.as_str()]);
+        }
+        found
+    }
+
+    /// See [`ErasureLogs::complete_up_to`].
+    fn complete_up_to(&self, cluster: &str) -> Result<WallTime, String> {
+        let mut earliest = None;
+        let mut waiting = vec![cluster];
+        // A name may have been used again.
+        let mut seen = BTreeSet::from([cluster]);
+        while let Some(cell) = waiting.pop() {
+            if let Some(successors) = self.successors.get(cell) {
+                waiting.extend(successors.iter().map(String::as_str).filter(|name| seen.insert(name)));
+                continue;
+            }
+            let end = *self.ends.get(cell).ok_or_else(|| cell.to_owned())?;
+            earliest = Some(end.min(earliest.unwrap_or(end)));
+        }
+        earliest.or_else(|| self.ends.get(cluster).copied()).ok_or_else(|| cluster.to_owned())
+    }
 }
 
 impl ErasureLogs {
-    /// Reads and checks the logs. Leaves out those of other clusters, whose profiles can have the same ids.
+    /// Reads and checks the logs. Leaves out those of other services, whose profiles can have the same ids.
     fn find(backup: &Path, cluster: &str) -> anyhow::Result<Self> {
         let backup = fs::canonicalize(backup).map_err(file_error(backup))?;
         let directory = backup.parent().unwrap_or(&backup).to_owned();
-        let mut logs = Self { directory, files: Vec::new(), complete_up_to: None };
-        for file in list_directory(&logs.directory)? {
+        let mut lineage = Lineage::default();
+        let mut files = Vec::new();
+        for file in list_directory(&directory)? {
             if file.extension().is_none_or(|extension| extension != ERASURES_EXTENSION) {
                 continue;
             }
-            let mut last_mark = None;
+            let mut owner = None;
             visit_lines(&file, |line, _| {
                 if let LogLine::Mark(mark) = line {
-                    last_mark = Some(mark);
+                    owner = Some(mark.cluster.clone());
+                    lineage.add(mark);
                 }
                 Ok(())
             })
             .map_err(file_error(&file))?;
-            if last_mark.as_ref().is_none_or(|mark| mark.cluster == cluster) {
-                logs.complete_up_to = logs.complete_up_to.max(last_mark.map(|mark| mark.complete_ms));
-                logs.files.push(file);
-            }
+            files.push((file, owner));
         }
-        Ok(logs)
+        let relatives = lineage.relatives(cluster);
+        files.retain(|(_, owner)| owner.as_deref().is_none_or(|owner| relatives.contains(owner)));
+        let files = files.into_iter().map(|(file, _)| file).collect();
+        Ok(Self { directory, files, complete_up_to: lineage.complete_up_to(cluster) })
     }
 
     fn check_complete(
@@ -189,7 +246,8 @@ impl ErasureLogs {
         now: WallTime,
     ) -> Result<(), ErasuresUnknown> {
         let directory = self.directory.clone();
-        let Some(end) = self.complete_up_to else { return Err(ErasuresUnknown::NoLog(directory)) };
+        let end =
+            self.complete_up_to.clone().map_err(|cell| ErasuresUnknown::NoLog(directory.clone(), cell))?;
         if end.as_ms() < manifest.made_at_ms {
             return Err(ErasuresUnknown::OlderThanBackup(directory));
         }
@@ -218,11 +276,15 @@ fn apply_erasures(mut store: RocksStore, logs: &[PathBuf]) -> anyhow::Result<usi
         solo_timeout: Duration::MAX,
         gc: GcOptions::default(),
     };
+    let CellMark { shards, .. } = CellMark::read(store.reader())?;
     let mut replica = Replica::open(options, store, now)?;
     let mut applied = 0;
     for log in logs {
         visit_lines(log, |line, _| {
             let LogLine::Erasure(Write { key, stamp, value }) = line else { return Ok(()) };
+            if !shards.has_profile(&key.title.profile) {
+                return Ok(());
+            }
             let result = replica.write(&key, stamp, value, now).map_err(io::Error::other)?;
             applied += usize::from(result == WriteResult::Stored);
             while replica.is_stage_full() || replica.is_pruning() {
