@@ -109,6 +109,15 @@ impl Service {
         drop(removed);
     }
 
+    /// Kills a cell of one node, and starts it again with an empty disk.
+    pub(crate) async fn wipe_cell(&mut self, name: &str) {
+        let cell = self.cell_mut(name);
+        cell.nodes.remove(0).kill().await;
+        fs::remove_dir_all(cell.commands[0].store().with_file_name("")).expect("it is ours");
+        cell.nodes.push(cell.commands[0].start_for_players().await);
+        self.distribute_file().await;
+    }
+
     pub(crate) fn cell(&self, name: &str) -> &Cell {
         &self.cells[self.index_of(name)]
     }

@@ -5,6 +5,7 @@ mod files;
 mod mistakes;
 mod requests;
 mod reshard;
+mod ways_out;
 
 use reqwest::StatusCode;
 use serde_json::{Value, json};

@@ -199,7 +199,7 @@ async fn check_data(node: &HttpClient, expected: &BTreeMap<String, u64>) {
 }
 
 /// Runs the command for the cell `demo`, and kills it when it prints a line with this text.
-pub(super) async fn reshard_until(node: &HttpClient, text: &str) {
+async fn reshard_until(node: &HttpClient, text: &str) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_playmark"));
     command.args(["reshard", "--from", "demo", "--http", &node.admin_address.to_string()]);
     let mut process = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("it can be started");
