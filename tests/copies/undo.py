@@ -1,11 +1,40 @@
-"""Undoes a wrong erasure and a wrong import with the commands of docs/operations/undo.md."""
+"""Undoes a wrong erasure and a wrong import with the commands of docs/operations/undo.md.
+
+With the argument `cells`, the service has two cells.
+"""
 import json
 import re
+import secrets
+import sys
 
 from servers import Node, blocks, create_key, folder, free_port, paste
 
 create_key("admin", "admin")
-node = Node("--backup-dir", folder / "backups", key_file=create_key("service", "play", "read", "write"))
+service_key = create_key("service", "play", "read", "write")
+
+
+def start_cells():
+    ports = {"a": free_port(), "b": free_port()}
+    entry = '[[cells]]\nname = "{}"\nshards = "{}"\nurls = ["http://127.0.0.1:{}"]\n'
+    (folder / "cells.toml").write_text(entry.format("a", "0-2047", ports["a"]) + entry.format("b", "2048-4095", ports["b"]))
+    (folder / "secret").write_text(secrets.token_hex())
+    flags = ["--backup-dir", folder / "backups", "--cells-file", "cells.toml", "--tokens-secret-file", "secret"]
+    cells = {name: Node(*flags, "--cluster", name, key_file=service_key, port=port) for name, port in ports.items()}
+    cells["a"].wait_for(lambda: re.search(r"playmark_cell_up\{.*peer_cell=.b.*\} 1", admin(cells["a"], "/metrics")))
+    return cells
+
+
+def admin(node, path):
+    return paste(f'curl -sf -H "Authorization: Bearer $(cat admin.key)" http://{node.admin_address}{path}', {})
+
+
+def cell_of(profile):
+    url = f"{node.url}/v1/profiles/{profile}/history"
+    return paste(f'curl -sf -H "Authorization: Bearer $(cat service.key)" -o /dev/null -w "%header{{playmark-cell}}" {url}', {})
+
+
+cells = start_cells() if sys.argv[1:] == ["cells"] else {"": Node("--backup-dir", folder / "backups", key_file=service_key)}
+node = next(iter(cells.values()))
 
 
 def watch(profile, content, position_ms):
@@ -26,8 +55,11 @@ for profile in "ada", "bo", "cy", "di":
     watch(profile, "faust", 600_000)
     node.request("PUT", f"/v1/profiles/{profile}/watched/nosferatu", {"watched": True})
 node.request("PUT", "/v1/profiles/ada/settings", {"completed_percent": 90})
-paste(f"playmark backup --http {node.admin_address} --key-file admin.key", {})
-[backup] = [path for path in (folder / "backups").iterdir() if path.is_dir()]
+backups_of_cells = {}
+for name, cell in cells.items():
+    paste(f"playmark backup --http {cell.admin_address} --key-file admin.key", {})
+    [backups_of_cells[name]] = {path for path in (folder / "backups").iterdir() if path.is_dir()} - {*backups_of_cells.values()}
+backups = {profile: backups_of_cells[cell_of(profile)] for profile in ("ada", "bo", "cy", "di")}
 before = {profile: history(profile) for profile in ("ada", "bo", "cy", "di")}
 
 # The mistakes: a profile is erased, a title is erased, a profile is closed, and a wrong file is imported.
@@ -43,6 +75,7 @@ for profile in "ada", "bo", "di":
 assert all(history(profile) != before[profile] for profile in ("ada", "bo", "di"))
 
 for profile, expected in before.items():
+    backup = backups[profile]
     replacements = {
         "/backups/eu-1-1795623248758": str(backup),
         "1795623248758": backup.name.rsplit("-", 1)[1],

@@ -135,7 +135,23 @@ async fn commands_work_as_pasted() {
 
 #[tokio::test]
 async fn operators_can_create_check_back_up_and_restore_a_cluster() {
+    paste_operations(None).await;
+}
+
+#[tokio::test]
+async fn operators_can_create_check_back_up_and_restore_a_cell() {
+    let cell = |name, shards| {
+        format!("[[cells]]\nname = {name:?}\nshards = {shards:?}\nurls = [\"http://127.0.0.1:1\"]\n")
+    };
+    paste_operations(Some([cell("demo", "0-4094"), cell("other", "4095")].concat())).await;
+}
+
+/// Runs the pages for operators against three nodes, which have this file of cells.
+async fn paste_operations(cells: Option<String>) {
     let home = TempDir::new().expect("a directory can be made");
+    if let Some(cells) = cells {
+        fs::write(home.path().join("cells.toml"), cells).expect("a file can be written");
+    }
     let blocks: Vec<_> = OPERATIONS.iter().flat_map(|page| blocks(page)).collect();
     let found = blocks.iter().position(|block| block.commands.starts_with("playmark init"));
     let init = found.expect("a block initialises the cluster");
@@ -266,12 +282,19 @@ fn configure_node(home: &Path, region: &str, join: SocketAddr) -> ServeCommand {
     let file = node_home.join("playmark.toml");
     fs::create_dir(&node_home).expect("it is the only node of its region");
     fs::write(&file, configuration).expect("a file can be written");
-    ServeCommand::with_config_file(&node_home, &file)
+    let command = ServeCommand::with_config_file(&node_home, &file)
         .with_flag("--data-dir", node_home.join("data"))
         .with_flag("--http-listen", "127.0.0.1:0")
         .with_flag("--replication-listen", "127.0.0.1:0")
         .with_flag("--replication-join", join.to_string())
-        .with_flag("--backup-dir", home.join("backups"))
+        .with_flag("--backup-dir", home.join("backups"));
+    let cells = home.join("cells.toml");
+    if !cells.exists() {
+        return command;
+    }
+    command
+        .with_flag("--cells-file", cells)
+        .with_flag("--tokens-secret-file", home.join("certs/cluster.secret"))
 }
 
 fn replace_all(text: String, replacements: &[(&str, String)]) -> String {
