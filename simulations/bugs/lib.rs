@@ -158,6 +158,12 @@ pub enum Bug {
     MisroutedRequestForwarded,
     /// Resharding waits until all new nodes have writes that a power cut can lose.
     UnsyncedWritesAwaited,
+    /// A node starts with the backup of another cell.
+    ForeignDataOpened,
+    /// Resharding does not name the nodes that an old cell has given up.
+    GivenUpMembersIgnored,
+    /// Resharding copies nothing into cells that already serve.
+    LateWritesNotCopied,
 }
 
 impl Bug {

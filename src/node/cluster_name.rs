@@ -9,6 +9,7 @@ use std::{fs, io, path::Path};
 use crate::{
     cells::CellMark,
     durable,
+    membership::may_open,
     node::Options,
     store::{Read, StoreError},
 };
@@ -22,7 +23,7 @@ const FILE: &str = "CLUSTER";
 pub(super) fn check(options: &Options) -> Result<(), StoreError> {
     let own = options.name.cluster();
     match read(&options.store)? {
-        Some(found) if found != own && Some(&found) != options.cluster_renamed_from.as_ref() => {
+        Some(found) if !may_open(&found, own, options.cluster_renamed_from.as_deref()) => {
             Err(StoreError::CannotOpen(format!(
                 "{} has the data of the cluster {found:?}, but this node belongs to {own:?}: give it a backup of \
                  {own:?} or an empty directory, or correct `cluster`. Only if you rename that whole cluster, set \

@@ -67,14 +67,24 @@ impl Service {
         let mishaps = self.plan.draw_mishaps(&mut self.rng);
         let mut command =
             Command { began_at: self.now, service: self, mishaps, pass: Pass::First, progress: None };
+        let mut missing = MissingWrites::Refuse;
         loop {
-            match reshard(layout, from, MissingWrites::Refuse, &mut command) {
+            match reshard(layout, from, missing, &mut command) {
                 Ok(_) => return self.check_done(after),
                 Err(ReshardError::Host(StepError::Violation(violation))) => return Err(violation),
                 Err(ReshardError::Host(_)) => {
                     command.service.record(|_| "the command is interrupted".into());
                     let pause_ms_max = pick(&mut command.service.rng, &[10, 4_000, 4_000]);
                     command.service.advance_up_to(pause_ms_max)?;
+                }
+                Err(ReshardError::GivenUp(names)) if command.service.has_casualty_in(from) => {
+                    command.service.record(|_| format!("the operator gives up {names:?}"));
+                    missing = MissingWrites::Accept;
+                    for cell in
+                        command.service.cells.iter_mut().filter(|cell| from.contains(&cell.entry.name))
+                    {
+                        cell.is_forced = true;
+                    }
                 }
                 Err(error) => {
                     return Err(Violation::new("change_ends", format!("the command says {error:?}")));
@@ -99,6 +109,10 @@ impl Command<'_> {
             if self.service.now.since(self.began_at.max(self.service.faults_until)) > PATIENCE {
                 let details = format!("the command hangs at {kind:?} of {name}, after {:?}", self.progress);
                 return Err(Violation::new("change_ends", details).into());
+            }
+            let now = self.service.now;
+            if self.service.restart_at.take_if(|at| *at <= now).is_some() {
+                return Err(StepError::Interrupted);
             }
             self.service.advance_up_to(2)?;
             match self.service.reach_node(cell).and_then(|process| step(self.service, process)) {
@@ -148,13 +162,20 @@ impl ReshardHost for Command<'_> {
             (Pass::Last, _) => StepKind::LastRead,
         };
         self.call(cell, kind, |service, process| {
-            if pass == Pass::Last && !service.read_status(process, &VersionVector::default())?.is_drained() {
-                return Err(StepError::Unavailable);
+            let mut given_up = Vec::new();
+            if pass == Pass::Last {
+                let status = service.read_status(process, &VersionVector::default())?;
+                if !status.is_drained() {
+                    return Err(StepError::Unavailable);
+                }
+                given_up = status.given_up;
             }
             // Another thread reads.
             service.advance_up_to(1)?;
             let store = service.running(process)?.replica().store().reader();
-            Ok(CopyPage::read(store, from.clone(), service.plan.page_bytes).expect("memory can be read"))
+            let page =
+                CopyPage::read(store, from.clone(), service.plan.page_bytes).expect("memory can be read");
+            Ok(CopyPage { given_up, ..page })
         })
     }
 
@@ -226,14 +247,23 @@ impl Service {
         self.incarnation(process).ok_or(StepError::Unavailable)
     }
 
-    fn read_status(&self, process: Process, writes: &VersionVector) -> Result<CellStatus, StepError> {
+    fn read_status(&mut self, process: Process, writes: &VersionVector) -> Result<CellStatus, StepError> {
+        let place = process.place;
+        self.exchange_members(place.cell);
+        let members = &self.cells[place.cell].members[place.node];
+        let name = self.name_of(place);
         let mut others = Vec::new();
-        for place in self.places_of(process.place.cell).filter(|&place| place != process.place) {
-            others.push((self.name_of(place), Some(self.node(place).id)));
+        for replica in members.others(&name, &self.node(place).region) {
+            others.push((members.get(replica).expect("it is a member").name.clone(), Some(replica)));
         }
-        let replica = self.running(process)?.replica();
-        Ok(CellStatus::read(replica, self.name_of(process.place), others, writes)
-            .expect("memory can be read"))
+        others.sort();
+        let status = CellStatus::read(self.running(process)?.replica(), name, others, writes);
+        let given_up = members.given_up().map(|member| member.name.clone()).collect();
+        Ok(CellStatus { given_up, ..status.expect("memory can be read") })
+    }
+
+    fn has_casualty_in(&self, names: &[String]) -> bool {
+        self.cells.iter().any(|cell| names.contains(&cell.entry.name) && cell.casualty.is_some())
     }
 
     fn merge_copy(

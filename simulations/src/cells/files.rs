@@ -63,6 +63,10 @@ impl Service {
     /// Lets each node reload its file, write the first mark of its cell, and set its note.
     pub(super) fn tick(&mut self) {
         self.schedule(TICK_INTERVAL, Event::Tick);
+        self.take_backups();
+        for cell in self.running_cells().collect::<Vec<_>>() {
+            self.exchange_members(cell);
+        }
         for place in self.places() {
             let Some(process) = self.process_at(place) else { continue };
             let Some(layout) = self.reload(process) else { continue };

@@ -21,6 +21,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     Place, Service,
+    accidents::Accident,
     files::describe,
     plan::Failures,
     requests::{Call, Item, LocalPart, describe_write},
@@ -44,6 +45,7 @@ struct Acknowledgement {
     place: Place,
     /// If a power cut may lose it: the number of those that the machine had before.
     unsynced_in: Option<u128>,
+    is_replicated: bool,
 }
 
 /// The shard of a profile's name, without the code under test.
@@ -167,6 +169,7 @@ impl Service {
             ));
         }
         let unsynced_in = (answer.written.durability == DurabilityLevel::Process).then_some(part.boots);
+        let is_replicated = answer.written.durability == DurabilityLevel::Replicated;
         for write in &part.writes {
             let profile = &write.key.title.profile;
             for cell in self.cells[place.cell].predecessors.iter().map(|&index| &self.cells[index]) {
@@ -177,17 +180,49 @@ impl Service {
                 }
             }
             for cell in self.successors(place.cell).map(|index| &self.cells[index]) {
-                if has_profile(&cell.entry, profile) && cell.state >= Some(CellState::Serving) {
+                if has_profile(&cell.entry, profile)
+                    && cell.state >= Some(CellState::Serving)
+                    && !self.may_be_late(place)
+                {
                     let details =
                         format!("{name} acknowledges {profile:?} after its copy to {}", cell.entry.name);
                     return Err(Violation::new("complete_copy", details));
                 }
             }
             // A write that was rejected as expired promises nothing, and the horizon accounts for it.
-            self.promises.acknowledgements.push(Acknowledgement { write: write.clone(), place, unsynced_in });
+            self.promises.acknowledgements.push(Acknowledgement {
+                write: write.clone(),
+                place,
+                unsynced_in,
+                is_replicated,
+            });
         }
         self.promises.reached.extend(part.items.iter().map(|item| item.number));
         Ok(())
+    }
+
+    /// Forgets the acknowledgements that depend on the disk of one node.
+    pub(super) fn void_acknowledgements(&mut self, place: Place) {
+        self.promises.acknowledgements.retain(|promise| promise.place != place || promise.is_replicated);
+    }
+
+    /// Whether the writes of a node may reach the next cells only with a further run of the command. That must have
+    /// warned the operator, unless the node got an old disk after the switch.
+    fn may_be_late(&self, place: Place) -> bool {
+        let cell = &self.cells[place.cell];
+        cell.casualty.is_some_and(|casualty| {
+            casualty.node == place.node
+                && (casualty.may_lack_retirement || casualty.accident == Accident::Removal && cell.is_forced)
+        })
+    }
+
+    pub(super) fn has_late_writes(&self, cell: usize) -> bool {
+        self.places_of(cell).any(|place| self.may_be_late(place))
+    }
+
+    /// Whether a node has had an accident. It may lack what its cell has, until it catches up.
+    fn is_casualty(&self, place: Place) -> bool {
+        self.cells[place.cell].casualty.is_some_and(|casualty| casualty.node == place.node)
     }
 
     /// 5: a success covers every item, and a request fails only for a reason.
@@ -228,9 +263,12 @@ impl Service {
                 return Err(Violation::new("complete_copy", details));
             }
         }
-        for acknowledgement in self.binding_for(index).filter(|promise| promise.place.cell != index) {
-            let mut lacking =
-                self.places_of(index).filter(|&place| !self.holds(place, &acknowledgement.write));
+        let is_copied =
+            |promise: &&Acknowledgement| promise.place.cell != index && !self.may_be_late(promise.place);
+        for acknowledgement in self.binding_for(index).filter(is_copied) {
+            let mut lacking = self
+                .places_of(index)
+                .filter(|&place| !self.is_casualty(place) && !self.holds(place, &acknowledgement.write));
             // No vector shows whether a node has an uncovered write. The others then get it some seconds later.
             let allowed = if cell.has_merged_uncovered { cell.files.len() - 1 } else { 0 };
             if let Some(place) = lacking.nth(allowed) {
@@ -257,10 +295,12 @@ impl Service {
 
     /// The acknowledgements for the profiles of a cell, except those that a power cut has voided.
     fn binding_for(&self, index: usize) -> impl Iterator<Item = &Acknowledgement> {
-        self.promises.acknowledgements.iter().filter(move |Acknowledgement { write, place, unsynced_in }| {
-            has_profile(&self.cells[index].entry, &write.key.title.profile)
-                && unsynced_in.is_none_or(|boots| boots == self.node(*place).boots)
-        })
+        self.promises.acknowledgements.iter().filter(
+            move |Acknowledgement { write, place, unsynced_in, .. }| {
+                has_profile(&self.cells[index].entry, &write.key.title.profile)
+                    && unsynced_in.is_none_or(|boots| boots == self.node(*place).boots)
+            },
+        )
     }
 
     /// Whether a node holds a write or a greater one, or the write was erased, pruned or has expired.
@@ -307,7 +347,7 @@ impl Service {
 
     /// Progress: when the command is done, no node needs the old cells any more.
     pub(super) fn check_done(&self, cells: &[Cell]) -> Result<(), Violation> {
-        for place in self.places() {
+        for place in self.places().into_iter().filter(|&place| !self.is_casualty(place)) {
             let mark = self.node(place).disk.image().mark();
             if cells.contains(&self.cells[place.cell].entry) && mark.state != CellState::Serving {
                 let details = format!("the command is done, but {} has {mark:?}", self.name_of(place));

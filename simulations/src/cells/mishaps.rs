@@ -10,7 +10,7 @@ use playmark_core::{
 };
 use rand::Rng;
 
-use super::{Place, Service};
+use super::{Place, Service, accidents::Accident};
 use crate::{Violation, network::chance, profile::pick, time::WORLD_START};
 
 /// Maximum time for which a node is cut off. Its links end within 3 s.
@@ -69,6 +69,8 @@ pub(super) enum Effect {
     LostSpan,
     /// The command does nothing for a while.
     Delay,
+    /// A node of that cell has an accident.
+    Accident(Accident),
 }
 
 impl Mishap {
@@ -101,6 +103,7 @@ impl Service {
             Effect::WrongFile => self.give_wrong_file_to(place)?,
             Effect::MissingFile => return self.remove_file(*places.last().expect("a cell has nodes")),
             Effect::LostSpan => return self.lose_span(place),
+            Effect::Accident(accident) => self.apply_accident(place, accident)?,
             Effect::Delay => return self.advance(Duration::from_millis(500)),
         }
         // The command may be slow, so that the fault has its effects before the next step.

@@ -8,8 +8,10 @@
 //! |---|---|
 //! | [`requests`] | `src/api/routing`, and the check of profiles in `Handle` |
 //! | [`files`] | `src/server/cells/mod.rs` |
+//! | [`accidents`] | `src/node/cluster_name.rs`, and the members of `src/transport` |
 //! | [`command`] | `src/admin/cells.rs`, `src/node/cell.rs` and `src/cli/reshard.rs` |
 
+mod accidents;
 mod command;
 mod files;
 mod invariants;
@@ -24,12 +26,14 @@ use playmark_core::{
     cells::{Cell, CellState, Layout},
     crdt::WallTime,
     driver::DurabilityLevel,
+    membership::Members,
     playback::Write,
 };
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use self::{
+    accidents::Casualty,
     files::NodeFile,
     invariants::Promises,
     plan::Plan,
@@ -69,6 +73,8 @@ struct Service {
     faults_until: SimTime,
     /// The end of the random faults of the current change.
     random_faults_until: SimTime,
+    /// When the operator starts the command again, because it may wait for the writes of a lost disk.
+    restart_at: Option<SimTime>,
     promises: Promises,
     rng: ChaCha8Rng,
     check_mode: CheckMode,
@@ -85,6 +91,11 @@ struct SimulatedCell {
     /// The layout that its nodes should have.
     layout: Rc<Layout>,
     files: Vec<NodeFile>,
+    /// The members that each node knows.
+    members: Vec<Members>,
+    casualty: Option<Casualty>,
+    /// Whether the command has named a node that the cell has given up, and the operator has used `--force`.
+    is_forced: bool,
     /// The cells that it replaces.
     predecessors: Vec<usize>,
     /// The latest state that any of its disks has had. `None` until one has a mark.
@@ -158,6 +169,7 @@ pub(crate) fn run(
         answers: BTreeMap::new(),
         faults_until: SimTime::default(),
         random_faults_until: SimTime::default(),
+        restart_at: None,
         promises: Promises::default(),
         rng,
         check_mode,

@@ -5,10 +5,11 @@ use std::{rc::Rc, time::Duration};
 use playmark_core::{
     cells::{Cell, Layout},
     crdt::WallTime,
+    membership::Members,
 };
 use rand::Rng;
 
-use super::{Event, Service, SimulatedCell, files::NodeFile, plan::Failures};
+use super::{Event, Place, Service, SimulatedCell, files::NodeFile, plan::Failures};
 use crate::{Violation, network::chance, profile::pick, trace::Trace, world::World};
 
 /// Maximum time that anything takes after the last fault. A cluster converges within a minute.
@@ -69,6 +70,7 @@ impl Service {
     fn change_cells(&mut self, before: &[Cell], after: &[Cell]) -> Result<(), Violation> {
         let old: Vec<_> = before.iter().filter(|cell| !after.contains(cell)).cloned().collect();
         let new: Vec<_> = after.iter().filter(|cell| !before.contains(cell)).cloned().collect();
+        self.risk_accident()?;
         let layout = self.publish([before, &new].concat());
         for cell in &new {
             self.start_cell(cell, &layout)?;
@@ -79,13 +81,30 @@ impl Service {
         let names: Vec<_> = old.into_iter().map(|cell| cell.name).collect();
         self.run_command(&layout, &names, after)?;
         self.stats.converged_ms = self.now.as_ms().saturating_sub(self.faults_until.as_ms());
+        self.risk_accident()?;
+        let old: Vec<_> = names.iter().filter_map(|name| self.find_cell(name)).collect();
+        if old.iter().any(|&cell| self.has_late_writes(cell)) {
+            self.advance(self.faults_until.since(self.now))?;
+            self.copy_late_writes(&layout, &names, after)?;
+        }
         self.publish(after.to_vec());
         if self.plan.failures == Failures::Any && chance(&mut self.rng, 30) {
             // This operator forgets the old cells, so requests keep passing through them.
             return Ok(());
         }
-        let old: Vec<_> = names.iter().filter_map(|name| self.find_cell(name)).collect();
         self.delete_cells(&old)
+    }
+
+    /// Runs the command again when the nodes of the old cells have returned.
+    fn copy_late_writes(&mut self, layout: &Layout, old: &[String], after: &[Cell]) -> Result<(), Violation> {
+        self.wait_until("all nodes are members again", |service| {
+            let mut places = service.places().into_iter();
+            places.all(|Place { cell, node }| {
+                let cell = &service.cells[cell];
+                cell.world.nodes().iter().all(|other| !cell.members[node].is_removed(other.id))
+            })
+        })?;
+        self.run_command(layout, old, after)
     }
 
     /// Gives a layout to the nodes of its cells, each at its own time.
@@ -121,7 +140,10 @@ impl Service {
             entry: entry.clone(),
             world,
             layout: Rc::clone(layout),
+            members: vec![Members::default(); files.len()],
             files,
+            casualty: None,
+            is_forced: false,
             predecessors,
             state: None,
             horizon: WallTime::default(),

@@ -6,7 +6,10 @@ use playmark_core::{cells::Cell, replica::GcOptions};
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 
-use super::mishaps::{Effect, Mishap, Moment, StepKind};
+use super::{
+    accidents::Accident,
+    mishaps::{Effect, Mishap, Moment, StepKind},
+};
 use crate::{
     network::chance,
     profile::{Profile, pick, pick_or_default},
@@ -48,6 +51,8 @@ pub(super) struct Plan {
     pub(super) merge_delay_ms_max: u64,
     /// If not, the command reaches only the first node of each cell, as if the others were in other regions.
     pub(super) reaches_all_nodes: bool,
+    /// Whether nodes have [accidents](Accident), before, during and after a change.
+    pub(super) is_careless: bool,
     /// The mishaps of each change, unless they are random.
     targeted: Option<Vec<Mishap>>,
 }
@@ -64,15 +69,17 @@ pub(super) enum Failures {
 }
 
 impl Plan {
-    /// Draws a plan. Five seeds in twelve target a combination that is too rare by chance.
+    /// Draws a plan. Six seeds in twelve target a combination that is too rare by chance, and two have accidents.
     pub(super) fn draw(seed: u64, rng: &mut ChaCha8Rng) -> Self {
         let mut plan = Self::draw_swarm(rng);
         match seed % 12 {
             1 => plan.target_lost_span(),
+            2 => plan.target_removal(),
             3 => plan.target_missing_file(),
             5 => plan.target_lossy_drain(),
             7 => plan.target_lost_reports(),
             9 => plan.target_kill_at_switch(),
+            4 | 10 => plan.allow_accidents(),
             _ => {}
         }
         plan
@@ -104,8 +111,15 @@ impl Plan {
             page_bytes: pick(rng, &[1, 600, 4_000]),
             merge_delay_ms_max: pick(rng, &[1, 1, 20]),
             reaches_all_nodes: chance(rng, 75),
+            is_careless: false,
             targeted: None,
         }
+    }
+
+    fn allow_accidents(&mut self) {
+        self.is_careless = true;
+        self.cell_sizes = &[2, 3];
+        self.failures = Failures::Any;
     }
 
     /// Makes this a plain split, with only these mishaps.
@@ -137,6 +151,12 @@ impl Plan {
     fn target_missing_file(&mut self) {
         self.target(vec![Mishap::before(StepKind::Retire, Effect::MissingFile)]);
         self.stall_percent = 50;
+        self.reaches_all_nodes = false;
+    }
+
+    /// Targets an old node that is removed, and acknowledges writes until the change is over.
+    fn target_removal(&mut self) {
+        self.target(vec![Mishap::before(StepKind::FirstRead, Effect::Accident(Accident::Removal))]);
         self.reaches_all_nodes = false;
     }
 
@@ -180,7 +200,9 @@ impl Plan {
         if let Some(targeted) = &self.targeted {
             return targeted.clone();
         }
+        let accidents = Accident::ALL.map(Effect::Accident);
         let effects: &[Effect] = match self.failures {
+            Failures::Any if self.is_careless && chance(rng, 80) => &accidents,
             Failures::None | Failures::OneCell => &[Effect::Kill],
             Failures::Any => &[Effect::Kill, Effect::CutOff, Effect::PowerCut, Effect::WrongFile],
         };

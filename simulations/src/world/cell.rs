@@ -4,6 +4,7 @@ use std::{cmp::Reverse, time::Duration};
 
 use super::{Phase, Stats, World, WorldEvent, pairs};
 use crate::{
+    disk::Disk,
     invariants::Violation,
     network::Quality,
     node::{Input, Node},
@@ -101,6 +102,11 @@ impl World {
     /// The same with the loss of its unsynced writes.
     pub(crate) fn cut_power(&mut self, index: usize) -> Result<(), Violation> {
         self.stop_incarnation(index, true)
+    }
+
+    /// Fills the empty disk of a node from a backup.
+    pub(crate) fn restore_backup(&mut self, index: usize, backup: &Disk) -> Result<(), Violation> {
+        self.nodes[index].restore_as_new_replica(Some(backup), &self.ledger)
     }
 
     /// Loses the frames of a node that have not arrived yet.

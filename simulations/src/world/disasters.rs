@@ -55,23 +55,21 @@ impl World {
 
     pub(super) fn take_backup(&mut self, index: usize) {
         self.trace_event(&[15, index as u64], || format!("a backup of n{index} is taken"));
-        let source = self.backup_source(index);
+        let source = self.backup_source(index, self.profile.disaster);
         self.nodes[source].back_up(self.now);
     }
 
     /// The machine whose backup restores this one.
-    fn backup_source(&self, index: usize) -> usize {
-        if self.profile.disaster == Some(Disaster::CopyOfPeer) {
-            (index + 1) % self.nodes.len()
-        } else {
-            index
-        }
+    fn backup_source(&self, index: usize, disaster: Option<Disaster>) -> usize {
+        if disaster == Some(Disaster::CopyOfPeer) { (index + 1) % self.nodes.len() } else { index }
     }
 
     pub(super) fn apply_disaster(&mut self, index: usize) -> Result<(), Violation> {
-        let Some(disaster) = self.profile.disaster.filter(|_| self.phase == Phase::Faults) else {
-            return Ok(());
-        };
+        let disaster = self.profile.disaster.filter(|_| self.phase == Phase::Faults);
+        disaster.map_or(Ok(()), |disaster| self.strike(index, disaster))
+    }
+
+    pub(crate) fn strike(&mut self, index: usize, disaster: Disaster) -> Result<(), Violation> {
         self.trace_event(&[16, index as u64], || format!("n{index}: {disaster:?}"));
         if disaster == Disaster::Isolation {
             self.isolate_node(index);
@@ -110,7 +108,7 @@ impl World {
                 self.nodes[index].is_initialised_again = disaster == Disaster::SecondInit;
                 // A restored node needs a peer that has served. Otherwise the operator starts over.
                 if disaster == Disaster::CopyOfPeer && self.nodes.iter().any(|node| node.has_served) {
-                    let source = self.backup_source(index);
+                    let source = self.backup_source(index, Some(disaster));
                     let backup = self.nodes[source].take_backup_disk();
                     self.nodes[index].restore_as_new_replica(backup.as_ref(), &self.ledger)?;
                 }

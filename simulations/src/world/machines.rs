@@ -77,7 +77,7 @@ impl World {
         let is_timed_out = uptime >= self.profile.solo_timeout;
         let links: Vec<_> = incarnation.connections.values().copied().collect();
         let covered = self.link_history.covered_peers(index, &links, incarnation.replica().vector());
-        let others = self.profile.nodes - 1;
+        let others = self.nodes[index].members.len();
         self.check_mode.judge(readiness::check_serving(start_state, is_timed_out, &covered, others))?;
         self.trace_event(&[18, index as u64], || format!("n{index} has caught up"));
         for (a, b) in self.pairs_of(index) {

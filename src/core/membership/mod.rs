@@ -200,6 +200,13 @@ impl Members {
     }
 }
 
+/// Whether a node of the cluster `own` may use data that names the cluster `found`.
+///
+/// `renamed_from` is the name that the operator replaces on purpose.
+pub fn may_open(found: &str, own: &str, renamed_from: Option<&str>) -> bool {
+    found == own || Some(found) == renamed_from
+}
+
 fn next(start: Version) -> Version {
     Version::from_u64(start.as_u64().saturating_add(1))
 }
