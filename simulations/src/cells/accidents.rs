@@ -51,6 +51,8 @@ pub(super) struct Casualty {
     pub(super) accident: Accident,
     /// Whether it has got a disk that may not know that its cell is retired.
     pub(super) may_lack_retirement: bool,
+    /// Whether the command has named it, and the operator has used `--force`.
+    pub(super) is_given_up: bool,
 }
 
 impl Service {
@@ -75,7 +77,8 @@ impl Service {
         }
         let is_retired = cell.state == Some(CellState::Retired);
         let may_lack_retirement = is_retired && accident == Accident::Disk(Disaster::DiskRestore);
-        cell.casualty = Some(Casualty { node: place.node, accident, may_lack_retirement });
+        cell.casualty =
+            Some(Casualty { node: place.node, accident, may_lack_retirement, is_given_up: false });
         self.record(|service| format!("{} has the accident {accident:?}", service.name_of(place)));
         match accident {
             Accident::Disk(disaster) => self.lose_disk(place, disaster),

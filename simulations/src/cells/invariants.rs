@@ -212,7 +212,8 @@ impl Service {
         let cell = &self.cells[place.cell];
         cell.casualty.is_some_and(|casualty| {
             casualty.node == place.node
-                && (casualty.may_lack_retirement || casualty.accident == Accident::Removal && cell.is_forced)
+                && (casualty.may_lack_retirement
+                    || casualty.accident == Accident::Removal && casualty.is_given_up)
         })
     }
 

@@ -94,8 +94,6 @@ struct SimulatedCell {
     /// The members that each node knows.
     members: Vec<Members>,
     casualty: Option<Casualty>,
-    /// Whether the command has named a node that the cell has given up, and the operator has used `--force`.
-    is_forced: bool,
     /// The cells that it replaces.
     predecessors: Vec<usize>,
     /// The latest state that any of its disks has had. `None` until one has a mark.

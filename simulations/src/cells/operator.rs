@@ -143,7 +143,6 @@ impl Service {
             members: vec![Members::default(); files.len()],
             files,
             casualty: None,
-            is_forced: false,
             predecessors,
             state: None,
             horizon: WallTime::default(),
