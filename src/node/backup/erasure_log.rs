@@ -34,12 +34,12 @@ use tokio::{
 use crate::{
     cells::CellMark,
     crdt::{
-        ContentId, Key, Monotonic, Now, ProfileId, Register, RegisterValue, Span, Stamp, TitleId,
+        ContentId, Dot, Key, Monotonic, Now, ProfileId, Register, RegisterValue, Span, Stamp, TitleId,
         VersionVector, WallTime, decode, encode,
     },
     durable,
     playback::{Closing, Deletion, DeletionScope, Write, slot::TOMBSTONE},
-    store::Read,
+    store::{Read, StoreError},
 };
 
 /// File extension of the erasure log.
@@ -351,7 +351,7 @@ impl ErasureLog {
         let mut compacted = BufWriter::new(File::create(&unfinished)?);
         let mut last_mark: Option<LogMark> = None;
         visit_lines(&self.file, |line, text| {
-            let Write { key, stamp, .. } = match line {
+            let write = match line {
                 LogLine::Erasure(write) => write,
                 LogLine::Mark(mut mark) => {
                     // A retired cell no longer knows them.
@@ -362,15 +362,17 @@ impl ErasureLog {
                     return Ok(());
                 }
             };
+            let Write { key, stamp, .. } = &write;
             let profile_key = key.title.profile.profile_entry().key(TOMBSTONE);
             let tombstone = store.register(&profile_key).map_err(io::Error::other)?;
             // Only if the log has the line of that tombstone.
-            let is_obsolete = key != profile_key
+            let is_obsolete = *key != profile_key
                 && tombstone
-                    .is_some_and(|tombstone| tombstone.stamp >= stamp && logged.covers(tombstone.dot));
-            let latest = store.register(&key).map_err(io::Error::other)?;
-            let is_repeated = latest.is_some_and(|latest| latest.stamp > stamp && logged.covers(latest.dot));
-            if is_obsolete || is_repeated { Ok(()) } else { compacted.write_all(text) }
+                    .is_some_and(|tombstone| tombstone.stamp >= *stamp && logged.covers(tombstone.dot));
+            if is_obsolete || is_repeated(&write, store, &logged).map_err(io::Error::other)? {
+                return Ok(());
+            }
+            compacted.write_all(text)
         })?;
         if let Some(mark) = last_mark {
             compacted.write_all(encode_line(&JsonLine::Mark(mark)).as_bytes())?;
@@ -378,6 +380,25 @@ impl ErasureLog {
         compacted.into_inner()?.sync_all()?;
         durable::rename(&unfinished, &self.file)
     }
+}
+
+/// Whether the log has a later erasure that covers all of this one.
+fn is_repeated(erasure: &Write, store: &impl Read, logged: &VersionVector) -> Result<bool, StoreError> {
+    let Write { key, stamp, value } = erasure;
+    let erasure = Register::new(key, *stamp, Dot::default(), value.clone());
+    if let Some(Deletion { scope: DeletionScope::Span(from_ms, to_ms), .. }) =
+        Deletion::decode(key.slot, &erasure)
+    {
+        // A span without an end gets another one, and so another key, each time.
+        let entry = store.title(&key.title)?;
+        let later = entry.iter().filter(|(_, later)| later.stamp > *stamp && logged.covers(later.dot));
+        return Ok(later.filter_map(|(slot, register)| Deletion::decode(*slot, register)).any(
+            |later| matches!(later.scope, DeletionScope::Span(from, to) if from <= from_ms && to >= to_ms),
+        ));
+    }
+    // All closings have the same stamp.
+    let rank = |register: &Register| (register.stamp, Closing::decode(register).map(|closing| closing.time));
+    Ok(store.register(key)?.is_some_and(|latest| rank(&latest) > rank(&erasure) && logged.covers(latest.dot)))
 }
 
 /// Returns the log of a node that was written last. That of an earlier build has no ID.
@@ -523,8 +544,21 @@ mod tests {
         let mut store = MemoryStore::default();
         let mut compacted_bytes = 0;
         let content = "x".repeat(256);
-        for time in 1..=100 {
-            let write = tombstone("ada", Some(&content), time);
+        let profile = ProfileId::parse(&"y".repeat(100)).expect("it is an id");
+        for time in 1..=600 {
+            let now = WallTime::from_ms(time);
+            let span = Deletion {
+                scope: DeletionScope::Span(1, time),
+                stamp: Stamp { time: now, ..Stamp::default() },
+            };
+            let write = match time {
+                ..200 => tombstone("ada", Some(&content), time),
+                200..400 => span.to_write(&profile),
+                _ => Write {
+                    value: Closing { time: now, generation: 0 }.encode(),
+                    ..crate::playback::close_generation(&profile)
+                },
+            };
             let dot = Dot { origin: Origin::from_random(1), version: Version::from_u64(time) };
             let mut batch = Batch::default();
             batch.registers.insert(write.key.clone(), Some(register(&write, dot)));

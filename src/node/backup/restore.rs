@@ -163,7 +163,7 @@ struct ErasureLogs {
 struct Lineage {
     /// The time of each cluster's latest mark.
     ends: BTreeMap<String, WallTime>,
-    /// The cells that each retired cell names.
+    /// The successors that this mark names.
     successors: BTreeMap<String, Vec<String>>,
     /// Pairs of an old cell and a new one, whichever of them says so. The change may not have ended.
     changes: BTreeSet<(String, String)>,
@@ -173,11 +173,11 @@ impl Lineage {
     fn add(&mut self, LogMark { cluster, complete_ms, predecessors, successors }: LogMark) {
         self.changes.extend(predecessors.into_iter().map(|old| (old, cluster.clone())));
         self.changes.extend(successors.iter().map(|new| (cluster.clone(), new.clone())));
-        if !successors.is_empty() {
+        // A retired cell can be restored, serve again, and get other successors.
+        if self.ends.get(&cluster).is_none_or(|&end| complete_ms >= end) {
             self.successors.insert(cluster.clone(), successors);
+            self.ends.insert(cluster, complete_ms);
         }
-        let end = self.ends.entry(cluster).or_default();
-        *end = complete_ms.max(*end);
     }
 
     /// The clusters of the same service as this one.
@@ -200,7 +200,7 @@ impl Lineage {
         // A name may have been used again.
         let mut seen = BTreeSet::from([cluster]);
         while let Some(cell) = waiting.pop() {
-            if let Some(successors) = self.successors.get(cell) {
+            if let Some(successors) = self.successors.get(cell).filter(|names| !names.is_empty()) {
                 waiting.extend(successors.iter().map(String::as_str).filter(|name| seen.insert(name)));
                 continue;
             }
