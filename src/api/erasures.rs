@@ -22,8 +22,9 @@ use crate::{
     crdt::{Dot, ProfileId, ReplicaId, Span, TitleId, Version},
     node::{DurabilityLevel, NodeName, ReplicationStatus},
     playback::{
-        CLOCKS_APART_MS_MAX, Closing, CommandContext, DeletionScope, Generation, OpeningOrder, ProfileState,
-        TitleState, Write, closing_writes, members, slot::TOMBSTONE,
+        CLOCK_TOLERANCE_MS, CLOCKS_APART_MS_MAX, Closing, CommandContext, DeletionScope, Generation,
+        OpeningOrder, ProfileState, TIME_MS_MAX, TitleState, Write, closing_writes, find_lead_ms, members,
+        slot::TOMBSTONE,
     },
     server::{App, Problem},
 };
@@ -99,7 +100,8 @@ pub(crate) async fn erase_title(
     durability: DurabilityLevel,
 ) -> Result<Response, Problem> {
     let current = app.node.title(&title)?;
-    let write = erasure_context(&app, &title, &current).erase_title();
+    let lead_ms = if needs_lead(&app) { find_lead_ms(&current, app.node.now().wall) } else { 0 };
+    let write = CommandContext { lead_ms, ..command_context(&app, &title, &current) }.erase_title();
     reserve(&app, &write, &current).await?;
     write_tombstones(&app, &title.profile, &[write], durability).await
 }
@@ -110,7 +112,7 @@ pub(crate) async fn erase_title(
     tag = "profiles",
     summary = "Erase a series",
     description = "Permanent. Erases all titles whose players or marks name the series, also if they report later. What \
-        is played after the request remains.",
+        is played later than a few seconds after the request remains.",
     params(
         ("profile" = members::Profile, Path, description = "The profile of the viewer."),
         ("series" = members::Series, Path, description = "The series. Encode a slash as %2F."),
@@ -161,23 +163,27 @@ async fn erase(
     scope: DeletionScope,
     mut durability: DurabilityLevel,
 ) -> Result<Response, Problem> {
-    let entry = profile.profile_entry();
-    let current = app.node.title(&entry)?;
-    let context = command_context(app, &entry, &current);
-    let deletion = match scope {
-        // It ends before the request, so a lead would only raise the dates of later sessions.
-        DeletionScope::Span(_, to_ms) if to_ms <= context.now.as_ms() => context.delete(scope),
-        DeletionScope::Span(..) | DeletionScope::Series(_) => {
-            erasure_context(app, &entry, &current).delete(scope)
+    let (scope, lead_ms) = match scope {
+        // To a caller whose clock is a little behind, the span ends now.
+        DeletionScope::Span(from_ms, to_ms)
+            if to_ms.saturating_add(CLOCK_TOLERANCE_MS) >= app.node.now().wall.as_ms() && needs_lead(app) =>
+        {
+            (DeletionScope::Span(from_ms, TIME_MS_MAX), find_profile_lead_ms(app, profile).await?)
         }
+        DeletionScope::Span(..) => (scope, 0),
+        DeletionScope::Series(_) => (scope, find_profile_lead_ms(app, profile).await?),
     };
+    let entry = profile.profile_entry();
+    let deletion =
+        CommandContext { lead_ms, ..command_context(app, &entry, &app.node.title(&entry)?) }.delete(scope);
     // Includes what earlier deletions hide, which may have arrived after them.
     let everything = ProfileState::default();
     let mut scan = TitleScan::new(app, profile, &everything);
     let mut tombstones = Vec::new();
     while let Some(titles) = scan.next().await? {
         for (title, state) in &titles {
-            tombstones.extend(erasure_context(app, title, state).erase_deleted(&deletion));
+            let context = CommandContext { lead_ms, ..command_context(app, title, state) };
+            tombstones.extend(context.erase_deleted(&deletion));
         }
         // A span can cover millions of registers, so they do not wait for the end of the scan.
         while tombstones.len() >= TOMBSTONES_MAX {
@@ -207,15 +213,17 @@ pub(crate) async fn erase_profile(
     profile: ProfileId,
     durability: DurabilityLevel,
 ) -> Result<Response, Problem> {
+    let lead_ms = find_profile_lead_ms(&app, &profile).await?;
     let entry = profile.profile_entry();
     let current = app.node.title(&entry)?;
-    let tombstone = erasure_context(&app, &entry, &current).erase_profile();
+    let tombstone = CommandContext { lead_ms, ..command_context(&app, &entry, &current) }.erase_profile();
     let mut scan = TitleScan::new(&app, &profile, &current.profile);
     let mut tombstones = Vec::new();
     while let Some(titles) = scan.next().await? {
         for (title, state) in &titles {
             if state.registers.iter().any(|(_, register)| register.stamp > tombstone.stamp) {
-                tombstones.push(erasure_context(&app, title, state).erase_title());
+                tombstones
+                    .push(CommandContext { lead_ms, ..command_context(&app, title, state) }.erase_title());
             }
         }
     }
@@ -247,10 +255,24 @@ pub(crate) async fn close_profile(
     write_tombstones(&app, &generation, &writes, durability).await
 }
 
-/// Creates the context of an erasure. A node that is alone has seen all reports, so its date needs no lead.
-fn erasure_context<'a>(app: &App, title: &'a TitleId, current: &'a TitleState) -> CommandContext<'a> {
-    let context = command_context(app, title, current);
-    if app.node.replicates() || is_cell_changing(app) { context.with_erasure_lead() } else { context }
+/// Whether other nodes may have reports that this one has not seen.
+fn needs_lead(app: &App) -> bool {
+    app.node.replicates() || is_cell_changing(app)
+}
+
+/// Returns the lead that covers all titles of a profile.
+async fn find_profile_lead_ms(app: &App, profile: &ProfileId) -> Result<u32, Problem> {
+    if !needs_lead(app) {
+        return Ok(0);
+    }
+    let now = app.node.now().wall;
+    let mut lead_ms = find_lead_ms(&TitleState::default(), now);
+    let everything = ProfileState::default();
+    let mut scan = TitleScan::new(app, profile, &everything);
+    while let Some(titles) = scan.next().await? {
+        lead_ms = titles.iter().map(|(_, title)| find_lead_ms(title, now)).fold(lead_ms, u32::max);
+    }
+    Ok(lead_ms)
 }
 
 fn is_cell_changing(app: &App) -> bool {

@@ -56,7 +56,7 @@ impl View {
 }
 
 fn context<'a>(title: &'a TitleId, state: &'a TitleState, now: WallTime) -> CommandContext<'a> {
-    CommandContext { title, state, origin: Origin::from_random(9), now }
+    CommandContext { title, state, origin: Origin::from_random(9), now, lead_ms: 0 }
 }
 
 /// Executes a deletion at a node, as the API does.

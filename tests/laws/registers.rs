@@ -22,7 +22,7 @@ fn played_at(ms: u64, n: u8) -> (Slot, Register) {
 
 /// Gives a command to a node that has this state.
 fn command<T>(state: &TitleState, command: impl FnOnce(CommandContext<'_>) -> T) -> T {
-    command(CommandContext { title: &title(), state, origin: ORIGIN, now: NOW })
+    command(CommandContext { title: &title(), state, origin: ORIGIN, now: NOW, lead_ms: 0 })
 }
 
 fn bookmark(position_ms: u64) -> Bookmark {

@@ -40,7 +40,7 @@ use crate::{
     node::{DurabilityLevel, ReadError},
     playback::{
         Claims, HEARTBEATS_MAX, Heartbeat, InvalidRequest, OfflineSession, Rights, TokenKeys, json,
-        members::Profile, slot::TOMBSTONE,
+        members::Profile, requested_at, slot::TOMBSTONE,
     },
     server::{
         App, Problem,
@@ -203,8 +203,7 @@ fn find_misdated_erasure(
             if slot.kind != TOMBSTONE.kind || register.stamp.time < anchor {
                 continue;
             }
-            // The version is the time of the request, or of a later copy.
-            if register.dot.version.wall() >= anchor && !app.node.has_had_for(register.dot, age) {
+            if requested_at(register.stamp) >= anchor && !app.node.has_had_for(register.dot, age) {
                 return Ok(None);
             }
             latest = latest.max(Some(register.stamp.time));

@@ -20,6 +20,7 @@ mod full_profile;
 mod generation;
 mod ingest;
 pub mod json;
+mod lead;
 mod limits;
 pub mod members;
 mod player_state;
@@ -44,6 +45,7 @@ pub use ingest::{
     Sender, accept, coalesce, fill_defaults, reply,
 };
 pub use json::{InvalidRequest, Request};
+pub use lead::{find_lead_ms, requested_at};
 pub use limits::{POSITION_MS_MAX, SPAN_MS_MAX, TIME_MS_MAX};
 pub use player_state::{PlayerState, STATE_BYTES_MAX};
 pub use policy::{COUNTS_FROM_MS, PLAYED_MS_MIN, Policy, UNMOVED_TOLERANCE_MS, bookmark_event, to_ms};

@@ -162,6 +162,56 @@ async fn erasure_covers_a_report_that_is_dated_ahead_and_has_not_arrived() {
 }
 
 #[tokio::test]
+async fn erasure_covers_a_session_that_an_earlier_erasure_has_moved_ahead() {
+    let TwoRegions { eu, ap, link, _authority } = TwoRegions::start_and_cut().await;
+    link.set_cut(false);
+    let paths = ["title/titles/film", "series/series/films", "span/history?from_ms=1", "profile"];
+    let profiles = paths.map(|path| path.split('/').next().expect("it has a profile"));
+    let mut heartbeats = Vec::new();
+    for profile in profiles {
+        erase(&eu, &format!("{profile}/series/other")).await;
+        heartbeats.push(play(&eu, profile, 1, 100_000).await);
+        wait_until(async || position(&ap, profile).await.is_some()).await;
+    }
+    link.set_cut(true);
+    let mut last = String::new();
+    for (mut heartbeat, path) in heartbeats.into_iter().zip(paths) {
+        heartbeat["elapsed_ms"] = 4_900.into();
+        heartbeat["position_ms"] = 200_000.into();
+        assert!(eu.post_heartbeat(&heartbeat).await.status().is_success());
+        last = erase(&ap, path).await;
+    }
+    let marker = eu.store_position("marker", 61_000).await;
+    link.set_cut(false);
+    wait_until_complete(&ap, &last).await;
+    wait_until_complete(&eu, &marker).await;
+    for profile in profiles {
+        assert_eq!([position(&eu, profile).await, position(&ap, profile).await], [None; 2], "{profile}");
+    }
+}
+
+#[tokio::test]
+async fn session_that_a_node_without_the_erasure_opens_afterwards_counts() {
+    let TwoRegions { eu, ap, link, _authority } = TwoRegions::start_and_cut().await;
+    let mut earlier = play(&eu, "ada", 1, 100_000).await;
+    // The clock of `eu` is ahead.
+    let played_at = Clock::wall().plus_ms(1_500);
+    wait_until(async || Clock::wall() > played_at).await;
+    let erasure = erase(&ap, "ada").await;
+    let mut later = play(&eu, "ada", 1, 200_000).await;
+    let opened_at = Clock::wall();
+    link.set_cut(false);
+    wait_until_complete(&ap, &erasure).await;
+    wait_until(async || Clock::wall().ms_since(opened_at) > 6_000).await;
+    for (heartbeat, is_stored) in [(&mut earlier, false), (&mut later, true)] {
+        heartbeat["elapsed_ms"] = 10_000.into();
+        heartbeat["position_ms"] = 300_000.into();
+        assert_eq!(eu.post_heartbeat(heartbeat).await.status().is_success(), is_stored, "{heartbeat}");
+    }
+    assert_eq!(position(&eu, "ada").await, Some(300_000));
+}
+
+#[tokio::test]
 async fn sessions_that_begin_right_after_an_erasure_count() {
     let TwoRegions { ap, eu: _eu, link: _link, _authority } = TwoRegions::start_and_cut().await;
     erase(&ap, "ada").await;

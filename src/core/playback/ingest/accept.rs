@@ -12,7 +12,7 @@ use crate::{
         CLOCK_TOLERANCE_MS, COUNTS_FROM_MS, Claims, Completion, Event, Heartbeat, PLAYED_MS_MIN, PlayerState,
         Policy, Sample, SessionId, TitleState, UNMOVED_TOLERANCE_MS, Write,
         policy::{find_end, has_own_credits, is_clip},
-        slot,
+        requested_at, slot,
     },
 };
 
@@ -69,7 +69,7 @@ pub fn accept(
     if let Some(claims) = claims {
         check_names(heartbeat, claims)?;
         let max_elapsed_ms = heartbeat.elapsed_ms.max(heartbeat.sent_elapsed_ms).unwrap_or_default();
-        check_claims(max_elapsed_ms, claims, state.tombstone(), now)?;
+        check_claims((heartbeat.elapsed_ms, max_elapsed_ms), claims, state.tombstone(), now)?;
     }
     let time = find_time(heartbeat, claims, state, now)?;
     check_time(time)?;
@@ -165,9 +165,9 @@ fn check_names(heartbeat: &Heartbeat, claims: &Claims) -> Result<(), RejectReaso
     Err(RejectReason::TokenMismatch { field })
 }
 
-/// Checks whether a token covers a heartbeat from a player whose clock counted `max_elapsed_ms`.
+/// Checks whether a token covers a sample at `elapsed_ms`, from a player whose clock counted `max_elapsed_ms`.
 pub(super) fn check_claims(
-    max_elapsed_ms: u64,
+    (elapsed_ms, max_elapsed_ms): (Option<u64>, u64),
     claims: &Claims,
     tombstone: Option<Stamp>,
     now: WallTime,
@@ -176,8 +176,15 @@ pub(super) fn check_claims(
         return Err(RejectReason::TokenReadOnly);
     }
     // The checks run in the order in which a player can fix the errors.
-    if tombstone.is_some_and(|tombstone| claims.anchor <= tombstone.time) {
-        return Err(RejectReason::Erased);
+    if let Some(tombstone) = tombstone
+        && claims.anchor <= tombstone.time
+    {
+        // A node without the tombstone can open a session during its lead. What follows that counts.
+        let is_covered =
+            elapsed_ms.is_some_and(|elapsed_ms| claims.anchor.plus_ms(elapsed_ms) <= tombstone.time);
+        if is_covered || claims.base <= requested_at(tombstone) {
+            return Err(RejectReason::Erased);
+        }
     }
     let excess_ms = max_elapsed_ms.saturating_sub(now.ms_since(claims.base));
     if excess_ms > CLOCK_TOLERANCE_MS { Err(RejectReason::ClientClockAhead { excess_ms }) } else { Ok(()) }

@@ -7,19 +7,13 @@
 use crate::{
     crdt::{ContentId, Origin, RegisterValue, Slot, Stamp, TitleId, WallTime},
     playback::{
-        CLOCK_TOLERANCE_MS, CLOCKS_APART_MS_MAX, Deletion, DeletionScope, Device, Policy, Sample, Series,
-        SessionId, Settings, TitleState, Watched, Write,
+        Deletion, DeletionScope, Device, Policy, Sample, Series, SessionId, Settings, TitleState, Watched,
+        Write,
         ingest::accept::{write_end, write_position},
         policy::{bookmark_event, find_end},
         slot,
     },
 };
-
-/// Time by which a report that another node has accepted can be ahead of this node's time.
-const ERASURE_LEAD_MS: u64 = CLOCK_TOLERANCE_MS + CLOCKS_APART_MS_MAX;
-
-/// Maximum lead of an erasure. Sessions begin after it, so each repetition needs more.
-const ERASURE_LEAD_MS_MAX: u64 = 60_000;
 
 /// A position that the viewer sets. Playback resumes there.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -47,16 +41,11 @@ pub struct CommandContext<'a> {
     pub origin: Origin,
     /// The node's wall time.
     pub now: WallTime,
+    /// The [lead](crate::playback::find_lead_ms) of an erasure in milliseconds. 0 for other commands.
+    pub lead_ms: u32,
 }
 
 impl CommandContext<'_> {
-    /// Advances the time, so that an erasure also covers the reports that are still on their way from other nodes.
-    #[must_use]
-    pub fn with_erasure_lead(self) -> Self {
-        let ahead = self.state.next_time(self.now).plus_ms(ERASURE_LEAD_MS);
-        Self { now: ahead.min(self.now.plus_ms(ERASURE_LEAD_MS_MAX)), ..self }
-    }
-
     /// Marks the title as watched or unwatched. What the mark does not say comes from the title's state.
     pub fn mark_watched(&self, mut mark: Watched) -> Write {
         let point = self.state.resume();
@@ -95,7 +84,7 @@ impl CommandContext<'_> {
     pub fn erase_profile(&self) -> Write {
         let mut stamp = self.stamp();
         let previous = self.state.tombstone().map(|previous| previous.time.plus_ms(1));
-        stamp.time = previous.unwrap_or_default().max(self.now);
+        stamp.time = previous.unwrap_or_default().max(self.now.plus_ms(self.lead_ms.into()));
         Write { key: self.title.key(slot::TOMBSTONE), stamp, value: RegisterValue::default() }
     }
 
@@ -166,7 +155,8 @@ impl CommandContext<'_> {
     }
 
     fn stamp(&self) -> Stamp {
-        Stamp { time: self.state.next_time(self.now), counter: 0, writer: *self.origin.as_bytes() }
+        let time = self.state.next_time(self.now.plus_ms(self.lead_ms.into()));
+        Stamp { time, counter: self.lead_ms, writer: *self.origin.as_bytes() }
     }
 }
 

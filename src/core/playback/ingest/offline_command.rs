@@ -59,7 +59,7 @@ impl OfflineCommand {
             return Err(RejectReason::TokenMismatch { field: "content" });
         }
         let max_elapsed_ms = self.elapsed_ms.max(self.sent_elapsed_ms.unwrap_or_default());
-        check_claims(max_elapsed_ms, claims, tombstone, now)?;
+        check_claims((Some(self.elapsed_ms), max_elapsed_ms), claims, tombstone, now)?;
         let time = claims.anchor.plus_ms(self.elapsed_ms);
         if time > claims.expires {
             return Err(RejectReason::Expired);
