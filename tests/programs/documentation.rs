@@ -53,8 +53,6 @@ const NOT_RUN: &[&str] = &[
     // Need Kubernetes. `tests/run kubernetes` installs the chart in a real one.
     "helm ",
     "kubectl ",
-    // Needs a cluster and a player. `cluster/tests/mpv.rs` plays a film.
-    "mpv ",
     // Needs Node.js. `tests/run browser` builds the package.
     "npm install",
     // Needs a container engine. `tests/run deploy compose` runs such commands with Podman.
