@@ -54,7 +54,7 @@ jobs:
           path: |
             /var/cache/playmark
             /usr/local/cargo/registry
-          key: playmark-${{ hashFiles('Cargo.lock', 'cluster/scripts/*.sh', 'tests/upgrade/previous') }}
+          key: playmark-${{ hashFiles('Cargo.lock', 'cluster/scripts/*.sh', 'tests/deploy/upgrade/previous') }}
           restore-keys: playmark-
 
       - run: .ci/run

@@ -21,7 +21,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: cluster/deploy/publish check
+      - run: cluster/scripts/publish check
 
   test:
     needs: check
@@ -45,8 +45,8 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: cluster/deploy/release target/dist
-      - run: cluster/deploy/publish image target/dist
+      - run: cluster/scripts/release target/dist
+      - run: cluster/scripts/publish image target/dist
       - uses: actions/upload-artifact@v4
         with:
           name: dist-${{ matrix.runner }}
@@ -77,8 +77,8 @@ jobs:
           pattern: dist-*
           path: target/dist
           merge-multiple: true
-      - run: cluster/deploy/publish common target/dist
-      - run: cluster/deploy/publish upload target/dist
+      - run: cluster/scripts/publish common target/dist
+      - run: cluster/scripts/publish upload target/dist
         env:
           GH_TOKEN: ${{ github.token }}
       - uses: actions/upload-pages-artifact@v3

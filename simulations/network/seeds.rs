@@ -65,7 +65,7 @@ fn parse(seed: &str) -> u64 {
 fn compile_library(directory: &TempDir) -> PathBuf {
     let library = directory.path().join("random.so");
     let mut compiler = Command::new("cc");
-    compiler.args(["-shared", "-fPIC", "-O1", "tests/network/random.c", "-ldl", "-o"]).arg(&library);
+    compiler.args(["-shared", "-fPIC", "-O1", "simulations/network/random.c", "-ldl", "-o"]).arg(&library);
     assert!(compiler.status().expect("there is a C compiler").success(), "random.c does not compile");
     library
 }

@@ -4,7 +4,7 @@
 //! Handlers apply the rules, and read and write through the node's [`Handle`](crate::node::Handle).
 //!
 //! A file has either routes or code that several endpoints share. So handlers never import each
-//! other, and each can be read on its own. `tests/tidy.rs` checks that.
+//! other, and each can be read on its own. `tests/docs/tidy.rs` checks that.
 //!
 //! We rejected responses before the commit, and a session table: the token carries the session.
 

@@ -1,4 +1,4 @@
-//! What a node does as a pod of the Helm chart, `cluster/deploy/chart`.
+//! What a node does as a pod of the Helm chart, `cluster/deploy/helm`.
 //!
 //! Two steps need both the state of the node and that of Kubernetes:
 //!

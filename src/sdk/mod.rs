@@ -18,7 +18,7 @@ use crate::server::{etag, openapi::params::IfNoneMatchHeader};
 
 /// An ES module without dependencies, minified for Chromium 53. `npm run build` in this folder bundles
 /// it from the modules in `js`. It is checked in, so that `cargo build` needs no Node.js.
-const MODULE: &str = include_str!("playmark.min.js");
+const MODULE: &str = include_str!("../clients/javascript/playmark.min.js");
 
 static COMPRESSED_MODULE: LazyLock<Bytes> = LazyLock::new(|| {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
@@ -31,7 +31,7 @@ static VERSIONED_PATH: LazyLock<String> =
     LazyLock::new(|| format!("/sdk/{:016x}/playmark.js", xxh3_64(MODULE.as_bytes())));
 
 /// Type declarations for editors and TypeScript.
-const TYPES: &str = include_str!("playmark.d.ts");
+const TYPES: &str = include_str!("../clients/javascript/playmark.d.ts");
 
 #[utoipa::path(
     get,
@@ -100,24 +100,25 @@ mod tests {
     use super::*;
 
     /// The module that the bundle starts from.
-    const ENTRY: &str = include_str!("js/playmark.js");
-    const SESSION: &str = include_str!("js/session.js");
+    const ENTRY: &str = include_str!("../clients/javascript/js/playmark.js");
+    const SESSION: &str = include_str!("../clients/javascript/js/session.js");
 
     #[test]
     fn the_checked_in_module_is_up_to_date() {
         let expected = format!("// {}", hash_sources());
-        let fix = "npm install --prefix src/sdk --no-package-lock && npm run --prefix src/sdk build";
+        let fix = "npm install --prefix src/clients/javascript --no-package-lock && npm run --prefix src/clients/javascript build";
         // Not `assert_eq`, which would print the whole bundle if it lacked the line with the hash.
         assert!(
             MODULE.lines().next() == Some(expected.as_str()),
-            "src/sdk/playmark.min.js is out of date; update it with: {fix}"
+            "src/clients/javascript/playmark.min.js is out of date; update it with: {fix}"
         );
     }
 
     /// Hashes the build script and the modules, as `hashSources` in `build.mjs` does.
     fn hash_sources() -> String {
         let mut modules = Vec::new();
-        for entry in fs::read_dir("src/sdk/js").expect("tests run in the root of the package") {
+        for entry in fs::read_dir("src/clients/javascript/js").expect("tests run in the root of the package")
+        {
             let path = entry.expect("the folder can be read").path();
             if path.extension().is_some_and(|extension| extension == "js") {
                 modules.push(path);
@@ -125,7 +126,7 @@ mod tests {
         }
         modules.sort();
 
-        let mut hash = Sha256::new_with_prefix(include_str!("build.mjs"));
+        let mut hash = Sha256::new_with_prefix(include_str!("../clients/javascript/build.mjs"));
         for module in modules {
             hash.update(fs::read(module).expect("a module can be read"));
         }

@@ -1,6 +1,6 @@
 """Tests the kit: each story must fail for a client with its planted bug, and name what the viewer notices.
 
-A bug replaces one piece of text in docs/examples/players/playmark.py. Clients that crash, hang or answer
+A bug replaces one piece of text in src/clients/python/playmark.py. Clients that crash, hang or answer
 nonsense must fail with a message that says so.
 """
 
@@ -9,13 +9,15 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[1]
+sys.path.insert(0, str(ROOT / "src/clients/conformance"))
+
 from nodes import Cluster
 from stage import GUIDE, perform_all
 from stories import STORIES
 
-HERE = Path(__file__).resolve().parent
-ROOT = HERE.parents[1]
-CLIENT = (ROOT / "docs/examples/players/playmark.py").read_text(encoding="utf-8")
+CLIENT = (ROOT / "src/clients/python/playmark.py").read_text(encoding="utf-8")
 
 # Most of these stories fail by waiting, so the patience is short. On a busy machine, a story may then fail
 # at an earlier step, or a client may be too slow to send too much. Such a story is played again.

@@ -72,6 +72,8 @@ fn stored_value(replica: &Replica<MemoryStore>, key: &Key) -> Option<(Stamp, Reg
 }
 
 proptest! {
+    #![proptest_config(crate::generators::keep_failed_seeds())]
+
     #[test]
     fn coalescing_leaves_the_same_registers(
         before in vec(any_write(slot_of_many_sessions()), 0..30),

@@ -24,6 +24,8 @@ fn day(epoch: u64) -> WallTime {
 }
 
 proptest! {
+    #![proptest_config(crate::generators::keep_failed_seeds())]
+
     #[test]
     fn register_is_decoded_unchanged(stamp in any_stamp(), value in vec(any::<u8>(), 0..512)) {
         let key = title().key(WATCHED);

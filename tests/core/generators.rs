@@ -11,7 +11,12 @@ use playmark_core::{
         slot::{DISMISSED, TOMBSTONE, WATCHED, completed, session, start},
     },
 };
-use proptest::{collection::vec, option, prelude::*, sample::select};
+use proptest::{collection::vec, option, prelude::*, sample::select, test_runner::FileFailurePersistence};
+
+/// Saves the seed of a failed case beside its test, in `NAME.seeds`. Every later run repeats it first.
+pub(crate) fn keep_failed_seeds() -> ProptestConfig {
+    ProptestConfig::with_failure_persistence(FileFailurePersistence::WithSource("seeds"))
+}
 
 pub(crate) fn title() -> TitleId {
     TitleId::parse("ann", "film").expect("both are ids")

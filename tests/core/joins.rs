@@ -56,6 +56,8 @@ fn put(title: &mut Title, slot: Slot, register: &Register) {
 }
 
 proptest! {
+    #![proptest_config(crate::generators::keep_failed_seeds())]
+
     #[test]
     fn merging_registers_is_commutative(a in any_register(), b in any_register()) {
         prop_assert_eq!(joined(a.clone(), &b), joined(b, &a));

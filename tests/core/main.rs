@@ -30,6 +30,7 @@ mod clocks;
 mod coalescing;
 mod codecs;
 mod deletion;
+#[path = "../docs/diagrams/mod.rs"]
 mod diagrams;
 mod examples;
 mod fields;

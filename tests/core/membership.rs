@@ -90,6 +90,8 @@ fn full_list_drops_the_oldest_removal_first() {
 }
 
 proptest! {
+    #![proptest_config(crate::generators::keep_failed_seeds())]
+
     #[test]
     fn merged_members_do_not_depend_on_the_order(
         entries in prop::collection::vec((0..4_u64, 0..4_u64, any::<bool>()), 0..12),

@@ -34,6 +34,8 @@ fn offline(
 }
 
 proptest! {
+    #![proptest_config(crate::generators::keep_failed_seeds())]
+
     #[test]
     fn anchor_leaves_time_for_what_was_played_and_is_not_before_the_last_contact(
         elapsed_ms in 0..100 * DAY_MS,

@@ -44,6 +44,8 @@ fn read_all_pages(mut titles: Vec<Title>, limit: usize, between: impl FnOnce(&mu
 }
 
 proptest! {
+    #![proptest_config(crate::generators::keep_failed_seeds())]
+
     #[test]
     fn pages_of_any_size_list_each_title_once_and_in_order(
         times in vec(0..9_u64, 0..30), limit in 1..12_usize,

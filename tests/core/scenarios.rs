@@ -99,7 +99,7 @@ fn bytes(seed: u64) -> [u8; 32] {
 
 fn repro_command(seed: u64) -> String {
     let test = thread::current().name().unwrap_or_default().to_owned();
-    format!("{SEED}={seed} cargo test -p playmark-core --test laws -- --exact {test}")
+    format!("{SEED}={seed} cargo test -p playmark-core --test core -- --exact {test}")
 }
 
 /// A delivery of a report.

@@ -73,24 +73,24 @@ build_image() {
   engine image prune --force >/dev/null
 }
 
-# build_playmark_image NAME: builds the image of cluster/deploy/Containerfile. The binary replaces its first stage,
+# build_playmark_image NAME: builds the image of cluster/deploy/container/Containerfile. The binary replaces its first stage,
 # which compiles a release.
 build_playmark_image() {
   mkdir -p "$work/build/usr/local/bin"
   strip -o "$work/build/usr/local/bin/playmark" "$playmark"
-  build_image "$1" "$playmark_root" --file "$playmark_root/cluster/deploy/Containerfile" --build-context build="$work/build"
+  build_image "$1" "$playmark_root" --file "$playmark_root/cluster/deploy/container/Containerfile" --build-context build="$work/build"
 }
 
-# build_package VERSION FILE: packs the binary as cluster/deploy/release does, but without compression.
+# build_package VERSION FILE: packs the binary as cluster/scripts/release does, but without compression.
 build_package() {
   if [ ! -d "$work/files" ]; then
     mkdir "$work/files"
     strip -o "$work/files/playmark" "$playmark"
-    cp "$playmark_root"/cluster/deploy/{playmark.service,playmark.toml,alerts.yaml,dashboard.json,dashboard-cells.json} "$work/files"
+    cp "$playmark_root"/cluster/deploy/{packages/playmark.{service,toml},monitoring/*} "$work/files"
     : >"$work/files/THIRD-PARTY-NOTICES"
     (cd "$playmark_root" && cp --parents -t "$work/files" README.md docs/*.md docs/operations/*.md)
   fi
-  DPKG_DEB_COMPRESSOR_LEVEL=0 SOURCE_DATE_EPOCH=0 "$playmark_root/cluster/deploy/deb" "$work/files" "$1" "$2"
+  DPKG_DEB_COMPRESSOR_LEVEL=0 SOURCE_DATE_EPOCH=0 "$playmark_root/cluster/deploy/packages/deb" "$work/files" "$1" "$2"
 }
 
 # run_container OPTION…: runs a container with loopback as its only network, and with low limits.

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:https";
 
-import { createProvider, logIn } from "../openid/provider.mjs";
+import { createProvider, logIn } from "../interop/openid/provider.mjs";
 
 const ISSUER = "https://login.example.net";
 

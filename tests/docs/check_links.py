@@ -1,6 +1,6 @@
 """check_links.py FOLDER: fails if a local link, image or #anchor in the built book leads nowhere.
 
-In the Markdown of a package, it checks the links and images. tests/tidy.rs checks their anchors.
+In the Markdown of a package, it checks the links and images. tests/docs/tidy.rs checks their anchors.
 """
 
 import re

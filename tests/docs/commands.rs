@@ -65,9 +65,9 @@ const NOT_RUN: &[&str] = &[
     "redis-cli ",
     // Needs a backup from before a mistake. `tests/run migration` runs the page.
     "$PROFILE",
-    // Needs an S3 server. `tests/s3/run` runs these blocks with one.
+    // Needs an S3 server. `tests/interop/s3/run` runs these blocks with one.
     "rclone ",
-    // Needs root and systemd. `tests/it/node/systemd.rs` starts a node as the unit does.
+    // Needs root and systemd. `tests/node/process/systemd.rs` starts a node as the unit does.
     "systemctl ",
     // Takes minutes, and installs databases.
     "tests/bench/rivals/run",
@@ -101,7 +101,7 @@ export PLAYMARK_HTTP__LISTEN=127.0.0.1:0
 for_a_second() { timeout 1 "$@" || [ $? = 124 ]; }
 playmark() { if [ "$1" = serve ]; then for_a_second "$BINARY" "$@"; else "$BINARY" "$@"; fi; }
 python3() { for_a_second python3 "$@"; }
-sudo() { echo "add this block to NOT_RUN in tests/programs/documentation.rs"; return 1; }
+sudo() { echo "add this block to NOT_RUN in tests/docs/commands.rs"; return 1; }
 curl() {
   set -- --fail-with-body --no-progress-meter "$@"
   if [[ "$*" =~ " -"s?"N " ]]; then

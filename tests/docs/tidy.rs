@@ -171,7 +171,10 @@ fn every_layer_is_in_the_table() {
     for entry in fs::read_dir("src").expect("there is a src").flatten() {
         let name = entry.file_name().to_string_lossy().into_owned();
         let is_layer = entry.path().is_dir() && !["cli", "core"].contains(&name.as_str());
-        assert!(!is_layer || layers.contains(&name), "src/{name} is no layer of the table in tests/tidy.rs");
+        assert!(
+            !is_layer || layers.contains(&name),
+            "src/{name} is no layer of the table in tests/docs/tidy.rs"
+        );
     }
 }
 

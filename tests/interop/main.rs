@@ -1,20 +1,13 @@
-//! Tests of nodes with programs that others wrote: HAProxy, Prometheus, curl, Python, strace and unshare.
+//! Tests of nodes with programs that others wrote: HAProxy, nginx, Prometheus, curl, strace and unshare.
 //!
-//! `tests/run programs` installs them. A plain `cargo test` does not build this target.
+//! `tests/run interop` installs them. A plain `cargo test` does not build this target. Each folder with a
+//! script `run` is a step of its own.
 
 mod curl;
-mod documentation;
-mod fault_injection;
-mod firewall;
-mod full_disk;
 #[path = "../harness/mod.rs"]
 mod harness;
-mod load_balancer;
-mod monitoring;
-mod overload;
-mod routing_hint;
-mod slow_disk;
-mod slow_peer;
-mod system_calls;
+mod linux;
+mod prometheus;
+mod proxies;
 #[path = "../harness/wait.rs"]
 mod wait;

@@ -12,9 +12,9 @@ use crate::{
     wait::{wait_for, wait_until, with_timeout},
 };
 
-const ALERTS: &str = include_str!("../../cluster/deploy/alerts.yaml");
-const DASHBOARD: &str = include_str!("../../cluster/deploy/dashboard.json");
-const CELLS_DASHBOARD: &str = include_str!("../../cluster/deploy/dashboard-cells.json");
+const ALERTS: &str = include_str!("../../cluster/deploy/monitoring/alerts.yaml");
+const DASHBOARD: &str = include_str!("../../cluster/deploy/monitoring/dashboard.json");
+const CELLS_DASHBOARD: &str = include_str!("../../cluster/deploy/monitoring/dashboard-cells.json");
 
 /// A Prometheus that scrapes these nodes and evaluates the alerts.
 struct Prometheus {
@@ -123,12 +123,12 @@ async fn all_queries_of_the_dashboard_and_the_alerts_return_data() {
 
 #[tokio::test]
 async fn recorded_faults_cause_only_the_right_alert() {
-    test_rules("cluster/deploy/alerts.test.yaml").await;
+    test_rules("tests/deploy/alerts/alerts.test.yaml").await;
 }
 
 #[tokio::test]
 async fn faults_of_cells_cause_only_the_right_alert() {
-    test_rules("cluster/deploy/alerts-cells.test.yaml").await;
+    test_rules("tests/deploy/alerts/alerts-cells.test.yaml").await;
 }
 
 async fn test_rules(file: &str) {

@@ -1,6 +1,7 @@
 //! Integration tests with RocksDB, QUIC, sockets and processes, in one binary.
 //!
-//! They need only what the build needs. Those with other programs are in `tests/programs` and `tests/browser`.
+//! They need only what the build needs. Those with other programs are in `tests/interop` and `tests/clients`.
+//! `model.rs` is a target of its own, because it replaces the locks.
 
 mod cells;
 mod cells_view;
@@ -8,7 +9,7 @@ mod flaky;
 #[path = "../harness/mod.rs"]
 mod harness;
 mod http;
-mod node;
+mod process;
 mod regions;
 mod store;
 mod transport;

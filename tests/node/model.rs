@@ -4,7 +4,7 @@
 //! for each order of the threads' steps, and lets relaxed loads return old values. The owner has no timer
 //! here, so a lost wake-up is a deadlock, which loom reports.
 
-#[path = "../src/node/runner/combiner.rs"]
+#[path = "../../src/node/runner/combiner.rs"]
 mod combiner;
 
 use std::{

@@ -33,8 +33,8 @@ services:
     image: localhost/playmark
     pull_policy: never
     build:
-      context: ../..
-      dockerfile: cluster/deploy/Containerfile
+      context: ../../..
+      dockerfile: cluster/deploy/container/Containerfile
     # A new volume takes the owner of this folder of the image.
     volumes: [certs:/var/lib/playmark]
     entrypoint: [sh, -ec]

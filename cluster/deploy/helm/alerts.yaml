@@ -1,1 +1,1 @@
-../alerts.yaml
+../monitoring/alerts.yaml

@@ -1,7 +1,7 @@
 # One release is one region. docs/operations/kubernetes.md explains the tasks.
 
 image:
-  # Required. cluster/deploy/Containerfile builds the image.
+  # Required. cluster/deploy/container/Containerfile builds the image.
   repository: ""
   # By default, the version of the chart's application.
   tag: ""

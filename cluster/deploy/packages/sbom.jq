@@ -1,4 +1,4 @@
-# Turns the output of `cargo metadata` into the node's SBOM (CycloneDX 1.5). cluster/deploy/release sets:
+# Turns the output of `cargo metadata` into the node's SBOM (CycloneDX 1.5). cluster/scripts/release sets:
 #
 #   $version     the version of the node
 #   $crates      a line `NAME VERSION` for each crate in the node that is from another project

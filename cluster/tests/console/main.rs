@@ -5,7 +5,7 @@
 #![expect(clippy::disallowed_methods, reason = "the environment names the tools of these tests")]
 
 mod accessibility;
-#[path = "../../../tests/browser/chromium.rs"]
+#[path = "../../../tests/clients/browser/chromium.rs"]
 mod chromium;
 mod harness;
 mod layout;

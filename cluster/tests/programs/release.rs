@@ -19,7 +19,7 @@ use crate::harness::{LOW_LATENCY, TIMEOUT};
 async fn unpack_release(home: &Path) -> PathBuf {
     let programs = Path::new(env!("CARGO_BIN_EXE_cluster")).parent().expect("a program is in a folder");
     let packages = home.join("packages");
-    let mut pack = Command::new("deploy/release");
+    let mut pack = Command::new("scripts/release");
     // The test does not use the Debian package, whose compression takes longest.
     pack.arg("--pack").arg(programs).arg(&packages).env("DPKG_DEB_COMPRESSOR_LEVEL", "0");
     assert!(pack.status().await.expect("bash is installed").success());

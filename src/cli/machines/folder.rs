@@ -166,7 +166,10 @@ impl Folder<'_> {
         let targets: Vec<_> = machines.map(|machine| socket(machine, ADMIN_PORT)).collect();
         let text = include_str!("prometheus.yml").replace("{targets}", &serde_json::to_string(&targets)?);
         self.write_file("prometheus/prometheus.yml", text)?;
-        self.write_file("prometheus/alerts.yaml", include_str!("../../../cluster/deploy/alerts.yaml"))?;
+        self.write_file(
+            "prometheus/alerts.yaml",
+            include_str!("../../../cluster/deploy/monitoring/alerts.yaml"),
+        )?;
         self.write_file("prometheus/playmark.key", read(&authority.path.join("prometheus.key"))?)?;
         let listen = socket(self.machine, PROMETHEUS_PORT);
         self.write_file(

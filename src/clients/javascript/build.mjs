@@ -47,7 +47,7 @@ mkdirSync("dist", { recursive: true });
 checkTypes("react.d.ts"); // which imports `playmark.d.ts`
 for (const file of ["playmark.d.ts", "react.js", "react.d.ts"]) copyFileSync(file, `dist/${file}`);
 // npm packs no file from outside this folder.
-for (const file of ["LICENSE-APACHE", "LICENSE-MIT"]) copyFileSync(`../../${file}`, file);
+for (const file of ["LICENSE-APACHE", "LICENSE-MIT"]) copyFileSync(`../../../${file}`, file);
 
 const module = await bundle("playmark.js", { format: "esm", supported: { "import-meta": true } });
 await bundle("playmark.classic.js", {

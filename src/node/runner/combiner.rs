@@ -13,7 +13,7 @@
 //!    lock, or the holder sees the count.
 //! 3. A thread that sees a count above zero runs another turn, or wakes the owner.
 //!
-//! `tests/model.rs` compiles this file with the types of `loom`, which tries the orders in which threads
+//! `tests/node/model.rs` compiles this file with the types of `loom`, which tries the orders in which threads
 //! can run and see each other's stores. That is why all types come from the parent module.
 
 use std::sync::TryLockError;

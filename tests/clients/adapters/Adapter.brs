@@ -1,4 +1,4 @@
-' Connects docs/examples/players/Playmark.brs to the kit. A Roku has no standard input, so roku.cjs
+' Connects src/clients/roku/Playmark.brs to the kit. A Roku has no standard input, so roku.cjs
 ' delivers the commands as the responses of the URL "kit:command".
 
 sub Main(arguments as object)

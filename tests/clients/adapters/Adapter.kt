@@ -1,4 +1,4 @@
-// Connects docs/examples/players/Playmark.kt to the kit.
+// Connects src/clients/kotlin/Playmark.kt to the kit.
 
 import java.io.File
 import playmark.Event

@@ -1,7 +1,7 @@
 // Connects the JavaScript SDK to the kit. The SDK watches a media element, so each command moves one.
 
 import { createInterface } from "node:readline";
-import { Playmark } from "../../../src/sdk/js/playmark.js";
+import { Playmark } from "../../../src/clients/javascript/js/playmark.js";
 import { Video, installBrowser } from "./browser.mjs";
 
 const [servers, profile, credential, folder, clockOffset] = process.argv.slice(2);

@@ -1,4 +1,4 @@
-"""Connects docs/examples/players/playmark.py to the kit."""
+"""Connects src/clients/python/playmark.py to the kit."""
 
 import sys
 import time

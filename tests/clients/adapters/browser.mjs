@@ -1,5 +1,5 @@
 // The parts of a browser that the SDK uses, for Node.js. The kit starts a client for each story, and thirty
-// browsers would be too heavy. tests/browser runs the SDK in a real one.
+// browsers would be too heavy. tests/clients/browser runs the SDK in a real one.
 
 import { webcrypto } from "node:crypto";
 import { existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";

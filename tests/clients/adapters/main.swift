@@ -1,4 +1,4 @@
-// Connects docs/examples/players/Playmark.swift to the kit.
+// Connects src/clients/swift/Playmark.swift to the kit.
 
 import Foundation
 

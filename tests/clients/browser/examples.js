@@ -5,9 +5,9 @@ import { createElement, StrictMode, useEffect, useState } from "react";
 import { createRoot } from "react-dom/client";
 import { Playmark } from "playmark";
 import { usePlaymark } from "playmark/react";
-import { play as playWithHls } from "../../docs/examples/web/hls.js";
-import { play as playWithShaka } from "../../docs/examples/web/shaka.js";
-import { play as playWithVideoJs } from "../../docs/examples/web/video.js";
+import { play as playWithHls } from "../../../docs/examples/web/hls.js";
+import { play as playWithShaka } from "../../../docs/examples/web/shaka.js";
+import { play as playWithVideoJs } from "../../../docs/examples/web/video.js";
 
 const playmark = new Playmark({ profile: "ada", servers: [location.origin] });
 window.reported = {};
@@ -78,7 +78,7 @@ window.webapis = {
     },
   },
 };
-const { play: playWithAvplay } = await import("../../docs/examples/web/avplay.js");
+const { play: playWithAvplay } = await import("../../../docs/examples/web/avplay.js");
 playWithAvplay(playmark, "/media/film.mp4", "avplay");
 
 setInterval(() => {

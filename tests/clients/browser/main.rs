@@ -14,7 +14,7 @@ mod examples;
 mod failover;
 mod faults;
 mod first_frame;
-#[path = "../harness/mod.rs"]
+#[path = "../../harness/mod.rs"]
 mod harness;
 mod offline;
 mod outages;
@@ -30,7 +30,7 @@ mod test_site;
 mod titles;
 mod tokens;
 mod types;
-#[path = "../harness/wait.rs"]
+#[path = "../../harness/wait.rs"]
 mod wait;
 
 use chromium::{Browser, Network};

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::{TestPlayer, shows::app_folder};
 
 /// `tests/run browser` builds the package there.
-const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/sdk/dist");
+const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/clients/javascript/dist");
 
 #[tokio::test]
 async fn package_plays_in_chromium_53() {

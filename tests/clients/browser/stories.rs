@@ -69,7 +69,7 @@ async fn tell(stories: &[&str]) {
 /// The page and its script.
 pub(super) fn router() -> Router {
     let script = async || {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/browser/stories.js");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/browser/stories.js");
         ([(header::CONTENT_TYPE, "text/javascript")], std::fs::read(path).expect("it is there"))
     };
     Router::new().route("/stories", get(async || Html(PAGE))).route("/stories.js", get(script))

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-const TYPES: &str = include_str!("../../src/sdk/playmark.d.ts");
-const OPENAPI: &str = include_str!("../../docs/reference/openapi.json");
+const TYPES: &str = include_str!("../../../src/clients/javascript/playmark.d.ts");
+const OPENAPI: &str = include_str!("../../../docs/reference/openapi.json");
 
 /// Interfaces that have the name of their schema.
 const RESPONSES: [&str; 6] =

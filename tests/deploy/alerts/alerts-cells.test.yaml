@@ -2,7 +2,7 @@
 #
 # `promtool test rules` runs this file.
 
-rule_files: [alerts.yaml]
+rule_files: [../../../cluster/deploy/monitoring/alerts.yaml]
 evaluation_interval: 1m
 
 tests:

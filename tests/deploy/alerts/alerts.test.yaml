@@ -3,7 +3,7 @@
 # The fault begins after 30 s. `playmark_peer_up` and the tests after the first four are written by hand.
 # `promtool test rules` runs this file.
 
-rule_files: [alerts.yaml]
+rule_files: [../../../cluster/deploy/monitoring/alerts.yaml]
 evaluation_interval: 15s
 
 tests:

@@ -79,7 +79,7 @@ lose_disk() {
   wait_until is true kubectl get pod "$1" --output 'jsonpath={.status.containerStatuses[?(@.name=="playmark")].started}'
 }
 
-# start_pod NAME COMMAND…: starts a pod of the image, with tests/kubernetes/player in /test and the operator's key.
+# start_pod NAME COMMAND…: starts a pod of the image, with tests/deploy/kubernetes/player in /test and the operator's key.
 start_pod() {
   jq -n --arg name "$1" --arg image $IMAGE:test '{
     apiVersion: "v1", kind: "Pod", metadata: { name: $name },

@@ -2,9 +2,9 @@
 //!
 //! `PLAYMARK_PREVIOUS` is the path of the previous build. `tests/run upgrade` builds it.
 
-#[path = "../harness/mod.rs"]
+#[path = "../../harness/mod.rs"]
 mod harness;
-#[path = "../harness/wait.rs"]
+#[path = "../../harness/wait.rs"]
 mod wait;
 
 use std::path::PathBuf;

@@ -1,5 +1,5 @@
 # Starts and stops a node for the tests in this folder, which source this file.
-. "$(dirname "${BASH_SOURCE[0]}")/../../cluster/scripts/prepare.sh"
+. "$(dirname "${BASH_SOURCE[0]}")/../../../cluster/scripts/prepare.sh"
 playmark=${PLAYMARK_BIN:-$CARGO_TARGET_DIR/debug/playmark}
 nodes=()
 

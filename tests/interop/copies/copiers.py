@@ -20,7 +20,7 @@ CONTENTS = [f"film/{number}" for number in range(20)]
 MEMBERS = ["position_ms", "resume_position_ms", "watched", "dismissed"]
 
 seed = int(sys.argv[1]) if len(sys.argv) > 1 else random.randrange(10**6)
-print(f"seed {seed}; to repeat: tests/copies/run {Path(sys.argv[0]).stem} {seed}")
+print(f"seed {seed}; to repeat: tests/interop/copies/run {Path(sys.argv[0]).stem} {seed}")
 rng = random.Random(seed)
 nats_port = free_port()
 nats_url = f"nats://127.0.0.1:{nats_port}"

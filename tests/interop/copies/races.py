@@ -3,7 +3,7 @@ import sys
 import threading
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).parents[2] / "docs/examples"))
+sys.path.insert(0, str(Path(__file__).parents[3] / "docs/examples"))
 import playmark_changes
 from playmark_changes import Refused, Service
 

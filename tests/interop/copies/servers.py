@@ -13,7 +13,7 @@ import time
 import urllib.request
 from pathlib import Path
 
-DOCS = Path(__file__).parents[2] / "docs"
+DOCS = Path(__file__).parents[3] / "docs"
 PLAYMARK = os.environ["PLAYMARK_BIN"]
 # Only a failure waits this long, so it can suit a busy machine.
 TIMEOUT_S = 180

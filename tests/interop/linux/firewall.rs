@@ -1,8 +1,8 @@
 //! A firewall on the machine of a node rejects its packets.
 
 use crate::{
-    fault_injection::FaultInjection,
     harness::{ThreeRegions, resume_point_after},
+    linux::fault_injection::FaultInjection,
     wait::wait_until,
 };
 

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::{
-    fault_injection::FaultInjection,
     harness::{HttpClient, Node, anonymous_heartbeat, parse_problem},
+    linux::fault_injection::FaultInjection,
     wait::{wait_until, with_timeout},
 };
 

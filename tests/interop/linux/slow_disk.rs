@@ -1,8 +1,8 @@
 //! A disk with very slow fsyncs.
 
 use crate::{
-    fault_injection::FaultInjection,
     harness::{Node, anonymous_heartbeat, expect_problem},
+    linux::fault_injection::FaultInjection,
     wait::wait_until,
 };
 

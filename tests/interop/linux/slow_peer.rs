@@ -4,7 +4,7 @@ use playmark::playback::HEARTBEATS_MAX;
 use reqwest::StatusCode;
 use serde_json::json;
 
-use crate::{fault_injection::FaultInjection, harness::ThreeRegions, wait::wait_until};
+use crate::{harness::ThreeRegions, linux::fault_injection::FaultInjection, wait::wait_until};
 
 /// Delay of each read from the socket, shorter than the idle timeout.
 const READ_DELAY: &str = "delay_enter=100000";

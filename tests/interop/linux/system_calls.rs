@@ -12,11 +12,11 @@ use playmark::{
 use tempfile::TempDir;
 
 use crate::{
-    fault_injection::FaultInjection,
     harness::{
         HttpClient, LoadGenerator, Node, RawConnection, ServeCommand, anonymous_heartbeat, expect_problem,
         raw_request,
     },
+    linux::fault_injection::FaultInjection,
     wait::{wait_until, with_timeout},
 };
 

@@ -1,7 +1,7 @@
 // A node that knows only the URL of a real OpenID provider accepts its tokens, and only the right ones.
 //
 // A viewer logs in with the authorization code flow and PKCE, and a service with client credentials.
-// The provider also issues tokens for a shop. tests/openid/run starts this.
+// The provider also issues tokens for a shop. tests/interop/openid/run starts this.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";

@@ -20,7 +20,7 @@ use tokio::{net::TcpListener, process::Command};
 
 use crate::{
     harness::{HttpClient, playmark},
-    load_balancer::start_haproxy_with,
+    proxies::load_balancer::start_haproxy_with,
     wait::wait_until,
 };
 

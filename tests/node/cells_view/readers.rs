@@ -1,4 +1,4 @@
-//! A reader of all changes never gets data back whose erasure it has seen. `tests/copies/cells.py` runs real readers.
+//! A reader of all changes never gets data back whose erasure it has seen. `tests/interop/copies/cells.py` runs real readers.
 
 use super::{TWO_CELLS, heartbeat};
 use crate::harness::{HttpClient, Node, Service, expect_problem};

@@ -1,6 +1,6 @@
 //! All reads say the same about a title, in every state that random requests bring it into.
 //!
-//! The single read is the reference. `SEED=7 cargo test --test it reads_agree` repeats one history.
+//! The single read is the reference. `SEED=7 cargo test --test node reads_agree` repeats one history.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +41,7 @@ async fn all_reads_agree() {
     let mut reached = BTreeSet::new();
     for seed in chosen.map_or(0..HISTORIES, |seed| seed..seed + 1) {
         // The test runner shows it only after a failure.
-        println!("to repeat this history: SEED={seed} cargo test --test it reads_agree");
+        println!("to repeat this history: SEED={seed} cargo test --test node reads_agree");
         reached.extend(check_history(seed).await);
     }
     if chosen.is_none() {

@@ -1,4 +1,4 @@
-//! Memory has limits in bytes. `tests/memory/run` tries them all together, in a cgroup.
+//! Memory has limits in bytes. `tests/deploy/memory/run` tries them all together, in a cgroup.
 
 use playmark::server::BODY_BYTES_MAX;
 use serde_json::{Value, json};

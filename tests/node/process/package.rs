@@ -7,7 +7,7 @@ use tokio::process::Command;
 
 use crate::wait::with_timeout;
 
-const POSTINST: &str = include_str!("../../../cluster/deploy/debian/postinst");
+const POSTINST: &str = include_str!("../../../cluster/deploy/packages/debian/postinst");
 
 /// Replaces the commands of the script with ones that log their name and arguments. `playmark check`
 /// has this exit code.

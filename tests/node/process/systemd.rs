@@ -10,7 +10,7 @@ use tokio::{
 
 use crate::{harness::send_signal, wait::with_timeout};
 
-const UNIT: &str = include_str!("../../../cluster/deploy/playmark.service");
+const UNIT: &str = include_str!("../../../cluster/deploy/packages/playmark.service");
 
 /// The command line of the unit, with this build and this configuration.
 fn command(configuration: &Path) -> Command {

@@ -1,7 +1,7 @@
 //! Crash tests: processes that are killed, or whose disk fails, while they write.
 //!
 //! A child commits batches and prints the acknowledged ones. The parent then checks the store.
-//! `PLAYMARK_KILLS=1000 cargo test -p playmark -p cluster --test it killed_process` makes more kills.
+//! `PLAYMARK_KILLS=1000 cargo test -p playmark -p cluster --test node killed_process` makes more kills.
 #![expect(
     clippy::disallowed_methods,
     reason = "the rounds are bounded by time, and a longer run by the environment"

@@ -19,7 +19,7 @@ impl Disk {
         let mut compiler = Command::new("cc");
         // The declarations of the C library say that no path is null, and the compiler believes it.
         compiler.args(["-shared", "-fPIC", "-O1", "-fno-delete-null-pointer-checks"]);
-        compiler.args(["tests/it/store/disk.c", "-ldl", "-o"]).arg(&library);
+        compiler.args(["tests/node/store/disk.c", "-ldl", "-o"]).arg(&library);
         assert!(compiler.status().expect("there is a C compiler").success(), "disk.c compiles");
         Self { home, library }
     }

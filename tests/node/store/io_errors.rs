@@ -1,7 +1,7 @@
 //! Errors of every kind of file operation, also while the store opens, flushes, compacts or copies itself.
 //!
 //! A child uses a store while one kind of operation fails, once or from then on. The parent then checks the
-//! store. `PLAYMARK_ERRORS=5000 cargo test -p playmark -p cluster --test it io_errors` makes more rounds.
+//! store. `PLAYMARK_ERRORS=5000 cargo test -p playmark -p cluster --test node io_errors` makes more rounds.
 #![expect(
     clippy::disallowed_methods,
     reason = "the rounds are bounded by time, and a longer run by the environment"

@@ -2,7 +2,7 @@
 //! durable.
 //!
 //! The parent checks the store of a child that commits batches.
-//! `PLAYMARK_CUTS=10000 cargo test -p playmark -p cluster --test it power_cut` makes more cuts.
+//! `PLAYMARK_CUTS=10000 cargo test -p playmark -p cluster --test node power_cut` makes more cuts.
 #![expect(
     clippy::disallowed_methods,
     reason = "the cuts are bounded by time, and a longer run by the environment"

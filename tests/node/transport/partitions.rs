@@ -1,4 +1,4 @@
-//! Links in a partition, and with an owner that reads nothing. `tests/network` has all other partitions.
+//! Links in a partition, and with an owner that reads nothing. `simulations/network` has all other partitions.
 
 use std::time::Duration;
 

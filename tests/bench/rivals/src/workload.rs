@@ -107,7 +107,7 @@ impl Session {
         format!("GET {path} HTTP/1.1\r\n{BROWSER_HEADERS}{authorization}Origin: {PAGE_ORIGIN}\r\n\r\n")
     }
 
-    /// Appends a sample with the members of `toHeartbeat` in `src/sdk/js/sample.js`.
+    /// Appends a sample with the members of `toHeartbeat` in `src/clients/javascript/js/sample.js`.
     fn write_sample(&mut self, body: &mut String, age_ms: u64, event: &str) {
         let sent_elapsed_ms = u64::try_from(self.opened_at.elapsed().as_millis()).expect("a run is short");
         let elapsed_ms = sent_elapsed_ms.saturating_sub(age_ms);

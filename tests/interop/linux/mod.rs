@@ -1,0 +1,9 @@
+//! Faults of the operating system, which strace and unshare cause.
+
+mod fault_injection;
+mod firewall;
+mod full_disk;
+mod overload;
+mod slow_disk;
+mod slow_peer;
+mod system_calls;
