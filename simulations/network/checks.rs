@@ -2,10 +2,8 @@
 
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
-use playmark::{
-    crdt::VersionVector,
-    transport::{LinkId, PeerState, Priority, QUEUE_FRAMES_MAX},
-};
+use playmark_core::crdt::VersionVector;
+use playmark_transport::{LinkId, PeerState, Priority, QUEUE_FRAMES_MAX};
 
 use crate::{
     node::Node,

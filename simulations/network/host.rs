@@ -5,14 +5,14 @@ use std::{
     sync::Arc,
 };
 
-use playmark::{
+use playmark_core::{
     crdt::{Origin, ReplicaId, VersionVector},
-    node::{Counters, Links, identity},
+    driver::{DriverPhase, Host, PeerEvent, WriteResponse},
     playback::Write,
     replica::{ForkDetected, HandleError, Readiness, Transmit},
-    transport::{LinkEvent, LinkId},
 };
-use playmark_core::driver::{DriverPhase, Host, PeerEvent, WriteResponse};
+use playmark_node::{Counters, Links, identity};
+use playmark_transport::{LinkEvent, LinkId};
 
 use crate::{
     probes::Probes,

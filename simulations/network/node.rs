@@ -2,15 +2,15 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use playmark::{
+use playmark_core::{
     crdt::{Key, Monotonic, Now, Region, Register, ReplicaId, Version, WallTime},
     membership::Members,
-    node::{LINGER, NodeName, SOLO_TIMEOUT, identity},
     playback::{self, Write, slot::TOMBSTONE},
     replica::{GcOptions, RELEASED, Replica, ReplicaOptions, RetainRule, StartMode},
     store::{MemoryStore, Read},
-    transport::{PeerAddress, TlsPaths, TransportOptions},
 };
+use playmark_node::{LINGER, NodeName, SOLO_TIMEOUT, identity};
+use playmark_transport::{PeerAddress, TlsPaths, TransportOptions};
 
 use crate::{network::Network, process::Process, release::Release};
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use playmark::transport::{Link, LinkId, Priority};
+use playmark_transport::{Link, LinkId, Priority};
 
 /// The first byte of a probe. Messages start with another one, because they are maps.
 const PROBE: u8 = 0;

@@ -5,15 +5,15 @@
 
 use std::{mem, sync::Arc, time::Duration};
 
-use playmark::{
+use playmark_core::{
     crdt::{Monotonic, Now, WallTime},
-    node::{EVENTS_MAX, SYNC_INTERVAL, TURN_EVENTS_MAX, TURN_TRANSMITS_MAX},
+    driver::{Driver, DurabilityLevel, WriteRequest},
     playback::Write,
     replica::{ClockCheck, Replica},
     store::MemoryStore,
-    transport::{LinkEvent, Transport, TransportOptions},
 };
-use playmark_core::driver::{Driver, DurabilityLevel, WriteRequest};
+use playmark_node::{EVENTS_MAX, SYNC_INTERVAL, TURN_EVENTS_MAX, TURN_TRANSMITS_MAX};
+use playmark_transport::{LinkEvent, Transport, TransportOptions};
 use tokio::{
     runtime::{Builder, Runtime},
     sync::mpsc,

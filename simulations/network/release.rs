@@ -1,11 +1,9 @@
 //! Two releases in one cluster. What a later one adds is unknown today, but not how it adds it: members of
 //! messages, and kinds of messages.
 
-use playmark::{
-    node::Links,
-    replica::{Message, Transmit, fragment::split, wire},
-    transport::Priority,
-};
+use playmark_core::replica::{Message, Transmit, fragment::split, wire};
+use playmark_node::Links;
+use playmark_transport::Priority;
 
 /// A member with the name "99".
 const NEW_MEMBER: &[u8] = b"\xa299\x93\x01\x02\x03";

@@ -2,13 +2,14 @@
 
 use std::{collections::BTreeMap, fs, net::SocketAddr, path::Path as FilePath, sync::Arc, time::Duration};
 
-use playmark::{
+use playmark_core::{
     crdt::{Slot, Stamp, TitleId},
-    node::{Clock, DurabilityLevel, NodeName},
     playback::{Write, slot::SlotKind},
     replica::StartMode,
-    transport::{PeerAddress, RemovalMode, TlsPaths, certs},
 };
+use playmark_node::{DurabilityLevel, NodeName};
+use playmark_transport::{PeerAddress, RemovalMode, TlsPaths, certs};
+use playmark_util::clock::Clock;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 

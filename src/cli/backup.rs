@@ -8,10 +8,9 @@ use std::{
 };
 
 use anyhow::{Context, anyhow};
-use playmark::{
-    admin::BackupView,
-    node::{Clock, ErasuresUnknown, MissingErasures, RestoreMode, Restored, restore},
-};
+use playmark_http::admin::BackupView;
+use playmark_node::{ErasuresUnknown, MissingErasures, RestoreMode, Restored, restore};
+use playmark_util::clock::Clock;
 
 use super::{
     Failure,

@@ -2,9 +2,10 @@
 
 use std::fmt::Write;
 
-use axum::http::StatusCode;
-use playmark::{admin::CellView, cells::CellState};
+use playmark_core::cells::CellState;
+use playmark_http::admin::CellView;
 use serde_json::Value;
+use ureq::http::StatusCode;
 
 use super::{
     client::{Client, has_status},

@@ -1,9 +1,7 @@
 //! `playmark certs`: creates files for mutual TLS, which operators copy to the nodes.
 
-use playmark::{
-    node::Clock,
-    transport::certs::{self, CertsError},
-};
+use playmark_transport::certs::{self, CertsError};
+use playmark_util::clock::Clock;
 
 use super::{CertsCommand, Failure, output::print_line};
 

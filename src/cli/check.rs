@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use figment::value::Dict;
-use playmark::{config::Config, node::Clock};
+use playmark::config::Config;
+use playmark_util::clock::Clock;
 use tokio::runtime;
 
 use super::{

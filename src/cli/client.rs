@@ -10,11 +10,11 @@ use std::{
 };
 
 use anyhow::{Context, anyhow, bail, ensure};
-use axum::http::{StatusCode, Uri, header};
 use clap::Args;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use playmark::server::{PROBLEMS, tls};
+use playmark_http::{listener::tls, problems::PROBLEMS};
 use serde::{Deserialize, de::DeserializeOwned};
+use ureq::http::{StatusCode, Uri, header};
 use ureq::{Agent, Body, RequestBuilder, http::Response, tls::TlsConfig};
 
 use super::{Failure, progress::sleep};

@@ -9,17 +9,14 @@ use std::{
 };
 
 use anyhow::{Context, anyhow, ensure};
-use playmark::{
-    config::{Config, DEFAULT_DATA_DIR, SecretFile},
-    crdt::WallTime,
-    durable,
-    node::Clock,
-    server::{RequestGuard, Tokens, cells::Cells, tls::Tls},
-    transport::{
-        self,
-        certs::{self, CertsError},
-    },
+use playmark::config::{Config, DEFAULT_DATA_DIR, SecretFile};
+use playmark_core::crdt::WallTime;
+use playmark_http::{
+    listener::tls::Tls,
+    server::{RequestGuard, Tokens, cells::Cells},
 };
+use playmark_transport::certs::{self, CertsError};
+use playmark_util::{clock::Clock, durable};
 
 /// What a node reads from the files that its configuration names.
 pub(super) struct Credentials {
@@ -45,8 +42,9 @@ impl Credentials {
         let cells = cells.transpose().map_err(|error| anyhow!(error))?;
         let mut expiry = None;
         if let Some(replication) = &config.node.replication {
-            let expires = transport::check_identity(&replication.identity, &config.node.name, Clock::wall())
-                .context("replication")?;
+            let expires =
+                playmark_transport::check_identity(&replication.identity, &config.node.name, Clock::wall())
+                    .context("replication")?;
             expiry = Some((replication.identity.certificate.clone(), expires));
         }
         Ok(Self { guard, tls, cells, expiry })

@@ -111,7 +111,7 @@ pub(super) struct ServeFlags {
     /// Log format: text or json.
     #[arg(long)]
     log_format: Option<String>,
-    /// Log filter, for example `info` or `info,playmark::transport=debug`.
+    /// Log filter, for example `info` or `info,playmark_transport=debug`.
     #[arg(long)]
     log_filter: Option<String>,
     #[command(flatten)]

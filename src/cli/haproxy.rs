@@ -7,7 +7,8 @@ use std::{
 
 use anyhow::{Context, ensure};
 use clap::Args;
-use playmark::{server::cells::CellsFile, transport::is_address};
+use playmark_http::server::cells::CellsFile;
+use playmark_transport::is_address;
 
 use super::{Failure, output::print};
 

@@ -3,10 +3,8 @@
 use std::{fs::OpenOptions, io::Write, os::unix::fs::OpenOptionsExt, path::Path};
 
 use anyhow::{Context, anyhow};
-use playmark::{
-    node::identity,
-    server::auth::{NewKey, Profiles, Scope},
-};
+use playmark_http::auth::{NewKey, Profiles, Scope};
+use playmark_node::identity;
 use toml::Value;
 
 use super::{

@@ -21,17 +21,15 @@ use std::{
 };
 
 use anyhow::{Context, anyhow};
-use axum::http::StatusCode;
 use clap::Args;
-use playmark::{
-    admin::RemovedNodeView,
-    node::{Handle, NodeName},
-};
+use playmark_http::admin::RemovedNodeView;
+use playmark_node::{Handle, NodeName};
 use serde::{Deserialize, de::IgnoredAny};
 use tokio::{
     task::spawn_blocking,
     time::{sleep, timeout},
 };
+use ureq::http::StatusCode;
 
 use super::client::{Client, has_status};
 

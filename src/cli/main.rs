@@ -1,6 +1,9 @@
-//! The command line.
+//! The `playmark` program: runs a node, and has commands for its operator.
 //!
 //! Exit codes: 0 success, 1 a restart may help, 2 an operator must change something.
+
+// These macros panic if their write fails.
+#![deny(clippy::print_stdout, clippy::print_stderr)]
 
 mod backup;
 mod cells;
@@ -26,14 +29,14 @@ mod verify;
 use std::{path::PathBuf, process::ExitCode};
 
 use clap::{Parser, Subcommand};
-use playmark::{
-    VERSION,
+use playmark_core::crdt::Region;
+use playmark_http::{
     admin::{InitializedClusterView, RemovedNodeView},
-    crdt::Region,
-    node::{MissingErasures, RestoreMode},
-    rocks::is_transient,
-    server::auth::Scope,
+    auth::Scope,
 };
+use playmark_node::{MissingErasures, RestoreMode};
+use playmark_rocks::is_transient;
+use playmark_util::VERSION;
 
 use client::{Address, Credentials, OneNode, encode_path};
 use flags::ServeFlags;
@@ -44,6 +47,9 @@ use output::{print, print_line, print_note};
 use reshard::ReshardFlags;
 use status::Format;
 use support::SupportFlags;
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Stores the watch positions of video viewers.
 #[derive(Parser, Debug)]
@@ -244,15 +250,15 @@ impl Failure {
 }
 
 /// Runs the command that the process was started with.
-pub(crate) fn run() -> ExitCode {
+fn main() -> ExitCode {
     let result = match Cli::parse().command {
         Command::Serve(flags) => serve::run(&flags),
         Command::Check { config } => check::run(&config),
         Command::Machines(flags) => machines::run(&flags),
         Command::Certs(command) => certs::run(command),
         Command::Keys(command) => keys::run(command),
-        Command::Openapi => print(playmark::routes::openapi_json()).map_err(Failure::Runtime),
-        Command::Problems => print(playmark::server::problems()).map_err(Failure::Runtime),
+        Command::Openapi => print(playmark_http::routes::openapi_json()).map_err(Failure::Runtime),
+        Command::Problems => print(playmark_http::problems::markdown()).map_err(Failure::Runtime),
         Command::Reference => print(playmark::config::reference()).map_err(Failure::Runtime),
         Command::Status { json, node } => status::run(&node, if json { Format::Json } else { Format::Text }),
         Command::SupportBundle(flags) => support::run(&flags),

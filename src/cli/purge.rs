@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::anyhow;
-use playmark::admin::{PurgeView, StatusView};
+use playmark_http::admin::{PurgeView, StatusView};
 
 use super::{Failure, client::OneNode, output::print_line, progress::sleep};
 

@@ -1,20 +1,20 @@
-//! `playmark reshard`: replaces cells by new ones. [`playmark::cells::reshard`] has the steps.
+//! `playmark reshard`: replaces cells by new ones. [`playmark_core::cells::reshard`] has the steps.
 
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use clap::Args;
 use indicatif::{HumanCount, HumanDuration};
-use playmark::{
-    admin::{CellStep, CellsView, STEP_FORMAT, STEP_MEDIA_TYPE},
+use playmark_core::{
     cells::{
         Cell, CellStatus, CopyPage, Layout, Merged, MissingWrites, Obstacle, Pass, ReadFrom, ReshardError,
         ReshardHost, ReshardProgress, abandon, reshard,
     },
     crdt::{Monotonic, VersionVector, WallTime, decode, encode_named},
-    node::Clock,
     playback::Write,
 };
+use playmark_http::admin::{CellStep, CellsView, STEP_FORMAT, STEP_MEDIA_TYPE};
+use playmark_util::clock::Clock;
 use serde::de::DeserializeOwned;
 
 use super::{

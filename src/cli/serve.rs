@@ -9,16 +9,17 @@ use std::{
 };
 
 use anyhow::{Context, anyhow};
-use playmark::{
-    VERSION, admin,
-    config::{Config, Log, LogFormat, MemoryLimit},
-    file_watch::Reloaded,
-    node::{Clock, Handle, Node, Readiness, StartError},
+use playmark::config::{Config, Log, LogFormat, MemoryLimit};
+use playmark_core::store::StoreError;
+use playmark_http::{
+    admin,
+    listener::{self, Connections, Workers},
     routes,
-    server::{self, App, AppState, Connections, Listener, MemoryBudget, Workers},
-    store::StoreError,
-    transport::TransportError,
+    server::{self, App, AppState, Listener, MemoryBudget},
 };
+use playmark_node::{Handle, Node, Readiness, StartError};
+use playmark_transport::TransportError;
+use playmark_util::{VERSION, clock::Clock, file_watch::Reloaded};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use sd_notify::NotifyState;
 use tokio::{
@@ -60,7 +61,7 @@ const FREE_MEMORY_KEPT_MS: c_long = 5 * 60 * 1_000;
 
 /// Open files besides connections of players: 512 of the store, then links, logs, operators and replaced
 /// connections.
-const FILES_RESERVED: usize = 512 + 64 + server::CLOSING_MAX;
+const FILES_RESERVED: usize = 512 + 64 + listener::CLOSING_MAX;
 
 /// Maximum number of connections of operators: a console, a scraper and a few commands.
 const ADMIN_CONNECTIONS_MAX: usize = 32;
@@ -164,7 +165,7 @@ async fn serve(config: Config, pod: Option<Pod>) -> Result<(), Failure> {
     let address = admin_listener.local_addr()?;
     admin_file.write(address)?;
     announce(log.format, &format!("admin listens on {address}"));
-    let admin = tokio::spawn(server::serve(
+    let admin = tokio::spawn(listener::serve(
         admin_listener,
         admin_routes,
         tls.clone().filter(|_| http.admin_tls),
@@ -195,7 +196,7 @@ async fn serve(config: Config, pod: Option<Pod>) -> Result<(), Failure> {
         announce(log.format, &format!("{scheme} listens on {address}"));
         notify_systemd(NotifyState::Ready);
         let stopped = players_file.remove_after(wait_until_dropped(stopped));
-        server::serve(listener, player_routes, tls, player_connections, workers, stopped).await;
+        listener::serve(listener, player_routes, tls, player_connections, workers, stopped).await;
         anyhow::Ok(())
     });
 
@@ -360,7 +361,7 @@ fn raise_files_limit(files_per_connection: usize) {
     }
     grow_files_table();
     let connections = connections_for_files(files_per_connection);
-    if connections < server::CONNECTIONS_MAX {
+    if connections < listener::CONNECTIONS_MAX {
         tracing::warn!(
             connections,
             "the limit of open files allows few connections: raise it (`ulimit -Hn`)"
@@ -390,7 +391,7 @@ fn configure_allocator(memory: MemoryLimit) {
 /// would delay other requests just when connections pile up, for example because another cell hangs.
 fn grow_files_table() {
     // A forwarded request has two connections.
-    let wanted = 2 * server::CONNECTIONS_MAX as u64;
+    let wanted = 2 * listener::CONNECTIONS_MAX as u64;
     let files = getrlimit(Resource::Nofile).current.map_or(wanted, |limit| limit.min(wanted));
     let last = i32::try_from(files).expect("it is small") - 1;
     // The table never shrinks, so the copy can be closed. After an error, the table grows on demand.
@@ -407,7 +408,7 @@ fn connections_for_files(files_per_connection: usize) -> usize {
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let files = usize::try_from(limit).unwrap_or(usize::MAX);
     (files.saturating_sub(FILES_RESERVED) / files_per_connection)
-        .clamp(FILES_RESERVED / 10, server::CONNECTIONS_MAX)
+        .clamp(FILES_RESERVED / 10, listener::CONNECTIONS_MAX)
 }
 
 /// Maximum number of event streams. A quarter of the connections is reserved for other requests.

@@ -3,10 +3,8 @@
 use std::fmt::Write;
 
 use anyhow::anyhow;
-use playmark::{
-    admin::{OriginStatus, PeerStatusView, StatusView},
-    node::Readiness,
-};
+use playmark_http::admin::{OriginStatus, PeerStatusView, StatusView};
+use playmark_node::Readiness;
 use serde::Deserialize;
 
 use super::{

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::Context;
 use clap::Args;
-use playmark::VERSION;
+use playmark_util::VERSION;
 
 use super::{
     Failure,

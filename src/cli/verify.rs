@@ -6,10 +6,8 @@ use std::{
 };
 
 use anyhow::{anyhow, bail};
-use playmark::{
-    admin::{SHARDS_PER_GROUP, ShardDigestsView, ShardRegisterView, ShardView, StatusView},
-    crdt::{ProfileId, SHARDS},
-};
+use playmark_core::crdt::{ProfileId, SHARDS};
+use playmark_http::admin::{SHARDS_PER_GROUP, ShardDigestsView, ShardRegisterView, ShardView, StatusView};
 use serde::de::DeserializeOwned;
 
 use super::{

@@ -23,13 +23,15 @@ use utoipa_axum::{
 use crate::{
     admin::{self, console, health, metrics, overview, problems, shards},
     api::{
+        cells::{LocalHandler, RoutedBy, Routing},
         changes, commands, erasures, events, export, heartbeats, import, lists, requests, resume_points,
-        routing::{LocalHandler, RoutedBy, Routing},
         settings, sync,
     },
+    listener::Respond,
+    problems::Problem,
     sdk,
     server::{
-        App, Listener, Problem, Respond, etag,
+        App, Listener, etag,
         middleware::{self, Arrival, Checked},
         openapi::{self, params::IfNoneMatchHeader},
     },
@@ -246,7 +248,7 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-    use crate::server::problems::types;
+    use crate::problems::types;
 
     fn json() -> Value {
         serde_json::from_str(openapi_json()).expect("it is JSON")
@@ -254,7 +256,7 @@ mod tests {
 
     #[test]
     fn the_checked_in_document_is_up_to_date() {
-        let checked_in = include_str!("../docs/reference/openapi.json");
+        let checked_in = include_str!("../../docs/reference/openapi.json");
         let fix = "cargo run -p playmark -- openapi > docs/reference/openapi.json";
         assert!(
             checked_in == openapi_json(),

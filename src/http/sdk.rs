@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::server::{etag, openapi::params::IfNoneMatchHeader};
 
-/// An ES module without dependencies, minified for Chromium 53. `npm run build` in this folder bundles
+/// An ES module without dependencies, minified for Chromium 53. `npm run build` in its folder bundles
 /// it from the modules in `js`. It is checked in, so that `cargo build` needs no Node.js.
 const MODULE: &str = include_str!("../clients/javascript/playmark.min.js");
 
@@ -117,8 +117,7 @@ mod tests {
     /// Hashes the build script and the modules, as `hashSources` in `build.mjs` does.
     fn hash_sources() -> String {
         let mut modules = Vec::new();
-        for entry in fs::read_dir("src/clients/javascript/js").expect("tests run in the root of the package")
-        {
+        for entry in fs::read_dir("../clients/javascript/js").expect("tests run in the root of the package") {
             let path = entry.expect("the folder can be read").path();
             if path.extension().is_some_and(|extension| extension == "js") {
                 modules.push(path);

@@ -11,8 +11,7 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-
-use crate::{
+use playmark_core::{
     crdt::{Dot, Monotonic, Now, VersionVector, WallTime},
     replica::OFFSET_MAX,
 };

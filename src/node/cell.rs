@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use arc_swap::Guard;
-use tokio::task::spawn_blocking;
-
-use crate::{
+use playmark_core::{
     cells::{CellMark, CellStatus, CopyPage, Merged, PAGE_BYTES_MAX, ReadFrom},
     crdt::{VersionVector, WallTime, WriteResult},
-    node::{CellNote, DurabilityLevel, Handle, ReadError, WriteError},
     playback::Write,
 };
+use tokio::task::spawn_blocking;
+
+use crate::{CellNote, DurabilityLevel, Handle, ReadError, WriteError};
 
 impl Handle {
     /// The mark of the node's cell. After the answer to a write, it is at least as new as that write.

@@ -6,13 +6,14 @@
 
 use std::{fs, io, path::Path};
 
-use crate::{
+use playmark_core::{
     cells::CellMark,
-    durable,
     membership::may_open,
-    node::Options,
     store::{Read, StoreError},
 };
+use playmark_util::durable;
+
+use crate::Options;
 
 /// The cluster of a node that has no such setting.
 pub const DEFAULT_CLUSTER: &str = "local";

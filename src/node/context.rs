@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-
-use super::{
-    Clock, Counters, arrivals::Arrivals, backup::ErasureLog, changes::Subscribers, damage::DamageNotice,
-    health::Health, mark::PublishedMark, members::MembersFile, purge_schedule::PurgeSchedule,
-};
-use crate::{
+use playmark_core::{
     cells::{CellMark, CellState},
     crdt::Origin,
+};
+use playmark_util::clock::Clock;
+
+use super::{
+    Counters, arrivals::Arrivals, backup::ErasureLog, changes::Subscribers, damage::DamageNotice,
+    health::Health, mark::PublishedMark, members::MembersFile, purge_schedule::PurgeSchedule,
 };
 
 /// State that all incarnations, and all handles, share.

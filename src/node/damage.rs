@@ -23,15 +23,15 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-
-use crate::{
+use playmark_core::{
     crdt::{Dot, SHARDS, Span, Version, VersionVector, WallTime},
     membership::Members,
-    node::{Options, purge_schedule::time_left},
     replica::{StartMode, forget_origin, mark_all_uncovered},
-    rocks::{RocksReader, RocksStore},
     store::{Batch, CommitMode, Read, Store, StoreError},
 };
+use playmark_rocks::{RocksReader, RocksStore};
+
+use crate::{Options, purge_schedule::time_left};
 
 /// Maximum number of registers or index entries that are copied in one batch: at most 8 MB.
 const BATCH_ENTRIES_MAX: usize = 4_096;
@@ -253,17 +253,17 @@ fn removed(result: io::Result<()>) -> Result<(), StoreError> {
 mod tests {
     use std::ops::RangeInclusive;
 
+    use playmark_core::{
+        crdt::{Dot, Key, Origin, Register, Stamp, TitleId, WallTime},
+        playback::{SessionId, slot},
+        store::TITLE_CACHE_BYTES,
+    };
+    use playmark_rocks::RocksOptions;
+    use playmark_transport::NodeName;
     use tempfile::TempDir;
 
     use super::*;
-    use crate::{
-        crdt::{Dot, Key, Origin, Register, Stamp, TitleId, WallTime},
-        node::{GcOptions, RESERVE_BYTES},
-        playback::{SessionId, slot},
-        rocks::RocksOptions,
-        store::TITLE_CACHE_BYTES,
-        transport::NodeName,
-    };
+    use crate::{GcOptions, RESERVE_BYTES};
 
     const REGISTERS: u64 = 4_000;
 

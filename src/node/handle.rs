@@ -12,6 +12,17 @@ use std::{
 
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
+use playmark_core::{
+    crdt::{
+        ContentId, Dot, Key, Monotonic, Now, Origin, ProfileId, Register, ReplicaId, Span, TitleId,
+        VALUE_BYTES_MAX, Version, VersionVector, WallTime,
+    },
+    playback::{ProfileState, ReadRegister, SessionId, TitleState},
+    replica::{SetDigest, is_restored},
+    store::{CachedReader, Read, StoreError, TitleRegisters},
+};
+use playmark_rocks::RocksReader;
+use playmark_transport::{NodeName, Transport};
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, Semaphore, watch},
     task::spawn_blocking,
@@ -19,23 +30,12 @@ use tokio::{
 };
 
 use crate::{
-    crdt::{
-        ContentId, Dot, Key, Monotonic, Now, Origin, ProfileId, Register, ReplicaId, Span, TitleId,
-        VALUE_BYTES_MAX, Version, VersionVector, WallTime,
-    },
-    node::{
-        Backup, BackupOptions, ChangeCursor, Counters, CursorStatus, ExitReason, HealthFlags,
-        INBOX_QUERIES_MAX, INBOX_WRITES_MAX, PurgeStatus, Stall, Subscription,
-        changes::Subscribers,
-        context::NodeContext,
-        incarnation::Incarnation,
-        runner::{Command, PLAYER_PLACES, PLAYER_WRITES_MAX, Queued},
-    },
-    playback::{ProfileState, ReadRegister, SessionId, TitleState},
-    replica::{SetDigest, is_restored},
-    rocks::RocksReader,
-    store::{CachedReader, Read, StoreError, TitleRegisters},
-    transport::{NodeName, Transport},
+    Backup, BackupOptions, ChangeCursor, Counters, CursorStatus, ExitReason, HealthFlags, INBOX_QUERIES_MAX,
+    INBOX_WRITES_MAX, PurgeStatus, Stall, Subscription,
+    changes::Subscribers,
+    context::NodeContext,
+    incarnation::Incarnation,
+    runner::{Command, PLAYER_PLACES, PLAYER_WRITES_MAX, Queued},
 };
 
 /// Timeout of a write: far longer than a slow sync. After it, the outcome is unknown.
@@ -51,7 +51,7 @@ const DIGEST_PAGE_REGISTERS: usize = 4_096;
 ///
 /// Writes go through the driver's queue. Reads use the store's committed state on the caller's
 /// thread. A title has a few hundred contiguous registers at most. So a read costs nothing if the
-/// title is [cached](crate::store::CachedStore), and one disk access at worst. While the replica
+/// title is [cached](playmark_core::store::CachedStore), and one disk access at worst. While the replica
 /// restarts, methods that need the queue or the store return an error.
 #[derive(Clone)]
 pub struct Handle {

@@ -2,14 +2,13 @@
 
 use std::{collections::BTreeMap, fs};
 
-use rand::{TryRngCore, rngs::OsRng};
-use uuid::Uuid;
-
-use crate::{
+use playmark_core::{
     crdt::{Origin, ReplicaId},
     replica::{forget_origin, mark_restored},
     store::{Batch, CommitMode, Store, StoreError},
 };
+use rand::{TryRngCore, rngs::OsRng};
+use uuid::Uuid;
 
 /// Metadata key of the replica ID.
 const REPLICA_ID_KEY: &str = "replica-id";
@@ -76,8 +75,9 @@ pub fn random() -> u128 {
 
 #[cfg(test)]
 mod tests {
+    use playmark_core::store::MemoryStore;
+
     use super::*;
-    use crate::store::MemoryStore;
 
     fn metadata(value: &[u8]) -> BTreeMap<String, Vec<u8>> {
         [("replica-id".to_owned(), value.to_vec())].into()

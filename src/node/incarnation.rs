@@ -3,6 +3,15 @@
 use std::{sync::Arc, thread, time::Duration};
 
 use parking_lot::Mutex;
+use playmark_core::{
+    cells::CellMark,
+    crdt::{ReplicaId, Version, VersionVector},
+    membership::Members,
+    replica::{Readiness, Replica, StartMode, forget_origin, is_restored},
+    store::{Batch, CachedReader, CachedStore, CommitMode, Store, StoreError},
+};
+use playmark_rocks::{RocksReader, RocksStore};
+use playmark_transport::{LinkEvent, Transport, TransportError};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::{JoinSet, spawn_blocking},
@@ -10,23 +19,14 @@ use tokio::{
 };
 
 use crate::{
-    cells::CellMark,
-    crdt::{ReplicaId, Version, VersionVector},
-    membership::Members,
-    node::{
-        ExitReason, Options,
-        arrivals::newest_write,
-        backup::log_erasures,
-        changes::follow_changes,
-        cluster_name,
-        context::NodeContext,
-        damage, identity, members,
-        runner::{ChunkServer, Command, INBOX_COMMANDS_MAX, Inbox, Runner, SharedRunner},
-    },
-    replica::{Readiness, Replica, StartMode, forget_origin, is_restored},
-    rocks::{RocksReader, RocksStore},
-    store::{Batch, CachedReader, CachedStore, CommitMode, Store, StoreError},
-    transport::{LinkEvent, Transport, TransportError},
+    ExitReason, Options,
+    arrivals::newest_write,
+    backup::log_erasures,
+    changes::follow_changes,
+    cluster_name,
+    context::NodeContext,
+    damage, identity, members,
+    runner::{ChunkServer, Command, INBOX_COMMANDS_MAX, Inbox, Runner, SharedRunner},
 };
 
 /// Maximum number of link events that wait for the driver: 16 MiB of the longest frames. If the

@@ -21,11 +21,13 @@
 //! If the store fails, the current incarnation ends and waiting writers get an unknown outcome. The
 //! node then starts a new incarnation with a new origin (see `supervisor`).
 
+// These macros panic if their write fails.
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 mod arrivals;
 mod backup;
 mod cell;
 mod changes;
-mod clock;
 mod cluster_name;
 mod context;
 mod damage;
@@ -49,10 +51,6 @@ pub use playmark_core::driver::{
     DriverPhase, DurabilityLevel, REPLICATION_TIMEOUT, WAITERS_MAX, WriteOutcome, WriteResponse,
 };
 
-pub use crate::{
-    replica::{AntiEntropyStats, CellNote, GcOptions, GcState, Readiness, SOLO_TIMEOUT},
-    transport::{NodeName, PeerState, PeerStatus, RemovalMode, RemovalReceipt, RemoveError},
-};
 pub use backup::{
     Backup, BackupOptions, ErasuresUnknown, Manifest, MissingErasures, RestoreMode, Restored, list_backups,
     restore,
@@ -61,7 +59,6 @@ pub use changes::{
     CURSOR_CHARS_MAX, CURSOR_ORIGINS_MAX, ChangeCursor, ChangedTitle, CursorStatus, RECENT_HASHES_MAX,
     Subscription, TAIL_ENTRIES_MAX,
 };
-pub use clock::Clock;
 pub use cluster_name::DEFAULT_CLUSTER;
 pub use handle::{
     COVERED_TIMEOUT, Handle, InboxLevel, LastFailure, ReadError, Reservation, WRITE_TIMEOUT, WriteError,
@@ -70,6 +67,8 @@ pub use health::{HealthFlags, RESERVE_BYTES, STALL_TIMEOUT, Stall};
 pub use incarnation::{EVENTS_MAX, StartError};
 pub use metrics::{Counter, Counters, DURATION_BOUNDS_US, DurationCounts, Histogram};
 pub use options::{LINGER, Options, Replication};
+pub use playmark_core::replica::{AntiEntropyStats, CellNote, GcOptions, GcState, Readiness, SOLO_TIMEOUT};
+pub use playmark_transport::{NodeName, PeerState, PeerStatus, RemovalMode, RemovalReceipt, RemoveError};
 pub use purge_schedule::{PURGE_INTERVAL, PurgeStatus};
 pub use runner::{
     COMMIT_WRITES_MAX, ExitReason, HANDOFF_TIMEOUT, INBOX_QUERIES_MAX, INBOX_WRITES_MAX, Links,

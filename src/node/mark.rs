@@ -6,8 +6,7 @@ use std::sync::{
 };
 
 use arc_swap::{ArcSwap, Guard};
-
-use crate::{
+use playmark_core::{
     cells::{CellMark, ShardRange},
     crdt::ProfileId,
 };

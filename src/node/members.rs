@@ -8,9 +8,9 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use playmark_core::membership::Members;
+use playmark_util::durable;
 use tokio::{sync::watch, task::spawn_blocking};
-
-use crate::{durable, membership::Members};
 
 /// Reads the saved members. If that fails, logs the error and returns none.
 pub(super) fn read(file: &Path) -> Members {

@@ -2,15 +2,16 @@
 
 use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, time::Duration};
 
-use crate::{
+use playmark_core::{
     crdt::{Origin, ReplicaId, Version},
     membership::Members,
-    node::identity,
     playback::{self, slot::TOMBSTONE},
     replica::{GcOptions, Linger, ReplicaOptions, RetainRule, SOLO_TIMEOUT, StartMode},
-    rocks::RocksOptions,
-    transport::{Advertise, NodeName, PeerAddress, TlsPaths, TransportOptions},
 };
+use playmark_rocks::RocksOptions;
+use playmark_transport::{Advertise, NodeName, PeerAddress, TlsPaths, TransportOptions};
+
+use crate::identity;
 
 /// How long small commits are collected before they are sent.
 ///

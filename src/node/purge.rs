@@ -19,19 +19,19 @@
 use std::{ops::ControlFlow, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
+use playmark_core::{
+    crdt::{Dot, ProfileId, SHARDS, Span, TitleId, VersionVector, WallTime},
+    playback::{OpeningOrder, ProfileState, Write, close_generation, slot::TOMBSTONE},
+    store::{CachedReader, Read, StoreError},
+};
+use playmark_rocks::{Rewrite, RewriteProgress, RocksReader};
 use tokio::{
     task::spawn_blocking,
     time::{Instant, sleep, timeout},
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{
-    crdt::{Dot, ProfileId, SHARDS, Span, TitleId, VersionVector, WallTime},
-    node::{DurabilityLevel, Handle, Readiness, WriteError, damage, purge_schedule::save_purge_time},
-    playback::{OpeningOrder, ProfileState, Write, close_generation, slot::TOMBSTONE},
-    rocks::{Rewrite, RewriteProgress, RocksReader},
-    store::{CachedReader, Read, StoreError},
-};
+use crate::{DurabilityLevel, Handle, Readiness, WriteError, damage, purge_schedule::save_purge_time};
 
 /// Interval at which the node checks whether a purge is due.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

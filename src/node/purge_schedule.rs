@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
-
-use crate::{
+use playmark_core::{
     crdt::{DRIFT_BOUND, Monotonic, Now, WallTime},
     store::{Batch, CommitMode, Store, StoreError},
 };
+use tokio::sync::Notify;
 
 /// Time from the start of one purge to that of the next. What is erased just after a start stays until the next
 /// purge ends. So it is gone within a day, if a purge takes less than this time.
@@ -114,8 +113,9 @@ pub(super) fn time_left(last: WallTime, now: WallTime) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use playmark_core::store::MemoryStore;
+
     use super::*;
-    use crate::store::MemoryStore;
 
     /// A time with the system clock and the monotonic one at these hours.
     fn at(wall_h: u64, mono_h: u64) -> Now {

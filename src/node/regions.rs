@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use tokio::time::sleep;
 
-use crate::node::{Handle, status::measure_lags};
+use crate::{Handle, status::measure_lags};
 
 /// Time without a link after which the log reports a region as cut off. A restart takes less.
 const CUT_OFF_TIMEOUT: Duration = Duration::from_secs(20);

@@ -7,19 +7,21 @@ use std::{
     time::Duration,
 };
 
+use playmark_core::{
+    crdt::{Dot, Origin, Region, ReplicaId, Version, WallTime},
+    replica::{GcState, Readiness, Replica},
+    store::{CachedStore, StoreError},
+};
+use playmark_rocks::RocksStore;
+use playmark_transport::{
+    NodeName, PeerState, PeerStatus, RemovalMode, RemovalReceipt, RemoveError, Transport,
+};
 use tokio::{
     sync::{OwnedSemaphorePermit, oneshot},
     time::{Instant, sleep, timeout},
 };
 
-use crate::{
-    crdt::{Dot, Origin, Region, ReplicaId, Version, WallTime},
-    node::{Handle, WRITE_TIMEOUT, WriteError, runner::Command},
-    replica::{GcState, Readiness, Replica},
-    rocks::RocksStore,
-    store::{CachedStore, StoreError},
-    transport::{NodeName, PeerState, PeerStatus, RemovalMode, RemovalReceipt, RemoveError, Transport},
-};
+use crate::{Handle, WRITE_TIMEOUT, WriteError, runner::Command};
 
 /// Time for the peers to notice that a node has stopped, and to confirm its removal.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(6);

@@ -18,6 +18,9 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
+use playmark_core::{membership::Members, store::StoreError};
+use playmark_transport::Transport;
+use playmark_util::{backoff::Backoff, clock::Clock};
 use tokio::{
     sync::oneshot,
     task::{JoinHandle, JoinSet, spawn_blocking},
@@ -25,23 +28,17 @@ use tokio::{
 };
 
 use crate::{
-    backoff::Backoff,
-    membership::Members,
-    node::{
-        Clock, ExitReason, Handle, Options, StartError,
-        arrivals::{Arrivals, RECORD_INTERVAL},
-        backup::ErasureLog,
-        context::NodeContext,
-        damage::{self, DamageNotice},
-        health::{start_watchdog, watch_disk},
-        incarnation::{PreviousIncarnation, RunningIncarnation},
-        mark::PublishedMark,
-        members,
-        purge::{run_purges, watch_damaged_store},
-        purge_schedule::PurgeSchedule,
-    },
-    store::StoreError,
-    transport::Transport,
+    ExitReason, Handle, Options, StartError,
+    arrivals::{Arrivals, RECORD_INTERVAL},
+    backup::ErasureLog,
+    context::NodeContext,
+    damage::{self, DamageNotice},
+    health::{start_watchdog, watch_disk},
+    incarnation::{PreviousIncarnation, RunningIncarnation},
+    mark::PublishedMark,
+    members,
+    purge::{run_purges, watch_damaged_store},
+    purge_schedule::PurgeSchedule,
 };
 
 /// Upper limit of the first backoff before a restart. Brief failures are over by then.

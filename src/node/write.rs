@@ -2,20 +2,18 @@
 
 use std::collections::HashMap;
 
-use playmark_core::driver::WriteRequest;
+use playmark_core::{crdt::VALUE_BYTES_MAX, driver::WriteRequest, playback::Write};
+use playmark_util::{
+    fairness::{next_slice, run_as_slice},
+    timeout::with_timeout,
+};
 use quick_cache::DefaultHashBuilder;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::{
-    crdt::VALUE_BYTES_MAX,
-    fairness::{next_slice, run_as_slice},
-    node::{
-        COMMIT_WRITES_MAX, DurabilityLevel, Handle, Reservation, WRITE_TIMEOUT, WriteError, WriteOutcome,
-        WriteResponse,
-        runner::{Command, Reply},
-    },
-    playback::Write,
-    timeout::with_timeout,
+    COMMIT_WRITES_MAX, DurabilityLevel, Handle, Reservation, WRITE_TIMEOUT, WriteError, WriteOutcome,
+    WriteResponse,
+    runner::{Command, Reply},
 };
 
 impl Handle {
@@ -176,11 +174,12 @@ fn group_by_title(writes: &[Write]) -> Vec<usize> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::{
+    use playmark_core::{
         crdt::{Stamp, TitleId},
         playback::slot::TOMBSTONE,
     };
+
+    use super::*;
 
     #[test]
     fn writes_are_grouped_by_title_in_order_of_first_occurrence() {

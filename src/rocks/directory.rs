@@ -6,9 +6,11 @@
 
 use std::{fmt::Display, fs, io, path::Path};
 
+use playmark_core::store::StoreError;
+use playmark_util::durable;
 use rocksdb::ErrorKind;
 
-use crate::{durable, rocks::error::store_error, store::StoreError};
+use crate::error::store_error;
 
 const FORMAT: &str = "playmark store 2\n";
 const FORMAT_FILE: &str = "FORMAT";

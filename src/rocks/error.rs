@@ -1,8 +1,7 @@
 //! Converts the errors of RocksDB.
 
+use playmark_core::store::StoreError;
 use rocksdb::ErrorKind;
-
-use crate::store::StoreError;
 
 /// Separates damage, which a node salvages, from other failures, after which it opens the store again.
 pub(super) fn store_error(error: rocksdb::Error) -> StoreError {

@@ -6,14 +6,14 @@
 use std::{fmt::Write, fs};
 
 use data_encoding::HEXLOWER;
+use playmark_core::{
+    crdt::{Dot, Key, Origin, Register, Slot, Span, Stamp, TitleId, Version, WallTime},
+    store::{Batch, CommitMode, JournalEdit, Read, Record, RecordNumber, Tables, encode_record},
+};
 use rocksdb::IteratorMode;
 use tempfile::TempDir;
 
 use super::{RocksOptions, RocksStore, family::Family};
-use crate::{
-    crdt::{Dot, Key, Origin, Register, Slot, Span, Stamp, TitleId, Version, WallTime},
-    store::{Batch, CommitMode, JournalEdit, Read, Record, RecordNumber, Tables, encode_record},
-};
 
 const FORMAT: &str = "playmark store 2\n";
 const DISK: &str = include_str!("disk.txt");

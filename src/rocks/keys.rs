@@ -22,7 +22,7 @@
 
 use std::ops::Range;
 
-use crate::{
+use playmark_core::{
     crdt::{ContentId, Key, Origin, ProfileId, Slot, TitleId, Version},
     store::{RecordNumber, StoreError},
 };

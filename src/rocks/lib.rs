@@ -17,6 +17,9 @@
 //! One [`RocksStore`] writes, and any number of [`RocksReader`]s read committed state concurrently.
 //! A register with a wrong checksum is counted, logged, and treated as absent.
 
+// These macros panic if their write fails.
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 mod directory;
 mod error;
 mod family;
@@ -40,15 +43,15 @@ use std::{
     path::Path,
 };
 
-use rocksdb::{WriteBatch, WriteOptions};
-
-use crate::{
+use playmark_core::{
     crdt::{ContentId, Key, Origin, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector},
     store::{
         Batch, CommitMode, JournalEdit, Read, Record, RecordNumber, Store, StoreError, Tables,
         TitleRegisters, recover,
     },
 };
+use rocksdb::{WriteBatch, WriteOptions};
+
 use family::Family;
 
 /// Estimated size of a register or an index entry in a batch. Larger batches grow.

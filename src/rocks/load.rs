@@ -6,12 +6,10 @@
 //! Rejected: to write table files outside of the database, and let it ingest them. Such a file does not name its
 //! column family, so the repair of a damaged store would drop it.
 
+use playmark_core::store::{Batch, StoreError};
 use rocksdb::{WriteBatch, WriteOptions};
 
-use crate::{
-    rocks::{RocksReader, error::store_error, family::Family, keys, values},
-    store::{Batch, StoreError},
-};
+use crate::{RocksReader, error::store_error, family::Family, keys, values};
 
 /// Size of a write. A write buffer can exceed its limit by so much.
 const WRITE_BYTES: usize = 1024 * 1024;

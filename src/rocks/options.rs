@@ -5,7 +5,7 @@ use rocksdb::{
     Env, LogLevel, Options, SliceTransform, statistics::StatsLevel,
 };
 
-use crate::rocks::{family::Family, keys};
+use crate::{family::Family, keys};
 
 /// Memory and disk limits of the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

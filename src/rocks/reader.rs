@@ -11,16 +11,16 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use playmark_core::{
+    crdt::{ContentId, Key, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector},
+    store::{Read, StoreError, TitleRegisters},
+};
 use rocksdb::{
     ColumnFamily, DB, DBRawIterator, IterateBounds, Options, PrefixRange, ReadOptions,
     checkpoint::Checkpoint, properties, statistics::Ticker,
 };
 
-use crate::{
-    crdt::{ContentId, Key, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector},
-    rocks::{RocksOptions, directory, error::store_error, family::Family, keys, options, values},
-    store::{Read, StoreError, TitleRegisters},
-};
+use crate::{RocksOptions, directory, error::store_error, family::Family, keys, options, values};
 
 /// Reads committed state without the writer. Cheap to clone, and shared between threads.
 ///

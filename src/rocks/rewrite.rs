@@ -18,10 +18,10 @@ use std::{
     path::PathBuf,
 };
 
+use playmark_core::store::StoreError;
 use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile};
 
 use super::{RocksReader, error::store_error, family::Family};
-use crate::store::StoreError;
 
 /// Number of tables of the last level in one step: about 256 MB.
 const TABLES_PER_STEP: usize = 4;
@@ -193,7 +193,7 @@ fn select_boundaries(tables: &[LiveFile], family: Family) -> Vec<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rocks::{RocksOptions, RocksStore};
+    use crate::{RocksOptions, RocksStore};
 
     #[test]
     fn all_old_files_are_replaced_and_one_that_a_reader_holds_is_awaited() {

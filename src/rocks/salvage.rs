@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeMap, path::Path};
 
+use playmark_core::{
+    crdt::{Key, Register},
+    store::{StoreError, decode_record},
+};
 use rocksdb::{DB, DBRawIterator, DBRecoveryMode, ErrorKind, ReadOptions};
 
 use crate::{
-    crdt::{Key, Register},
-    rocks::{
-        RocksOptions, RocksReader, directory, error::store_error, family::Family, keys, options, values,
-    },
-    store::{StoreError, decode_record},
+    RocksOptions, RocksReader, directory, error::store_error, family::Family, keys, options, values,
 };
 
 impl RocksReader {

@@ -15,11 +15,12 @@
 //! Format numbers are never reused. After a change, both formats are read and only the new one is
 //! written, so values migrate with each write.
 
-use crate::{
+use playmark_core::{
     crdt::{DecodeError, Key, Register, Version, decode, encode},
-    rocks::keys,
     store::StoreError,
 };
+
+use crate::keys;
 
 const REGISTER_FORMAT: u8 = 1;
 const CHANGE_FORMAT: u8 = 1;
@@ -89,10 +90,10 @@ fn cannot_decode(kind: &str, error: &DecodeError) -> StoreError {
 
 #[cfg(test)]
 mod tests {
+    use playmark_core::crdt::{Dot, Slot, Stamp, TitleId};
     use proptest::prelude::*;
 
     use super::*;
-    use crate::crdt::{Dot, Slot, Stamp, TitleId};
 
     #[test]
     fn unknown_formats_are_rejected() {

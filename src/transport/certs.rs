@@ -17,6 +17,8 @@ use std::{
 };
 
 use data_encoding::HEXLOWER;
+use playmark_core::crdt::{Region, WallTime};
+use playmark_util::pem::PemError;
 use rand::{TryRngCore, rngs::OsRng};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -24,10 +26,7 @@ use rcgen::{
 };
 use x509_parser::pem::parse_x509_pem;
 
-use crate::{
-    crdt::{Region, WallTime},
-    transport::{NameError, NodeName, PemError, name::check_cluster},
-};
+use crate::{NameError, NodeName, name::check_cluster};
 
 const DAY: Duration = Duration::from_hours(24);
 

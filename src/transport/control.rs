@@ -2,18 +2,18 @@
 
 use std::iter::once;
 
+use playmark_core::{
+    crdt::{DecodeError, decode, encode_named},
+    membership::{MEMBERS_MAX, MemberUpdate},
+};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::{
-    crdt::{DecodeError, decode, encode_named},
-    membership::{MEMBERS_MAX, MemberUpdate},
-    transport::{
-        CloseReason, FRAME_BYTES_MAX, LINKS_MAX, PeerHello, ProtocolViolation, TransportOptions,
-        connection::{Connection, FrameDecoder, FrameReader, FrameWriter},
-        hello::{HELLO_BYTES_MAX, HELLO_VERSION},
-        peers::Peers,
-    },
+    CloseReason, FRAME_BYTES_MAX, LINKS_MAX, PeerHello, ProtocolViolation, TransportOptions,
+    connection::{Connection, FrameDecoder, FrameReader, FrameWriter},
+    hello::{HELLO_BYTES_MAX, HELLO_VERSION},
+    peers::Peers,
 };
 
 /// Maximum size of an encoded member: an id, a start, a name, a region and an address.

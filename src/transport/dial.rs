@@ -19,7 +19,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use crate::transport::{
+use crate::{
     CloseReason, HELLO_TIMEOUT, LINKS_MAX, NodeName, PeerState,
     handshake::{Established, HandshakeError, handshake, run_link},
     shared::Shared,

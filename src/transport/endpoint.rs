@@ -8,6 +8,8 @@ use std::{
     time::Duration,
 };
 
+use playmark_core::{crdt::WallTime, membership::Members};
+use playmark_util::{file_watch::Reloaded, pem::PemError};
 use quinn::{
     AsyncUdpSocket, Endpoint, EndpointConfig, IdleTimeout, Incoming, Runtime, ServerConfig, TokioRuntime,
     TransportConfig, VarInt, congestion::BbrConfig,
@@ -19,20 +21,15 @@ use tokio::{
 };
 
 use crate::{
-    crdt::WallTime,
-    file_watch::Reloaded,
-    membership::Members,
-    transport::{
-        CloseReason, DIALS_MAX, FRAME_BYTES_MAX, HELLO_BYTES_MAX, LinkEvent, NodeName, PeerHello, PeerStatus,
-        PemError, Priority, RemovalMode, RemovalReceipt, RemoveError, TlsPaths, TransportOptions,
-        dial::dial_members,
-        discovery::discover,
-        handshake::{handshake, run_link},
-        members::member,
-        peers::Peers,
-        shared::Shared,
-        tls::Identity,
-    },
+    CloseReason, DIALS_MAX, FRAME_BYTES_MAX, HELLO_BYTES_MAX, LinkEvent, NodeName, PeerHello, PeerStatus,
+    Priority, RemovalMode, RemovalReceipt, RemoveError, TlsPaths, TransportOptions,
+    dial::dial_members,
+    discovery::discover,
+    handshake::{handshake, run_link},
+    members::member,
+    peers::Peers,
+    shared::Shared,
+    tls::Identity,
 };
 
 /// Maximum number of unfinished incoming handshakes. More connections are refused.

@@ -6,7 +6,7 @@ use quinn::Connecting;
 use rustls_pki_types::CertificateDer;
 use tokio::{sync::oneshot, task::JoinSet, time::timeout};
 
-use crate::transport::{
+use crate::{
     CloseReason, Link, LinkEvent, LinkRejection, NodeName, PeerHello,
     connection::Connection,
     control::{ControlMessage, ControlStream},

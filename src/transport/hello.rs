@@ -2,12 +2,10 @@
 
 use std::{error::Error, time::Duration};
 
+use playmark_core::crdt::{Origin, Region, ReplicaId, Version, decode, encode};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    crdt::{Origin, Region, ReplicaId, Version, decode, encode},
-    transport::{LinkRejection, NodeName, ProtocolViolation, is_address},
-};
+use crate::{LinkRejection, NodeName, ProtocolViolation, is_address};
 
 /// Maximum length of a hello in bytes: three labels, two ids and an address.
 pub const HELLO_BYTES_MAX: usize = 1_024;

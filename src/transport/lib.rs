@@ -70,6 +70,9 @@
 //! Each side sends the reason and a [close code](CloseReason::code) when it closes a connection. Both
 //! show the reason in [`PeerStatus::last_error`].
 
+// These macros panic if their write fails.
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
 pub mod certs;
 mod connection;
 mod control;
@@ -86,7 +89,6 @@ mod peers;
 mod shared;
 mod tls;
 
-pub use crate::pem::PemError;
 pub use connection::{
     CloseReason, FRAME_BYTES_MAX, FrameDecoder, LinkRejection, ProtocolViolation, REASON_BYTES_MAX,
 };

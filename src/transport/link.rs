@@ -9,17 +9,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use playmark_core::crdt::ReplicaId;
 use tokio::{
     sync::mpsc::{self, error::TrySendError},
     task::JoinSet,
 };
 
 use crate::{
-    crdt::ReplicaId,
-    transport::{
-        CloseReason, FRAME_BYTES_MAX, PeerHello,
-        connection::{Compressor, Connection, FrameDecoder, FrameReader, FrameWriter, WINDOW_LOG_MAX},
-    },
+    CloseReason, FRAME_BYTES_MAX, PeerHello,
+    connection::{Compressor, Connection, FrameDecoder, FrameReader, FrameWriter, WINDOW_LOG_MAX},
 };
 
 /// Maximum number of frames in each of a link's three queues: twice what a feed sends without an

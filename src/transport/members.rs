@@ -5,13 +5,14 @@ use std::{
     time::Duration,
 };
 
-use crate::{
+use playmark_core::{
     crdt::ReplicaId,
     membership::{Member, MemberUpdate, Members, NameInUse},
-    transport::{
-        LinkRejection, NodeName, PeerHello,
-        peers::{Entry, Peers},
-    },
+};
+
+use crate::{
+    LinkRejection, NodeName, PeerHello,
+    peers::{Entry, Peers},
 };
 
 /// Time in which all nodes notice that a node has stopped: twice the default idle timeout of a link.

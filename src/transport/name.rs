@@ -2,9 +2,8 @@
 
 use std::fmt;
 
+use playmark_core::crdt::Region;
 use rustls_pki_types::ServerName;
-
-use crate::crdt::Region;
 
 /// Maximum length of a label in bytes (RFC 1035, 2.3.4).
 const LABEL_BYTES_MAX: usize = 63;
@@ -14,7 +13,7 @@ const LABEL_BYTES_MAX: usize = 63;
 /// Written with dots it is a DNS name, which the node's certificate must carry.
 ///
 /// ```
-/// use playmark::transport::NodeName;
+/// use playmark_transport::NodeName;
 ///
 /// let name = NodeName::new("eu-1", "eu".parse()?, "demo")?;
 /// assert_eq!(name.to_string(), "eu-1.eu.demo");

@@ -2,11 +2,12 @@
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
-use crate::{
+use playmark_core::{
     crdt::{Origin, ReplicaId, Version},
     membership::Members,
-    transport::NodeName,
 };
+
+use crate::NodeName;
 
 /// Maximum length of an address: a DNS name (RFC 1035, 2.3.4), a colon and a port.
 pub const ADDRESS_BYTES_MAX: usize = 261;

@@ -7,20 +7,18 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use playmark_core::{
+    crdt::{Origin, ReplicaId},
+    membership::{MEMBERS_MAX, MemberUpdate, Members},
+};
+use playmark_util::throttle::Throttle;
 use tokio::{
     sync::{oneshot, watch},
     time::Instant,
 };
 use tracing::field::display;
 
-use crate::{
-    crdt::{Origin, ReplicaId},
-    membership::{MEMBERS_MAX, MemberUpdate, Members},
-    throttle::Throttle,
-    transport::{
-        CloseReason, Link, LinkId, LinkRejection, NodeName, PeerAddress, PeerHello, TransportOptions,
-    },
-};
+use crate::{CloseReason, Link, LinkId, LinkRejection, NodeName, PeerAddress, PeerHello, TransportOptions};
 
 /// Maximum number of links at a time, and of peers that are dialled.
 pub const LINKS_MAX: usize = MEMBERS_MAX;

@@ -5,16 +5,13 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
+use playmark_util::{backoff::Backoff, file_watch::Reloaded};
 use tokio::{
     sync::{Semaphore, mpsc},
     time::Instant,
 };
 
-use crate::{
-    backoff::Backoff,
-    file_watch::Reloaded,
-    transport::{LinkEvent, LinkId, PeerHello, TransportOptions, peers::Peers, tls::Identity},
-};
+use crate::{LinkEvent, LinkId, PeerHello, TransportOptions, peers::Peers, tls::Identity};
 
 /// The endpoint with its peers, and the receivers of its events.
 pub(super) struct Shared {

@@ -6,6 +6,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use playmark_core::crdt::WallTime;
+use playmark_util::pem::{self, PemError};
 use quinn::{
     TransportConfig,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
@@ -24,11 +26,7 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use crate::{
-    crdt::WallTime,
-    pem::{self, PemError},
-    transport::{NodeName, TlsPaths},
-};
+use crate::{NodeName, TlsPaths};
 
 /// The ALPN protocol (RFC 7301). Nodes with another major version cannot connect.
 pub const ALPN: &[u8] = b"playmark/1";

@@ -7,7 +7,8 @@ use rand::{Rng, SeedableRng, rngs::SmallRng};
 /// Random pauses between zero and a ceiling that doubles with each failure.
 ///
 /// The jitter keeps the peers of a restarted node from reconnecting all together.
-pub(crate) struct Backoff {
+#[derive(Debug)]
+pub struct Backoff {
     min: Duration,
     max: Duration,
     failures: u32,
@@ -15,15 +16,18 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    pub(crate) fn new(min: Duration, max: Duration) -> Self {
+    /// Starts with delays of up to `min`. Their limit doubles until it is `max`.
+    pub fn new(min: Duration, max: Duration) -> Self {
         Self { min, max, failures: 0, rng: SmallRng::from_os_rng() }
     }
 
-    pub(crate) fn reset(&mut self) {
+    /// Returns to the shortest delays, after a success.
+    pub fn reset(&mut self) {
         self.failures = 0;
     }
 
-    pub(crate) fn next_delay(&mut self) -> Duration {
+    /// Counts a failure, and returns the time to wait.
+    pub fn next_delay(&mut self) -> Duration {
         let factor = 1_u32.checked_shl(self.failures).unwrap_or(u32::MAX);
         let ceiling = self.min.saturating_mul(factor).min(self.max);
         self.failures = self.failures.saturating_add(1);

@@ -2,9 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
+use playmark_core::crdt::{Monotonic, Now, WallTime};
 use rustix::time::{ClockId, clock_gettime};
-
-use crate::crdt::{Monotonic, Now, WallTime};
 
 /// The source of time for all other code.
 ///

@@ -18,7 +18,7 @@ const SHORT_LIST_ITEMS_MAX: usize = 16;
 pub const SLICE_TITLES: usize = 8;
 
 /// Size of a body from which its request is long, and waits for a slice before it begins.
-pub(crate) const SLICE_BYTES: usize = 4 * 1024;
+pub const SLICE_BYTES: usize = 4 * 1024;
 
 thread_local! {
     /// Queue of the long requests on this thread.
@@ -28,13 +28,13 @@ thread_local! {
 /// Waits until this request may do one slice of work. Call it before each slice.
 ///
 /// The slice ends with the next `await`, because nothing else runs on the thread until then.
-pub(crate) async fn next_slice() {
+pub async fn next_slice() {
     run_as_slice(async {}).await;
 }
 
 /// Waits for this request's next slice, which lasts until `work` is done. `work` must not wait for
 /// another slice.
-pub(crate) async fn run_as_slice<T>(work: impl Future<Output = T>) -> T {
+pub async fn run_as_slice<T>(work: impl Future<Output = T>) -> T {
     let queue = QUEUE.with(Arc::clone);
     let _permit = queue.acquire_owned().await.expect("the semaphore is never closed");
     // The runtime resumes a yielded task after it has polled the sockets and run the requests found
@@ -47,7 +47,8 @@ pub(crate) async fn run_as_slice<T>(work: impl Future<Output = T>) -> T {
 /// The slice of a request that works through a list.
 ///
 /// It ends by time, because an item takes a microsecond if its title is in memory, and a hundred if not.
-pub(crate) struct Slice {
+#[derive(Debug)]
+pub struct Slice {
     /// `None` before the first slice of a long list.
     began_at: Option<Instant>,
 }
@@ -57,12 +58,12 @@ impl Slice {
     ///
     /// A long one waits before its first item. Otherwise the passes of a request would follow each other without a
     /// pause: one to parse, one to check, and so on.
-    pub(crate) fn for_list(items: usize) -> Self {
+    pub fn for_list(items: usize) -> Self {
         Self { began_at: (items <= SHORT_LIST_ITEMS_MAX).then(Instant::now) }
     }
 
     /// Waits for the next slice if this one is over. Call it before each item.
-    pub(crate) async fn renew_if_over(&mut self) {
+    pub async fn renew_if_over(&mut self) {
         if self.began_at.is_none_or(|began_at| began_at.elapsed() >= SLICE_DURATION) {
             next_slice().await;
             self.began_at = Some(Instant::now());

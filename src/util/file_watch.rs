@@ -20,7 +20,7 @@ use tokio::{
     time::sleep,
 };
 
-use crate::node::Clock;
+use crate::clock::Clock;
 
 /// Interval between checks for changed files. Short, so that a withdrawn key stops working soon.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
@@ -36,12 +36,12 @@ static RELOAD_ERRORS: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::ne
 static LAST_SUCCESS_MS: AtomicU64 = AtomicU64::new(0);
 
 /// Returns when a file was last read successfully, as Unix time in milliseconds.
-pub(crate) fn last_success_ms() -> u64 {
+pub fn last_success_ms() -> u64 {
     LAST_SUCCESS_MS.load(Relaxed)
 }
 
 /// Returns the errors of files whose latest version is invalid.
-pub(crate) fn reload_errors() -> Vec<String> {
+pub fn reload_errors() -> Vec<String> {
     RELOAD_ERRORS.lock().values().cloned().collect()
 }
 
@@ -108,7 +108,7 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
     }
 
     /// Like [`Reloaded::start`], for one file with credentials. Errors name the file.
-    pub(crate) fn from_file(path: &Path, parse: fn(&[u8]) -> Result<T, String>) -> Result<Self, String> {
+    pub fn from_file(path: &Path, parse: fn(&[u8]) -> Result<T, String>) -> Result<Self, String> {
         let file = path.to_owned();
         Self::start(
             [path],
@@ -128,7 +128,7 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
     }
 
     /// Waits until the current content is another than this one.
-    pub(crate) async fn wait_until_replaced(&self, content: &Arc<T>) {
+    pub async fn wait_until_replaced(&self, content: &Arc<T>) {
         let mut receiver = self.0.clone();
         if receiver.wait_for(|loaded| !Arc::ptr_eq(&loaded.content, content)).await.is_err() {
             // It never changes.
@@ -137,7 +137,7 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
     }
 
     /// Returns the number of reloads so far.
-    pub(crate) fn generation(&self) -> u64 {
+    pub fn generation(&self) -> u64 {
         self.0.borrow().generation
     }
 }

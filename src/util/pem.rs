@@ -5,10 +5,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use playmark_core::crdt::WallTime;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 use x509_parser::parse_x509_certificate;
-
-use crate::crdt::WallTime;
 
 /// A PEM file is missing or invalid.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -21,13 +20,14 @@ pub struct PemError {
 }
 
 impl PemError {
-    pub(crate) fn new(path: &Path, error: &(impl ToString + ?Sized)) -> Self {
+    /// Describes what is wrong with a file.
+    pub fn new(path: &Path, error: &(impl ToString + ?Sized)) -> Self {
         Self { path: path.to_owned(), error: error.to_string() }
     }
 }
 
 /// Reads the certificates of a file, which must contain at least one.
-pub(crate) fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, PemError> {
+pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, PemError> {
     match CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
         Ok(certificates) if certificates.is_empty() => Err(PemError::new(path, "no certificate in it")),
         Ok(certificates) => Ok(certificates),
@@ -36,7 +36,7 @@ pub(crate) fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'stati
 }
 
 /// Reads a private key without a passphrase.
-pub(crate) fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, PemError> {
+pub fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, PemError> {
     let error = match PrivateKeyDer::from_pem_file(path) {
         Ok(key) => return Ok(key),
         Err(error) => error,
@@ -50,7 +50,7 @@ pub(crate) fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, PemError> 
 }
 
 /// The expiry time of the first certificate of a file.
-pub(crate) fn expiry(path: &Path, chain: &[CertificateDer<'_>]) -> Result<WallTime, PemError> {
+pub fn expiry(path: &Path, chain: &[CertificateDer<'_>]) -> Result<WallTime, PemError> {
     if let Some(first) = chain.first()
         && let Ok((_, certificate)) = parse_x509_certificate(first)
         && let Ok(seconds) = u64::try_from(certificate.validity().not_after.timestamp())

@@ -7,11 +7,11 @@ use tokio::time::Instant;
 
 /// The time of the last log line of one kind.
 #[derive(Debug, Default)]
-pub(crate) struct Throttle(Mutex<Option<Instant>>);
+pub struct Throttle(Mutex<Option<Instant>>);
 
 impl Throttle {
     /// Whether `interval` has passed since the last line. If so, the caller logs the next one.
-    pub(crate) fn is_due(&self, interval: Duration) -> bool {
+    pub fn is_due(&self, interval: Duration) -> bool {
         let mut last = self.0.lock();
         if last.is_some_and(|last| last.elapsed() < interval) {
             return false;

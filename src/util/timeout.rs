@@ -8,7 +8,7 @@ use tokio::{task::yield_now, time::timeout};
 const POLLS_BEFORE_TIMER: usize = 4;
 
 /// Waits for a future for at most `limit`. Returns `None` on timeout.
-pub(crate) async fn with_timeout<F: Future>(limit: Duration, future: F) -> Option<F::Output> {
+pub async fn with_timeout<F: Future>(limit: Duration, future: F) -> Option<F::Output> {
     let mut future = pin!(future);
     for _ in 0..POLLS_BEFORE_TIMER {
         let polled = poll_fn(|context| match future.as_mut().poll(context) {

@@ -10,7 +10,7 @@ use std::{
     process::Stdio,
 };
 
-use playmark::server::PROBLEMS;
+use playmark_http::problems::PROBLEMS;
 use tempfile::TempDir;
 use tokio::{net::UdpSocket, process::Command};
 

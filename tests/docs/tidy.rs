@@ -8,8 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The layers in `src` that each layer may use. The core is a separate crate, so the compiler ensures
-/// that it uses none of the others.
+/// The layers within a crate, and those of the same crate that each may use. Cargo keeps the crates apart.
 const LAYERS: &[(&str, &[&str])] = &[
     ("core/crdt", &[]),
     ("core/playback", &["crdt"]),
@@ -18,18 +17,16 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("core/replica", &["crdt", "store"]),
     ("core/cells", &["crdt", "playback", "replica", "store"]),
     ("core/driver", &["cells", "crdt", "playback", "replica", "store"]),
-    ("rocks", &["crdt", "store"]),
-    ("transport", &["crdt", "membership"]),
-    (
-        "node",
-        &["cells", "config", "crdt", "membership", "playback", "replica", "rocks", "store", "transport"],
-    ),
-    ("server", &["cells", "crdt", "node", "playback"]),
-    ("config", &["crdt", "node", "playback", "rocks", "server", "store", "transport"]),
-    ("api", &["cells", "crdt", "node", "playback", "server"]),
-    ("admin", &["cells", "crdt", "node", "playback", "server"]),
-    ("sdk", &["server"]),
+    ("http/listener", &[]),
+    ("http/problems", &[]),
+    ("http/auth", &["listener", "problems"]),
+    ("http/server", &["auth", "listener", "problems"]),
+    ("http/api", &["auth", "listener", "problems", "server"]),
+    ("http/admin", &["auth", "listener", "problems", "server"]),
 ];
+
+/// The crates and folders that are one layer.
+const SINGLE_LAYERS: &[&str] = &["cli/config", "node", "rocks", "transport", "util"];
 
 /// Files and folders at the top level, besides hidden ones.
 const TOP_LEVEL: &[&str] = &[
@@ -67,7 +64,8 @@ fn layers_use_only_the_layers_that_they_may_use() {
     for &(layer, allowed) in LAYERS {
         for file in rust_files(Path::new("src").join(layer)) {
             for (number, path) in crate_paths(&file) {
-                let used = LAYERS.iter().map(|(layer, _)| module_of(layer));
+                let of_crate = LAYERS.iter().filter(|(other, _)| crate_of(other) == crate_of(layer));
+                let used = of_crate.map(|(layer, _)| module_of(layer));
                 for name in used.filter(|name| is_in_module(&path, name)) {
                     if name != module_of(layer) && !allowed.contains(&name) {
                         violations.push(format!("{}:{number}: {layer} uses {name}", show(&file)));
@@ -83,7 +81,7 @@ fn layers_use_only_the_layers_that_they_may_use() {
 #[test]
 fn files_with_routes_do_not_use_each_other() {
     let mut modules = Vec::new();
-    for file in rust_files("src") {
+    for file in rust_files("src/http") {
         let has_routes = code_lines(&file).iter().any(|(_, line)| line.contains("#[utoipa::path("));
         // The module `routes` lists the routes of all others.
         if has_routes && module_path(&file) != "routes" {
@@ -108,7 +106,7 @@ fn files_with_routes_do_not_use_each_other() {
 #[test]
 fn modules_of_a_layer_have_no_import_cycle() {
     let mut cycles = Vec::new();
-    for (layer, _) in LAYERS {
+    for layer in LAYERS.iter().map(|(layer, _)| layer).chain(SINGLE_LAYERS) {
         let imports = module_imports(layer);
         for (module, used) in &imports {
             let back = used.iter().filter(|other| uses_indirectly(&imports, other, module));
@@ -136,8 +134,12 @@ fn uses_indirectly(imports: &BTreeMap<String, BTreeSet<String>>, module: &str, s
 /// The other modules of a layer that each of its modules uses.
 fn module_imports(layer: &str) -> BTreeMap<String, BTreeSet<String>> {
     let folder = Path::new("src").join(layer);
-    // `mod.rs` exports each name from one module, so the name alone refers to that module.
-    let exports = read(folder.join("mod.rs")).replace("self::", "");
+    let (root, prefix) = match module_of(layer) {
+        "" => ("lib.rs", String::new()),
+        module => ("mod.rs", format!("{module}::")),
+    };
+    // The root exports each name from one module, so the name alone refers to that module.
+    let exports = read(folder.join(root)).replace("self::", "");
     let mut owners = BTreeMap::new();
     for export in exports.split("pub use ").skip(1) {
         let Some((module, names)) = export.split(';').next().unwrap_or_default().split_once("::") else {
@@ -153,7 +155,7 @@ fn module_imports(layer: &str) -> BTreeMap<String, BTreeSet<String>> {
         let module = path.iter().next().expect("it has a name").to_string_lossy().into_owned();
         let used = imports.entry(module.clone()).or_default();
         for (_, path) in crate_paths(&file) {
-            let Some(path) = path.strip_prefix(&format!("{}::", module_of(layer))) else { continue };
+            let Some(path) = path.strip_prefix(&prefix) else { continue };
             let first = path.split("::").next().unwrap_or_default();
             let name = owners.get(first).copied().unwrap_or(first);
             if name != module {
@@ -161,21 +163,38 @@ fn module_imports(layer: &str) -> BTreeMap<String, BTreeSet<String>> {
             }
         }
     }
-    imports.retain(|module, _| module != "mod" && module != "tests");
+    imports.retain(|module, _| !["lib", "mod", "tests"].contains(&module.as_str()));
     imports
 }
 
 #[test]
 fn every_layer_is_in_the_table() {
-    let layers: BTreeSet<_> = LAYERS.iter().map(|&(layer, _)| layer.to_owned()).collect();
-    for entry in fs::read_dir("src").expect("there is a src").flatten() {
-        let name = entry.file_name().to_string_lossy().into_owned();
-        let is_layer = entry.path().is_dir() && !["cli", "core"].contains(&name.as_str());
-        assert!(
-            !is_layer || layers.contains(&name),
-            "src/{name} is no layer of the table in tests/docs/tidy.rs"
-        );
+    let layers: BTreeSet<_> = LAYERS.iter().map(|(layer, _)| Path::new("src").join(layer)).collect();
+    for folder in ["src/core", "src/http"] {
+        for path in fs::read_dir(folder).expect("the crate exists").flatten().map(|entry| entry.path()) {
+            let is_layer = path.join("mod.rs").exists();
+            assert!(!is_layer || layers.contains(&path), "add {} to LAYERS", show(&path));
+        }
     }
+}
+
+/// A library that one crate exists for must not spread to the others.
+#[test]
+fn one_crate_has_rocksdb_one_has_quinn_and_one_has_http() {
+    let mut manifests = files_in(Path::new("src"), "toml");
+    manifests.push("Cargo.toml".into());
+    for (library, owner) in
+        [("rocksdb", "rocks"), ("quinn", "transport"), ("axum", "http"), ("hyper", "http")]
+    {
+        let users: Vec<_> = manifests.iter().filter(|manifest| depends_on(manifest, library)).collect();
+        assert_eq!(users, [&Path::new("src").join(owner).join("Cargo.toml")], "{library}");
+    }
+}
+
+fn depends_on(manifest: &Path, library: &str) -> bool {
+    let text = read(manifest);
+    let table = text.lines().skip_while(|line| *line != "[dependencies]").take_while(|line| !line.is_empty());
+    table.filter_map(|line| line.split(['.', ' ']).next()).any(|name| name == library)
 }
 
 /// They are the first things that a new user runs.
@@ -323,7 +342,6 @@ fn tests_that_pages_name_exist() {
     }
 }
 
-/// The project has no public address yet, so a link to one is invented, and leads to a stranger or nowhere.
 /// Otherwise a renamed file would give its tests for lost data a second chance.
 #[test]
 fn modules_that_are_never_repeated_exist() {
@@ -338,6 +356,7 @@ fn modules_that_are_never_repeated_exist() {
     }
 }
 
+/// The project has no public address yet, so a link to one is invented, and leads to a stranger or nowhere.
 #[test]
 fn no_file_names_an_address_of_the_project() {
     // In two parts, so that this file has none of them.
@@ -427,15 +446,19 @@ fn is_separator(c: char) -> bool {
     !c.is_alphanumeric() && c != '_'
 }
 
-/// The name of a layer's module in its crate.
-fn module_of(layer: &str) -> &str {
-    layer.trim_start_matches("core/")
+fn crate_of(layer: &str) -> &str {
+    layer.split_once('/').map_or(layer, |(name, _)| name)
 }
 
-/// The module of a file in `src`, such as `api::sync`.
+/// The name of a layer's module in its crate. Empty if the layer is the whole crate.
+fn module_of(layer: &str) -> &str {
+    layer.split_once('/').map_or("", |(_, module)| module)
+}
+
+/// The module of a file in `src/http`, such as `api::sync`.
 fn module_path(file: &Path) -> String {
     let joined = show(file).replace('/', "::");
-    let path = joined.trim_start_matches("src::").trim_end_matches(".rs");
+    let path = joined.trim_start_matches("src::http::").trim_end_matches(".rs");
     path.trim_end_matches("::mod").to_owned()
 }
 

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use playmark::transport::{NodeName, TlsPaths};
+use playmark_transport::{NodeName, TlsPaths};
 use tempfile::TempDir;
 
 use super::{ServeCommand, playmark};

@@ -2,7 +2,7 @@
 
 use std::{fmt::Write, net::SocketAddr};
 
-use playmark::admin::StatusView;
+use playmark_http::admin::StatusView;
 use reqwest::{Body, Client, Response, StatusCode, header};
 use serde_json::{Value, json};
 

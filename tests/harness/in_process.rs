@@ -1,22 +1,21 @@
 //! Nodes in the test's process, to test what the HTTP API does not show.
 
-use playmark::{
-    node::{self, Clock, GcOptions},
-    rocks::RocksOptions,
-    store::TITLE_CACHE_BYTES,
-    transport::NodeName,
-};
+use playmark_core::store::TITLE_CACHE_BYTES;
+use playmark_node::GcOptions;
+use playmark_rocks::RocksOptions;
+use playmark_transport::NodeName;
+use playmark_util::clock::Clock;
 use tempfile::TempDir;
 
 /// Starts a single node with its data in this directory.
-pub(crate) fn start_in_process(home: &TempDir) -> node::Node {
-    node::Node::start(single_node_options(home), Clock::start()).expect("it starts")
+pub(crate) fn start_in_process(home: &TempDir) -> playmark_node::Node {
+    playmark_node::Node::start(single_node_options(home), Clock::start()).expect("it starts")
 }
 
 /// Options of a single node.
-pub(crate) fn single_node_options(home: &TempDir) -> node::Options {
+pub(crate) fn single_node_options(home: &TempDir) -> playmark_node::Options {
     let store = home.path().join("store");
-    node::Options {
+    playmark_node::Options {
         name: NodeName::new("node", "local".parse().expect("a region"), "local").expect("a name"),
         cluster_renamed_from: None,
         members: store.with_extension("members"),

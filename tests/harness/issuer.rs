@@ -12,7 +12,7 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use playmark::node::Clock;
+use playmark_util::clock::Clock;
 use ring::{
     hmac,
     rand::SystemRandom,

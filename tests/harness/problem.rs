@@ -1,6 +1,6 @@
 //! Checks error responses as a client would.
 
-use playmark::server::PROBLEMS;
+use playmark_http::problems::PROBLEMS;
 use reqwest::{Response, header};
 use serde_json::Value;
 

@@ -7,11 +7,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use playmark::{
-    admin::{CellView, CellsView},
+use playmark_core::{
     cells::{ShardRange, home_shard},
     crdt::ProfileId,
 };
+use playmark_http::admin::{CellView, CellsView};
 use tempfile::TempDir;
 
 use super::{Node, ServeCommand, playmark};

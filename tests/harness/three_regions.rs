@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use playmark::admin::StatusView;
+use playmark_http::admin::StatusView;
 use serde_json::Value;
 
 use crate::{

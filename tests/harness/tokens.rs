@@ -2,11 +2,12 @@
 
 use std::{fs, path::Path};
 
-use playmark::{
+use playmark_core::{
     crdt::{TitleId, WallTime},
-    node::{Clock, identity},
     playback::{Claims, Policy, Rights, SessionId, TitleState, TokenKeys},
 };
+use playmark_node::identity;
+use playmark_util::clock::Clock;
 
 /// The signing keys of a cluster.
 pub(crate) struct TokenSigner(TokenKeys);

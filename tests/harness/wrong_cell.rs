@@ -10,7 +10,7 @@ use std::{
     sync::LazyLock,
 };
 
-use playmark::transport::certs::make_secret;
+use playmark_transport::certs::make_secret;
 
 use super::{
     ServeCommand,

@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn the_page_of_a_node_gets_the_demo_and_uses_all_its_files() {
-        let page = add_to_page(include_str!("../../../src/admin/console/console.html"));
+        let page = add_to_page(include_str!("../../../src/http/admin/console/console.html"));
         assert!(page.contains(DEMO_HEAD) && page.contains(STAGE), "{page}");
         // The film is no text.
         let texts = FILES.iter().filter_map(|(_, content)| str::from_utf8(content).ok());

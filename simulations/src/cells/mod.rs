@@ -6,10 +6,10 @@
 //!
 //! | here | in a node |
 //! |---|---|
-//! | [`requests`] | `src/api/routing`, and the check of profiles in `Handle` |
-//! | [`files`] | `src/server/cells/mod.rs` |
+//! | [`requests`] | `src/http/api/cells`, and the check of profiles in `Handle` |
+//! | [`files`] | `src/http/server/cells/mod.rs` |
 //! | [`accidents`] | `src/node/cluster_name.rs`, and the members of `src/transport` |
-//! | [`command`] | `src/admin/cells.rs`, `src/node/cell.rs` and `src/cli/reshard.rs` |
+//! | [`command`] | `src/http/admin/cells.rs`, `src/node/cell.rs` and `src/cli/reshard.rs` |
 
 mod accidents;
 mod command;

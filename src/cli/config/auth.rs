@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::{
-    config::reader::Reader,
-    server::auth::{Audiences, AuthOptions, ClaimName, ClaimOptions, Jwks, JwksLocation, Scope},
-};
+use playmark_http::auth::{Audiences, AuthOptions, ClaimName, ClaimOptions, Jwks, JwksLocation, Scope};
+
+use crate::config::reader::Reader;
 
 /// The keys that name what verifies tokens. Without them, `auth.issuer` leads to its public keys.
 const KEY_SOURCES: [&str; 3] = ["auth.jwt_secret_file", "auth.jwks_file", "auth.jwks_url"];

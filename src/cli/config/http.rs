@@ -6,11 +6,12 @@ use std::{
 };
 
 use ipnet::IpNet;
-
-use crate::{
-    config::{auth, reader::Reader},
-    server::{HttpOptions, cors::Origins, limits, tls::Certificate},
+use playmark_http::{
+    listener::tls::Certificate,
+    server::{HttpOptions, cors::Origins, limits},
 };
+
+use crate::config::{auth, reader::Reader};
 
 /// Maximum value of `http.drain_s`. The slowest load balancers check every few minutes.
 const DRAIN_S_MAX: u64 = 3_600;

@@ -13,9 +13,8 @@
 //!
 //! The rest is for the program, queues of a fixed size, links and the allocator.
 
+use playmark_rocks::RocksOptions;
 use sysinfo::{Process, ProcessesToUpdate, System, get_current_pid};
-
-use crate::rocks::RocksOptions;
 
 /// Memory that is assumed if the system does not tell.
 const UNKNOWN_BYTES: u64 = 512 * 1024 * 1024;

@@ -22,15 +22,11 @@ use figment::{
     providers::{Env, Format, Serialized, Toml},
     value::{Dict, Uncased, UncasedStr, Value},
 };
+use playmark_core::{crdt::Region, playback::Policy};
+use playmark_http::server::cells::{CellTls, CellsOptions};
+use playmark_node::{BackupOptions, GcOptions};
+use playmark_transport::NodeName;
 use strsim::levenshtein;
-
-use crate::{
-    crdt::Region,
-    node::{self, BackupOptions, GcOptions},
-    playback::Policy,
-    server::cells::{CellTls, CellsOptions},
-    transport::NodeName,
-};
 
 pub use self::memory::MemoryLimit;
 use self::reader::{Reader, keys};
@@ -73,11 +69,11 @@ pub struct Config {
     /// The data directory.
     pub data_dir: PathBuf,
     /// Options of the node, its store and its links.
-    pub node: node::Options,
+    pub node: playmark_node::Options,
     /// The memory that the node may use. The options of the node have their shares of it.
     pub memory: MemoryLimit,
     /// Options of the HTTP server.
-    pub http: crate::server::HttpOptions,
+    pub http: playmark_http::server::HttpOptions,
     /// Rules for accepting heartbeats and for reading positions.
     pub policy: Policy,
     /// The file with the secret that signs tokens.
@@ -106,7 +102,7 @@ pub enum SecretFile {
 pub struct Log {
     /// Format of each line.
     pub format: LogFormat,
-    /// Directives of `tracing-subscriber`, such as `info,playmark::transport=debug`.
+    /// Directives of `tracing-subscriber`, such as `info,playmark_transport=debug`.
     pub filter: String,
 }
 
@@ -206,13 +202,13 @@ fn read(reader: &mut Reader<'_>) -> Option<Config> {
         replication::check(reader, &name, &replication.peers);
     }
     let erasures = backups.as_ref().map(|options| options.dir.clone());
-    let node = node::Options {
+    let node = playmark_node::Options {
         name,
         cluster_renamed_from,
         store: data_dir.join("store"),
         members: data_dir.join("members"),
         erasures,
-        reserve_bytes: reserve_mb.unwrap_or(node::RESERVE_BYTES / MEGABYTE) * MEGABYTE,
+        reserve_bytes: reserve_mb.unwrap_or(playmark_node::RESERVE_BYTES / MEGABYTE) * MEGABYTE,
         title_cache_bytes: cache_mb.map_or(memory.title_cache_bytes(), |mb| mb * MEGABYTE),
         rocks: memory.rocks(),
         replication,
@@ -253,7 +249,7 @@ fn read_backups(reader: &mut Reader<'_>) -> Option<BackupOptions> {
 fn read_name(reader: &mut Reader<'_>) -> Option<NodeName> {
     let name = reader.string_or("name", "node");
     let region = reader.string_or("region", "local");
-    let cluster = reader.string_or("cluster", node::DEFAULT_CLUSTER);
+    let cluster = reader.string_or("cluster", playmark_node::DEFAULT_CLUSTER);
     let region: Region = reader.parse("region", &region)?;
     let invalid_key = if NodeName::new(&name, region.clone(), "any").is_ok() { "cluster" } else { "name" };
     reader.check(invalid_key, NodeName::new(&name, region, &cluster))
@@ -278,7 +274,7 @@ fn read_log(reader: &mut Reader<'_>) -> Log {
     if let Err(error) = filter.parse::<tracing_subscriber::filter::Targets>() {
         reader.add_problem(
             "log.filter",
-            &format!("\"{filter}\": {error}; use for example \"info\" or \"info,playmark::transport=debug\""),
+            &format!("\"{filter}\": {error}; use for example \"info\" or \"info,playmark_transport=debug\""),
         );
     }
     let format = match reader.string("log.format").as_deref() {
@@ -323,10 +319,10 @@ mod tests {
 
     #[test]
     fn the_documentation_has_the_current_reference() {
-        let page = include_str!("../../docs/reference/configuration.md");
+        let page = include_str!("../../../docs/reference/configuration.md");
         assert!(
             page.contains(reference()),
-            "replace the table in docs/reference/configuration.md with src/config/keys.md"
+            "replace the table in docs/reference/configuration.md with src/cli/config/keys.md"
         );
     }
 }

@@ -3,14 +3,11 @@
 use std::{collections::BTreeSet, fmt::Display, net::SocketAddr, path::PathBuf, str::FromStr};
 
 use figment::value::Value;
+use playmark_core::crdt::Region;
+use playmark_transport::{Advertise, NodeName, PeerAddress, TlsPaths, is_address};
 use serde::{Deserialize, Deserializer, de::Error};
 
-use crate::{
-    config::reader::{Reader, string_from},
-    crdt::Region,
-    node,
-    transport::{Advertise, NodeName, PeerAddress, TlsPaths, is_address},
-};
+use crate::config::reader::{Reader, string_from};
 
 /// An entry of `replication.peers`.
 #[derive(Deserialize)]
@@ -40,7 +37,7 @@ const ADVERTISE_NONE: &str = "none";
 /// Maximum number of addresses in `replication.join`.
 const JOIN_MAX: usize = 16;
 
-pub(super) fn read(reader: &mut Reader<'_>) -> Option<node::Replication> {
+pub(super) fn read(reader: &mut Reader<'_>) -> Option<playmark_node::Replication> {
     let listen = reader.address("replication.listen", SocketAddr::from(([127, 0, 0, 1], 7090)));
     let [ca, certificate, key] = ["replication.ca", "replication.certificate", "replication.key"]
         .map(|key| required_file(reader, key));
@@ -53,14 +50,14 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Option<node::Replication> {
     let join = reader.strings("replication.join");
     check_addresses(reader, listen, &advertise, &join);
     let init_cluster = reader.boolean("init_cluster");
-    Some(node::Replication {
+    Some(playmark_node::Replication {
         listen: listen?,
         identity: TlsPaths { ca: ca?, certificate: certificate?, key: key? },
         advertise,
         peers: peers?,
         join,
         init_cluster,
-        solo_timeout: node::SOLO_TIMEOUT,
+        solo_timeout: playmark_node::SOLO_TIMEOUT,
     })
 }
 

@@ -7,9 +7,11 @@ use std::{
 };
 
 use anyhow::Context;
-use playmark::{durable, node::Clock, server::auth::Scope, transport::certs};
+use playmark_http::auth::Scope;
+use playmark_transport::certs;
+use playmark_util::{clock::Clock, durable};
 
-use crate::cli::{Failure, certs::to_failure, keys::CreatedKey, output::print_line};
+use crate::{Failure, certs::to_failure, keys::CreatedKey, output::print_line};
 
 /// Name of the folder, beside those of the machines.
 pub(super) const FOLDER: &str = "authority";

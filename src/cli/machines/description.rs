@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use playmark::transport::NodeName;
+use playmark_transport::NodeName;
 use serde::Deserialize;
 use toml::Table;
 

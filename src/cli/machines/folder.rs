@@ -9,14 +9,16 @@ use std::{
 };
 
 use anyhow::{Context, anyhow, bail, ensure};
-use playmark::{config::Config, node::Clock, transport::certs};
+use playmark::config::Config;
+use playmark_transport::certs;
+use playmark_util::clock::Clock;
 use toml::{Table, Value};
 
 use super::{
     authority::{Authority, create_private_folder},
     description::{Description, LoadBalancer, Machine, Upload},
 };
-use crate::cli::{Failure, certs::to_failure, haproxy::Balancer};
+use crate::{Failure, certs::to_failure, haproxy::Balancer};
 
 const PLAYERS_PORT: u16 = 7080;
 const ADMIN_PORT: u16 = 7081;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{bail, ensure};
-use playmark::{
+use playmark_core::{
     crdt::{TitleId, WallTime},
     playback::{Policy, RowStatus, TitleState},
 };
@@ -15,7 +15,7 @@ use super::{
     times::format_time,
     values::format_position,
 };
-use crate::cli::output::print_line;
+use crate::output::print_line;
 
 /// What an empty node would have after the import.
 ///

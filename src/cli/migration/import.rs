@@ -9,9 +9,9 @@ use std::{
 
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
-use playmark::{
+use playmark_http::{
     api::{IMPORT_ROWS_MAX, ImportResult},
-    server::BODY_BYTES_MAX,
+    listener::BODY_BYTES_MAX,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -22,7 +22,7 @@ use super::{
     rejected::RejectedList,
     rows::{Row, RowOptions, Rows},
 };
-use crate::cli::{
+use crate::{
     Failure,
     client::{Client, OneNode, run_parallel},
     files::write_atomically,
@@ -34,7 +34,7 @@ const ROW_BYTES_MAX: usize = 10 * 1024;
 
 /// Flags of `playmark import`.
 #[derive(Args, Debug)]
-pub(in crate::cli) struct ImportFlags {
+pub(crate) struct ImportFlags {
     /// A table with a header, JSON lines, or the export of a profile. It may be compressed with gzip or
     /// Zstandard. `-` is the standard input.
     file: PathBuf,
@@ -81,7 +81,7 @@ struct Batch {
 }
 
 /// Imports a file, and prints a summary. Continues an interrupted import.
-pub(in crate::cli) fn run(flags: &ImportFlags) -> Result<(), Failure> {
+pub(crate) fn run(flags: &ImportFlags) -> Result<(), Failure> {
     let file = &flags.file;
     let mut rows = Rows::open(file, &flags.options).map_err(Failure::Usage)?;
     if flags.dry_run {

@@ -9,7 +9,7 @@ use std::{
 use anyhow::bail;
 use flate2::read::MultiGzDecoder;
 
-use crate::cli::progress::{progress_bar, progress_counter};
+use crate::progress::{progress_bar, progress_counter};
 
 /// The text of a file or a stream.
 pub(super) type Input = Box<dyn BufRead>;

@@ -9,7 +9,7 @@ use std::{
 use serde_json::Value;
 
 use super::values::Members;
-use crate::cli::output::print_note;
+use crate::output::print_note;
 
 /// Where rejected rows go: to a file, or else to the standard error.
 pub(super) struct RejectedList {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::columns::Meaning;
-use crate::cli::output::print_note;
+use crate::output::print_note;
 
 /// If no position of a file reaches a minute, it probably has seconds where it says milliseconds.
 const SHORT_MS: u64 = 60_000;

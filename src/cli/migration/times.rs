@@ -7,7 +7,7 @@ use jiff::{
     fmt::temporal::{DateTimeParser, Pieces},
     tz::{AmbiguousOffset, TimeZone},
 };
-use playmark::crdt::WallTime;
+use playmark_core::crdt::WallTime;
 use serde_json::Value;
 
 use super::values::{round, to_number};

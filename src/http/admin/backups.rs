@@ -10,13 +10,14 @@ use axum::{
     extract::{Path, State, rejection::PathRejection},
     http::StatusCode,
 };
+use playmark_core::cells::CellState;
+use playmark_node::{Backup, list_backups};
 use serde::{Deserialize, Serialize};
 use tokio::{task::spawn_blocking, time::sleep};
 
 use crate::{
-    cells::CellState,
-    node::{Backup, list_backups},
-    server::{App, Problem, guard::check_caught_up},
+    problems::Problem,
+    server::{App, guard::check_caught_up},
 };
 
 /// Interval at which the node looks for the latest backup, and whether the next one is due.

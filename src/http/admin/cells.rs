@@ -12,15 +12,18 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::future::join_all;
+use playmark_core::{
+    cells::{Cell, CellState, CellStatus, CopyPage, Hop, Obstacle, Pass, ReadFrom, ShardRange},
+    crdt::{VersionVector, WallTime, decode, encode_named},
+    playback::Write,
+};
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use crate::{
-    cells::{Cell, CellState, CellStatus, CopyPage, Hop, Obstacle, Pass, ReadFrom, ShardRange},
-    crdt::{VersionVector, WallTime, decode, encode_named},
-    playback::Write,
+    problems::Problem,
     server::{
-        App, Problem,
+        App,
         body::{STEP_BYTES_MAX, read_step},
         cells::{BodyHash, Cells, Directory, Forwarding, Outgoing, describe_error},
         guard::{check_caught_up, check_writable},
@@ -142,7 +145,7 @@ fn view(cell: &Cell, status: &Result<CellStatus, String>, fingerprint: u64) -> C
     }
 }
 
-/// A request of `playmark reshard` to any node of a cell. [`ReshardHost`](crate::cells::ReshardHost) describes them.
+/// A request of `playmark reshard` to any node of a cell. [`ReshardHost`](playmark_core::cells::ReshardHost) describes them.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "they are the arguments of the methods")]
 pub enum CellStep {

@@ -8,13 +8,14 @@ use axum::{
     },
     http::StatusCode,
 };
+use playmark_core::cells::CellState;
+use playmark_node::{NodeName, Readiness, RemovalMode, RemoveError, WriteError};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     admin::status::PurgeView,
-    cells::CellState,
-    node::{NodeName, Readiness, RemovalMode, RemoveError, WriteError},
-    server::{App, Problem, guard::check_caught_up},
+    problems::Problem,
+    server::{App, guard::check_caught_up},
 };
 
 /// An initialised cluster.

@@ -5,13 +5,14 @@ use axum::{
     extract::{Query, State, rejection::QueryRejection},
     http::Method,
 };
+use playmark_node::{Readiness, WriteError};
 use serde::Deserialize;
 
 use crate::{
     admin::status::{StatusView, collect_status},
-    node::{Readiness, WriteError},
+    problems::Problem,
     server::{
-        App, Problem,
+        App,
         guard::{check_caught_up, check_writable},
     },
 };

@@ -11,13 +11,15 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use metrics_process::collector;
+use playmark_core::cells::CellState;
+use playmark_node::{Counters, Readiness};
+use playmark_util::file_watch;
 
 use crate::{
     admin::status::{PeerStatusView, StatusView, collect_status},
-    cells::CellState,
-    file_watch,
-    node::{Counters, Readiness},
-    server::{App, Problem, connections::Counts},
+    listener::connections::Counts,
+    problems::Problem,
+    server::App,
 };
 
 /// Content type of the text format.

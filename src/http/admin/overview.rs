@@ -7,15 +7,16 @@
 use std::time::Duration;
 
 use axum::{Json, extract::State, response::Response};
+use playmark_core::playback::to_ms;
+use playmark_node::{Readiness, WriteError};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use crate::{
     admin::status::{OriginStatus, StatusView, WriteQueue, collect_status},
-    node::{Readiness, WriteError},
-    playback::to_ms,
+    problems::Problem,
     server::{
-        App, Problem,
+        App,
         metrics::{self, MetricsSnapshot},
         openapi::responses::ServerSentEvent,
         streams::{self, EventSource},

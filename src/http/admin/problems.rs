@@ -4,7 +4,7 @@
 
 use axum::extract::{Path, rejection::PathRejection};
 
-use crate::server::{Problem, problems::Type};
+use crate::problems::{Problem, Type};
 
 #[utoipa::path(
     get,

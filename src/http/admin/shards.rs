@@ -15,13 +15,13 @@ use axum::{
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use data_encoding::HEXLOWER;
-use serde::{Deserialize, Serialize};
-
-use crate::{
+use playmark_core::{
     crdt::{Key, Register, SHARDS, Slot, TitleId, decode, encode},
     playback::SlotKind,
-    server::{App, Problem},
 };
+use serde::{Deserialize, Serialize};
+
+use crate::{problems::Problem, server::App};
 
 /// Number of shards in one response with digests.
 pub const SHARDS_PER_GROUP: u16 = 64;

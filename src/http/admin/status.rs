@@ -2,17 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use playmark_core::{crdt::WallTime, playback::to_ms};
+use playmark_node::{InboxLevel, NodeStatus, OriginView, PeerStatus, PurgeStatus, Readiness};
+use playmark_util::{VERSION, file_watch};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::{
-    VERSION,
-    crdt::WallTime,
-    file_watch,
-    node::{InboxLevel, NodeStatus, OriginView, PeerStatus, PurgeStatus, Readiness},
-    playback::to_ms,
-    server::{App, Problem},
-};
+use crate::{problems::Problem, server::App};
 
 /// The status of a node.
 #[serde_with::skip_serializing_none]

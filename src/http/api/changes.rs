@@ -7,6 +7,13 @@ use axum::{
     http::{HeaderName, HeaderValue, header},
     response::{IntoResponse, Response},
 };
+use playmark_core::{
+    cells::CellState,
+    crdt::{Key, Span, TitleId, VersionVector},
+    playback::OpeningOrder,
+};
+use playmark_node::{CursorStatus, ReadError, TAIL_ENTRIES_MAX};
+use playmark_util::fairness::Slice;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -15,12 +22,8 @@ use crate::{
         schemas::{self, CHANGES_MAX, lines},
         title_event::{ChangedData, TitleSnapshot, parse_cursor},
     },
-    cells::CellState,
-    crdt::{Key, Span, TitleId, VersionVector},
-    fairness::Slice,
-    node::{CursorStatus, ReadError, TAIL_ENTRIES_MAX},
-    playback::OpeningOrder,
-    server::{App, Problem, middleware::STALE},
+    problems::Problem,
+    server::{App, middleware::STALE},
 };
 
 const CURSOR: HeaderName = HeaderName::from_static("playmark-cursor");

@@ -1,12 +1,12 @@
 //! Executes the commands of viewers, for all endpoints that accept commands.
 
-use crate::{
-    api::title_quota::TitleQuota,
+use playmark_core::{
     crdt::{Dot, TitleId},
-    node::{DurabilityLevel, WriteResponse},
     playback::{CommandContext, TitleState, Write},
-    server::{App, Problem},
 };
+use playmark_node::{DurabilityLevel, WriteResponse};
+
+use crate::{api::title_quota::TitleQuota, problems::Problem, server::App};
 
 /// Makes room for a write in the title quota of the profile. `current` is the state of its title.
 pub(super) async fn reserve(app: &App, write: &Write, current: &TitleState) -> Result<(), Problem> {

@@ -9,6 +9,11 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
+use playmark_core::{
+    crdt::TitleId,
+    playback::{Bookmark, CommandContext, SessionId, Watched, Write},
+};
+use playmark_node::{DurabilityLevel, identity};
 
 use crate::{
     api::{
@@ -16,10 +21,8 @@ use crate::{
         params::{DurabilityQuery, TitleParams, write_headers},
         requests::{MarkWatched, SetResumePoint},
     },
-    crdt::TitleId,
-    node::{DurabilityLevel, identity},
-    playback::{Bookmark, CommandContext, SessionId, Watched, Write},
-    server::{App, Problem, body::JsonBody},
+    problems::Problem,
+    server::{App, body::JsonBody},
 };
 
 #[utoipa::path(

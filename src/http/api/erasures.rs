@@ -3,10 +3,22 @@
 
 use axum::{
     Json,
-    extract::{Path, Query, State, rejection::PathRejection, rejection::QueryRejection},
+    extract::{
+        Path, Query, State,
+        rejection::{PathRejection, QueryRejection},
+    },
     http::{StatusCode, header},
     response::{IntoResponse, Response},
 };
+use playmark_core::{
+    crdt::{Dot, ProfileId, ReplicaId, Span, TitleId, Version},
+    playback::{
+        CLOCK_TOLERANCE_MS, CLOCKS_APART_MS_MAX, Closing, CommandContext, DeletionScope, Generation,
+        OpeningOrder, ProfileState, TIME_MS_MAX, TitleState, Write, closing_writes, find_lead_ms, members,
+        slot::TOMBSTONE,
+    },
+};
+use playmark_node::{DurabilityLevel, NodeName, ReplicationStatus};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -19,14 +31,8 @@ use crate::{
         schemas,
         title_scan::TitleScan,
     },
-    crdt::{Dot, ProfileId, ReplicaId, Span, TitleId, Version},
-    node::{DurabilityLevel, NodeName, ReplicationStatus},
-    playback::{
-        CLOCK_TOLERANCE_MS, CLOCKS_APART_MS_MAX, Closing, CommandContext, DeletionScope, Generation,
-        OpeningOrder, ProfileState, TIME_MS_MAX, TitleState, Write, closing_writes, find_lead_ms, members,
-        slot::TOMBSTONE,
-    },
-    server::{App, Problem},
+    problems::Problem,
+    server::App,
 };
 
 /// Maximum number of tombstones in one write. Only an erased series or span has more than a few.

@@ -12,6 +12,12 @@ use axum::{
     http::{HeaderMap, HeaderName},
     response::Response,
 };
+use playmark_core::{
+    crdt::{ContentId, ProfileId, TitleId, VersionVector},
+    playback::{SessionId, members},
+};
+use playmark_node::{ChangeCursor, CursorStatus, ReadError, Subscription, WriteError};
+use playmark_util::fairness::{SLICE_TITLES, next_slice};
 use serde::Deserialize;
 use tokio::time::sleep;
 
@@ -21,13 +27,10 @@ use crate::{
         schemas,
         title_event::{SentEvents, TitleSnapshot, parse_cursor, titles_to_scan},
     },
-    crdt::{ContentId, ProfileId, TitleId, VersionVector},
-    fairness::{SLICE_TITLES, next_slice},
-    node::{ChangeCursor, CursorStatus, ReadError, Subscription, WriteError},
-    playback::{SessionId, members},
+    auth::RequestAuth,
+    problems::Problem,
     server::{
-        App, Problem,
-        auth::RequestAuth,
+        App,
         openapi::responses::ServerSentEvent,
         streams::{self, EventSource},
     },

@@ -22,6 +22,16 @@ use axum::{
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures_util::stream::unfold;
+use playmark_core::{
+    crdt::{ContentId, ProfileId, Register, Slot, TitleId},
+    playback::{
+        Completion, Deletion, DeletionScope, PlayerState, Sample, SessionId, Settings, SlotKind, TitleState,
+        Watched, members,
+        slot::{OPENING, TOMBSTONE},
+    },
+};
+use playmark_node::{CursorStatus, ReadError};
+use playmark_util::fairness::{SLICE_TITLES, next_slice};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -32,14 +42,8 @@ use crate::{
         title_event::parse_cursor,
         views::{EffectiveSettings, ResumeView, StampView},
     },
-    crdt::{ContentId, ProfileId, Register, Slot, TitleId},
-    fairness::{SLICE_TITLES, next_slice},
-    node::{CursorStatus, ReadError},
-    playback::{
-        Completion, Deletion, DeletionScope, PlayerState, Sample, SessionId, Settings, SlotKind, TitleState,
-        Watched, members, slot::OPENING, slot::TOMBSTONE,
-    },
-    server::{App, Problem},
+    problems::Problem,
+    server::App,
 };
 
 /// Target size of a piece. It ends with the title that reaches this size, or after [`SLICE_TITLES`].

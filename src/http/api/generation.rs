@@ -1,10 +1,11 @@
 //! Finds the [generation](Generation) of a profile that a request is about.
 
-use crate::{
+use playmark_core::{
     crdt::ProfileId,
     playback::{Generation, OpeningOrder},
-    server::{App, Problem},
 };
+
+use crate::{problems::Problem, server::App};
 
 /// Returns the open generation of a profile id.
 ///

@@ -5,6 +5,8 @@ use axum::{
     http::{HeaderValue, StatusCode},
     response::{IntoResponse, Response},
 };
+use playmark_core::playback::{RawHeartbeat, json::Ignored};
+use playmark_util::fairness::Slice;
 
 use crate::{
     api::{
@@ -12,9 +14,9 @@ use crate::{
         params::{DurabilityQuery, add_write_headers, parse_durability},
         requests::HeartbeatLines,
     },
-    fairness::Slice,
-    playback::{RawHeartbeat, json::Ignored},
-    server::{App, Problem, auth::RequestAuth, body},
+    auth::RequestAuth,
+    problems::Problem,
+    server::{App, body},
 };
 
 /// The path of the endpoint.

@@ -3,6 +3,12 @@
 use std::cmp::Reverse;
 
 use axum::{Json, body::Body, extract::State, http::HeaderMap};
+use playmark_core::{
+    crdt::WallTime,
+    playback::{CLOCK_TOLERANCE_MS, ImportRow, Settings, Write},
+};
+use playmark_node::DurabilityLevel;
+use playmark_util::fairness::Slice;
 
 use crate::{
     api::{
@@ -11,13 +17,10 @@ use crate::{
         requests::ImportLines,
         title_quota::TitleQuota,
     },
-    crdt::WallTime,
-    fairness::Slice,
-    node::DurabilityLevel,
-    playback::{CLOCK_TOLERANCE_MS, ImportRow, Settings, Write},
+    auth::{RequestAuth, Scope},
+    problems::Problem,
     server::{
-        App, Problem,
-        auth::{RequestAuth, Scope},
+        App,
         body::{self, MediaType},
     },
 };

@@ -1,13 +1,11 @@
 //! The rows of an import, and their result.
 
+use playmark_core::crdt::WriteResult;
+use playmark_node::WriteOutcome;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::{
-    crdt::WriteResult,
-    node::WriteOutcome,
-    server::{Problem, openapi::responses::ProblemDocument},
-};
+use crate::{problems::Problem, server::openapi::responses::ProblemDocument};
 
 /// Maximum number of rows in a request. Rows of usual length fill the body limit with it.
 pub const IMPORT_ROWS_MAX: usize = 512;

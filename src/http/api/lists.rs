@@ -7,6 +7,15 @@ use axum::{
     http::{HeaderMap, request::Parts},
     response::Response,
 };
+use playmark_core::{
+    crdt::{ContentId, ProfileId, WallTime},
+    playback::{
+        ContinueWatchingItem, EndItem, Grouping, HistoryItem, PAGE_DEFAULT, PAGE_MAX, PageBuilder,
+        PageCursor, PageItem, RowEntry, SeriesTitle, TitleFilter, TitleState, continue_watching, members,
+        series_progress,
+    },
+};
+use playmark_util::fairness::next_slice;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -16,14 +25,8 @@ use crate::{
         title_scan::TitleScan,
         views::{PositionView, StampView, to_text},
     },
-    crdt::{ContentId, ProfileId, WallTime},
-    fairness::next_slice,
-    playback::{
-        ContinueWatchingItem, EndItem, Grouping, HistoryItem, PAGE_DEFAULT, PAGE_MAX, PageBuilder,
-        PageCursor, PageItem, RowEntry, SeriesTitle, TitleFilter, TitleState, continue_watching, members,
-        series_progress,
-    },
-    server::{App, Problem, etag, openapi::params::IfNoneMatchHeader},
+    problems::Problem,
+    server::{App, etag, openapi::params::IfNoneMatchHeader},
 };
 
 /// Maximum number of titles that a list scans, in the order of their ids: one a day for 27 years.

@@ -1,7 +1,7 @@
 //! The API for players, and for services that read or follow viewers' data.
 //!
-//! A request is parsed once into types that are always valid ([`playback`](crate::playback)).
-//! Handlers apply the rules, and read and write through the node's [`Handle`](crate::node::Handle).
+//! A request is parsed once into types that are always valid ([`playback`](playmark_core::playback)).
+//! Handlers apply the rules, and read and write through the node's [`Handle`](playmark_node::Handle).
 //!
 //! A file has either routes or code that several endpoints share. So handlers never import each
 //! other, and each can be read on its own. `tests/docs/tidy.rs` checks that.
@@ -22,22 +22,22 @@ pub(crate) mod settings;
 pub(crate) mod sync;
 
 // Shared by endpoints.
+pub(crate) mod cells;
 mod command_execution;
 mod generation;
 mod import_result;
 mod ingest;
 mod params;
 pub(crate) mod requests;
-pub(crate) mod routing;
 mod schemas;
 mod title_event;
 mod title_quota;
 mod title_scan;
 mod views;
 
-pub use crate::fairness::SLICE_TITLES;
 pub use export::EXPORT_PIECE_BYTES;
 pub use import_result::{IMPORT_ROWS_MAX, ImportResult, RejectedRow};
+pub use playmark_util::fairness::SLICE_TITLES;
 pub use requests::{BATCH_TITLES_MAX, SYNC_COMMANDS_MAX, SYNC_SESSIONS_MAX};
 pub use schemas::CHANGES_MAX;
 pub use title_event::RECONNECT_TITLES_MAX;

@@ -6,15 +6,18 @@ use axum::{
     extract::{FromRequestParts, Path, Query},
     http::{HeaderMap, HeaderName, HeaderValue, Uri, request::Parts},
 };
+use playmark_core::{
+    crdt::{ContentId, Dot, ProfileId, Series, TitleId},
+    playback::{TIME_MS_MAX, members},
+};
+use playmark_node::DurabilityLevel;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use crate::{
     api::{generation::find_open_generation, schemas},
-    crdt::{ContentId, Dot, ProfileId, Series, TitleId},
-    node::DurabilityLevel,
-    playback::{TIME_MS_MAX, members},
-    server::{App, Problem},
+    problems::Problem,
+    server::App,
 };
 
 const DOT: HeaderName = HeaderName::from_static("playmark-dot");

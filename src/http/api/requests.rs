@@ -1,5 +1,15 @@
 //! The bodies of requests: what clients send, and what the `OpenAPI` document says.
 
+use playmark_core::{
+    crdt::WallTime,
+    playback::{
+        self, Bookmark, HEARTBEATS_MAX, RawHeartbeat, RawRow, Request,
+        members::{
+            self, Content, Count, Device, Length, Milliseconds, Percent, Playhead, Profile, Series, Session,
+            Timestamp, Token,
+        },
+    },
+};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use utoipa::{
@@ -9,14 +19,6 @@ use utoipa::{
 
 use crate::{
     api::schemas::{self, Cursor, lines},
-    crdt::WallTime,
-    playback::{
-        self, Bookmark, HEARTBEATS_MAX, RawHeartbeat, RawRow, Request,
-        members::{
-            self, Content, Count, Device, Length, Milliseconds, Percent, Playhead, Profile, Series, Session,
-            Timestamp, Token,
-        },
-    },
     server::openapi::with_dependencies,
 };
 

@@ -8,6 +8,15 @@ use axum::{
     http::{HeaderMap, StatusCode},
     response::Response,
 };
+use playmark_core::{
+    crdt::{ProfileId, TitleId},
+    playback::{
+        Claims, Device, Rights, SessionId, TitleState,
+        members::{Content, Profile},
+    },
+};
+use playmark_node::identity;
+use playmark_util::fairness::Slice;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -18,16 +27,10 @@ use crate::{
         schemas,
         views::{ExplanationView, ResumeView},
     },
-    crdt::{ProfileId, TitleId},
-    fairness::Slice,
-    node::identity,
-    playback::{
-        Claims, Device, Rights, SessionId, TitleState,
-        members::{Content, Profile},
-    },
+    auth::{RequestAuth, Scope},
+    problems::Problem,
     server::{
-        App, Problem,
-        auth::{RequestAuth, Scope},
+        App,
         body::{JsonBody, check_count},
         etag,
         openapi::params::IfNoneMatchHeader,

@@ -1,13 +1,10 @@
 //! Schemas of common values, with the bounds that the code enforces.
 
+use playmark_core::playback::{PAGE_DEFAULT, PAGE_MAX};
+use playmark_node::{CURSOR_CHARS_MAX, DurabilityLevel};
 use utoipa::{
     PartialSchema, ToSchema,
     openapi::{ObjectBuilder, Ref, RefOr, Schema, schema::Type},
-};
-
-use crate::{
-    node::{CURSOR_CHARS_MAX, DurabilityLevel},
-    playback::{PAGE_DEFAULT, PAGE_MAX},
 };
 
 /// Maximum and default number of changes on a page.

@@ -6,6 +6,11 @@ use axum::{
     http::{HeaderMap, StatusCode},
     response::{IntoResponse, Response},
 };
+use playmark_core::{
+    crdt::ProfileId,
+    playback::{Closing, Generation, Settings, close_generation, opening_write},
+};
+use playmark_node::DurabilityLevel;
 use serde::Serialize;
 
 use crate::{
@@ -15,10 +20,8 @@ use crate::{
         requests::UpdateSettings,
         views::EffectiveSettings,
     },
-    crdt::ProfileId,
-    node::DurabilityLevel,
-    playback::{Closing, Generation, Settings, close_generation, opening_write},
-    server::{App, Problem, body::JsonBody, etag, openapi::params::IfNoneMatchHeader},
+    problems::Problem,
+    server::{App, body::JsonBody, etag, openapi::params::IfNoneMatchHeader},
 };
 
 /// The settings of a profile.

@@ -5,16 +5,15 @@
 
 use std::time::Duration;
 
+use playmark_core::{
+    crdt::{ProfileId, TitleId, VersionVector},
+    playback::TitleState,
+};
+use playmark_node::{ChangeCursor, RECENT_HASHES_MAX, ReadError};
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{
-    api::views::ResumeView,
-    crdt::{ProfileId, TitleId, VersionVector},
-    node::{ChangeCursor, RECENT_HASHES_MAX, ReadError},
-    playback::TitleState,
-    server::{App, Problem},
-};
+use crate::{api::views::ResumeView, problems::Problem, server::App};
 
 /// Minimum time between two events of a title: the interval of heartbeats.
 const EVENT_INTERVAL_MIN: Duration = Duration::from_secs(1);

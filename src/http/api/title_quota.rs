@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    api::title_scan::TitleScan,
+use playmark_core::{
     crdt::{ContentId, ProfileId, Stamp, TitleId},
-    fairness::next_slice,
-    node::{DurabilityLevel, ReadError},
     playback::{ProfileState, TitleState, Write, erase_oldest},
-    server::{App, Problem},
 };
+use playmark_node::{DurabilityLevel, ReadError};
+use playmark_util::fairness::next_slice;
+
+use crate::{api::title_scan::TitleScan, problems::Problem, server::App};
 
 /// Titles that are counted in one slice: about 0.1 ms of work.
 const SLICE_TITLE_IDS: usize = 64;

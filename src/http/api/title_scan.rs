@@ -1,12 +1,13 @@
 //! Reads all titles of a profile, a few at a time.
 
-use crate::{
+use playmark_core::{
     crdt::{ContentId, ProfileId, TitleId},
-    fairness::{SLICE_TITLES, next_slice},
-    node::ReadError,
     playback::{ProfileState, TitleState},
-    server::{App, budget::ReadMeter},
 };
+use playmark_node::ReadError;
+use playmark_util::fairness::{SLICE_TITLES, next_slice};
+
+use crate::server::{App, budget::ReadMeter};
 
 /// A scan of the titles of a profile, in the order of their ids.
 ///

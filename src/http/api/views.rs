@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
-use serde::Serialize;
-
-use crate::{
+use playmark_core::{
     crdt::{Stamp, TitleId},
     playback::{
         Policy, ResumePoint, RowStatus, Series, SessionExplanation, SessionPosition, Settings, TitleState,
         explain, members, slot::TOMBSTONE,
     },
-    server::App,
 };
+use serde::Serialize;
+
+use crate::server::App;
 
 /// Time of a viewer's action.
 #[derive(Serialize, utoipa::ToSchema)]

@@ -8,16 +8,14 @@
 
 use std::{collections::BTreeSet, fmt, str::FromStr, sync::Arc, time::Duration};
 
+use playmark_core::crdt::{ProfileId, WallTime};
 use serde_json::Value;
 
 use super::{
     Scope, invalid_credential,
     principal::{Credential, Profiles, Subject},
 };
-use crate::{
-    crdt::{ProfileId, WallTime},
-    server::problems::Problem,
-};
+use crate::problems::Problem;
 
 /// Tolerated difference between the clocks of the issuer and the node.
 const LEEWAY: Duration = Duration::from_secs(30);

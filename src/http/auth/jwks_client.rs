@@ -15,6 +15,7 @@ use std::{
 };
 
 use axum::http::{StatusCode, Uri, header};
+use playmark_util::VERSION;
 use serde::Deserialize;
 use tokio::{
     sync::{Notify, watch},
@@ -24,7 +25,7 @@ use tokio::{
 use ureq::Agent;
 
 use super::jwks::KeySet;
-use crate::{VERSION, server::tls};
+use crate::listener::tls;
 
 /// Maximum age of the keys before the next fetch. Old keys stay in use until a fetch succeeds.
 const JWKS_LIFETIME: Duration = Duration::from_mins(5);

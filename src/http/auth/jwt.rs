@@ -6,13 +6,15 @@
 use std::sync::Arc;
 
 use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation, decode, decode_header, errors::ErrorKind};
+use playmark_core::crdt::WallTime;
+use playmark_util::file_watch::Reloaded;
 use serde_json::Value;
 
 use super::{
     ClaimOptions, Jwks, fingerprint, invalid_credential, jwks::KeySet, jwks_client::JwksClient,
     principal::Credential, signatures::algorithm_of,
 };
-use crate::{crdt::WallTime, file_watch::Reloaded, server::problems::Problem};
+use crate::problems::Problem;
 
 /// Minimum length of the secret: that of the hash (RFC 7518, 3.2).
 const JWT_SECRET_BYTES_MIN: usize = 32;
@@ -182,7 +184,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::server::auth::signatures;
+    use crate::auth::signatures;
 
     const SECRET: &[u8] = &[7; 32];
 

@@ -22,7 +22,7 @@ use super::{
     Scope, fingerprint, invalid_credential,
     principal::{Credential, Profiles, Subject},
 };
-use crate::server::problems::Problem;
+use crate::problems::Problem;
 
 /// The prefix of every key. Secret scanners can find leaked keys by it.
 pub(super) const KEY_PREFIX: &str = "pmk_";

@@ -38,6 +38,8 @@ use std::{path::PathBuf, sync::Arc};
 
 use axum::http::{HeaderMap, HeaderValue, header};
 use data_encoding::HEXLOWER;
+use playmark_core::crdt::WallTime;
+use playmark_util::file_watch::Reloaded;
 use sha2::{Digest, Sha256};
 
 use self::{
@@ -45,7 +47,7 @@ use self::{
     keys::{KEY_PREFIX, Keys},
     verified::VerifiedTokens,
 };
-use crate::{crdt::WallTime, file_watch::Reloaded, server::problems::Problem};
+use crate::problems::Problem;
 
 /// The accepted credentials. If none is configured, the node does not authenticate requests.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

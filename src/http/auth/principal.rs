@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use playmark_core::crdt::{ProfileId, WallTime};
 use strum::{EnumString, IntoStaticStr, VariantNames};
 use utoipa::ToSchema;
 
 use super::ClaimOptions;
-use crate::crdt::{ProfileId, WallTime};
 
 /// A permission of a credential.
 #[derive(
@@ -118,28 +118,28 @@ pub struct Credential {
 
 impl Principal {
     /// `None` if authentication is off. The caller may then do everything.
-    pub(in crate::server) fn credential(&self) -> Option<&Arc<Credential>> {
+    pub(crate) fn credential(&self) -> Option<&Arc<Credential>> {
         if let Self::Authenticated(credential) = self { Some(credential) } else { None }
     }
 
     /// The identity for rate limits, or `None` if authentication is off.
-    pub(in crate::server) fn subject(&self) -> Option<&Subject> {
+    pub(crate) fn subject(&self) -> Option<&Subject> {
         self.credential().map(|credential| &credential.subject)
     }
 
     /// Whether the caller has at least one of these scopes.
-    pub(in crate::server) fn has_any_scope(&self, scopes: &[Scope]) -> bool {
+    pub(crate) fn has_any_scope(&self, scopes: &[Scope]) -> bool {
         let Some(credential) = self.credential() else { return true };
         scopes.iter().any(|scope| credential.scopes.contains(scope))
     }
 
     /// Whether the caller may access the profile.
-    pub(in crate::server) fn may_access(&self, profile: &ProfileId) -> bool {
+    pub(crate) fn may_access(&self, profile: &ProfileId) -> bool {
         self.credential().is_none_or(|credential| credential.profiles.contains(profile))
     }
 
     /// Whether the caller may access all profiles.
-    pub(in crate::server) fn may_access_all(&self) -> bool {
+    pub(crate) fn may_access_all(&self) -> bool {
         self.credential().is_none_or(|credential| credential.profiles == Profiles::All)
     }
 

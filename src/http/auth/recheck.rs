@@ -11,13 +11,14 @@ use axum::{
     response::Response,
 };
 use futures_util::StreamExt;
+use playmark_core::crdt::WallTime;
+use playmark_node::Handle;
 
 use super::{Auth, Credential, Generation};
-use crate::{crdt::WallTime, node::Handle};
 
 /// A credential that was valid when its request arrived.
 #[derive(Debug)]
-pub(in crate::server) struct Recheck {
+pub(crate) struct Recheck {
     auth: Arc<Auth>,
     /// The value of `Authorization`.
     header: HeaderValue,
@@ -27,12 +28,12 @@ pub(in crate::server) struct Recheck {
 }
 
 impl Recheck {
-    pub(in crate::server) fn new(auth: Arc<Auth>, header: HeaderValue, credential: Arc<Credential>) -> Self {
+    pub(crate) fn new(auth: Arc<Auth>, header: HeaderValue, credential: Arc<Credential>) -> Self {
         Self { auth, header, credential, verified_by: None }
     }
 
     /// Makes a streamed response end with the credential. Other responses are complete already.
-    pub(in crate::server) fn apply(mut self, response: Response, node: &Handle) -> Response {
+    pub(crate) fn apply(mut self, response: Response, node: &Handle) -> Response {
         if response.body().size_hint().exact().is_some() {
             return response;
         }

@@ -6,9 +6,10 @@ use axum::{
     extract::FromRequestParts,
     http::{HeaderValue, header, request::Parts},
 };
+use playmark_core::{crdt::ProfileId, playback::Rights};
 
 use super::{ClaimOptions, Principal, Scope, Subject, required_scope::RequiredScope};
-use crate::{crdt::ProfileId, playback::Rights, server::problems::Problem};
+use crate::problems::Problem;
 
 /// The authentication result of a request, for its handler.
 ///
@@ -29,15 +30,12 @@ impl<S: Sync> FromRequestParts<S> for RequestAuth {
 
 impl RequestAuth {
     /// Combines the authentication result with the requirement of the route.
-    pub(in crate::server) fn new(
-        principal: Result<Principal, Problem>,
-        required_scope: RequiredScope,
-    ) -> Self {
+    pub(crate) fn new(principal: Result<Principal, Problem>, required_scope: RequiredScope) -> Self {
         Self { principal: Arc::new(principal), required_scope }
     }
 
     /// The caller, or why authentication failed.
-    pub(in crate::server) fn principal(&self) -> Result<&Principal, Problem> {
+    pub(crate) fn principal(&self) -> Result<&Principal, Problem> {
         self.principal.as_ref().as_ref().map_err(Clone::clone)
     }
 
@@ -57,12 +55,12 @@ impl RequestAuth {
     }
 
     /// The subject of a credential for some profiles. `None` for a service, which acts for many viewers.
-    pub(in crate::server) fn viewer(&self) -> Option<&Subject> {
+    pub(crate) fn viewer(&self) -> Option<&Subject> {
         self.principal().ok().filter(|principal| !principal.may_access_all())?.subject()
     }
 
     /// Checks the requirement of the route. `profile` is the one in the path.
-    pub(in crate::server) fn authorize(&self, profile: Option<&str>) -> Result<(), Problem> {
+    pub(crate) fn authorize(&self, profile: Option<&str>) -> Result<(), Problem> {
         match self.required_scope {
             RequiredScope::Public | RequiredScope::Console | RequiredScope::InHandler => Ok(()),
             RequiredScope::Scope(required) | RequiredScope::Operator(required) => {
@@ -131,7 +129,7 @@ fn insufficient_scope(principal: &Principal, required: &[Scope]) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::auth::{Credential, Profiles};
+    use crate::auth::{Credential, Profiles};
 
     fn authenticated(scope: Scope, profile: &str) -> Principal {
         let subject = Subject::Token("ada".into());

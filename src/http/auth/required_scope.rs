@@ -8,7 +8,7 @@ use super::Scope;
 
 /// What a caller needs before the handler runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::server) enum RequiredScope {
+pub(crate) enum RequiredScope {
     /// No authorization.
     Public,
     /// No authorization, but only at the address for operators. The console's files contain no data.
@@ -27,7 +27,7 @@ pub(in crate::server) enum RequiredScope {
 
 impl RequiredScope {
     /// Looks up the requirement of a route.
-    pub(in crate::server) fn for_route(method: &Method, pattern: &str) -> Self {
+    pub(crate) fn for_route(method: &Method, pattern: &str) -> Self {
         if let Some(suffix) = pattern.strip_prefix("/v1/profiles/{profile}") {
             return for_profile_route(method, suffix);
         }
@@ -53,17 +53,17 @@ impl RequiredScope {
     }
 
     /// Whether a request needs a credential, if the node has authentication.
-    pub(in crate::server) fn needs_credential(self) -> bool {
+    pub(crate) fn needs_credential(self) -> bool {
         !matches!(self, Self::Public | Self::Console)
     }
 
     /// Whether the route exists only at the address for operators.
-    pub(in crate::server) fn is_for_operators(self) -> bool {
+    pub(crate) fn is_for_operators(self) -> bool {
         matches!(self, Self::Console | Self::Operator(_))
     }
 
     /// Classifies the requests of a route.
-    pub(in crate::server) fn purpose(self, method: &Method, pattern: &str) -> Purpose {
+    pub(crate) fn purpose(self, method: &Method, pattern: &str) -> Purpose {
         let is_player_request = match self {
             Self::Public | Self::Console | Self::Operator(_) => false,
             Self::InHandler | Self::Scope(_) | Self::Profile(_) | Self::AllProfiles(_) => true,
@@ -79,7 +79,7 @@ impl RequiredScope {
 
 /// The kind of a request. It decides which states of the node reject it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::server) enum Purpose {
+pub(crate) enum Purpose {
     /// Reads viewers' data.
     Read,
     /// Writes viewers' data.

@@ -5,14 +5,12 @@
 
 use std::sync::Arc;
 
+use playmark_core::crdt::{ProfileId, WallTime};
 use quick_cache::{Weighter, sync::Cache};
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 
 use super::{Credential, Generation, Profiles, Subject};
-use crate::{
-    crdt::{ProfileId, WallTime},
-    server::problems::Problem,
-};
+use crate::problems::Problem;
 
 /// Memory of a login, which is a verified token, besides its subject and profiles: the entry, the credential, and their allocations.
 const LOGIN_BYTES: usize = 288;

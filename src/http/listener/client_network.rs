@@ -20,7 +20,7 @@ impl fmt::Display for ClientNetwork {
 }
 
 impl ClientNetwork {
-    pub(super) fn from_ip(address: IpAddr) -> Self {
+    pub(crate) fn from_ip(address: IpAddr) -> Self {
         match address {
             IpAddr::V4(_) => Self(address),
             IpAddr::V6(address) => {
@@ -35,7 +35,7 @@ impl ClientNetwork {
     ///
     /// Each proxy appends the address of its peer to `X-Forwarded-For`. So the client is the
     /// rightmost address that is not a trusted proxy. Anything to its left may be forged.
-    pub(super) fn from_request(peer: IpAddr, headers: &HeaderMap, trusted: &[IpNet]) -> Option<Self> {
+    pub(crate) fn from_request(peer: IpAddr, headers: &HeaderMap, trusted: &[IpNet]) -> Option<Self> {
         let peer = peer.to_canonical();
         if !is_in_any(peer, trusted) {
             return if peer.is_loopback() { None } else { Some(Self::from_ip(peer)) };
@@ -55,7 +55,7 @@ impl ClientNetwork {
 }
 
 /// Whether an address belongs to one of these networks.
-pub(super) fn is_in_any(address: IpAddr, networks: &[IpNet]) -> bool {
+pub(crate) fn is_in_any(address: IpAddr, networks: &[IpNet]) -> bool {
     networks.iter().any(|network| network.contains(&address))
 }
 

@@ -20,17 +20,15 @@ use std::{
 
 use ipnet::IpNet;
 use parking_lot::Mutex;
+use playmark_node::Counter;
+use playmark_util::throttle::Throttle;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     task::AbortHandle,
     time::Instant,
 };
 
-use crate::{
-    node::Counter,
-    server::client_network::{ClientNetwork, is_in_any},
-    throttle::Throttle,
-};
+use crate::listener::client_network::{ClientNetwork, is_in_any};
 
 /// Maximum number of open connections, if the process may open as many files. Beyond it, a new one
 /// replaces another. At most [`STREAMS_MAX`](super::STREAMS_MAX) are event streams.

@@ -23,6 +23,7 @@ use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
     server::graceful::{GracefulShutdown, Watcher},
 };
+use playmark_util::fairness::next_slice;
 use rustix::net::sockopt::set_tcp_user_timeout;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, join, split},
@@ -30,18 +31,14 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::{
-    fairness::next_slice,
-    server::{
-        body::BODY_BYTES_MAX,
-        cells::ToNode,
-        connections::{Activity, ConnectionGuard, Connections},
-        socket::{Socket, WRITE_TIMEOUT},
-        tls::{Tls, is_http2},
-        unread::Unread,
-        unsent::{ACCEPT_TIMEOUT, Unsent},
-        workers::Workers,
-    },
+use crate::listener::{
+    BODY_BYTES_MAX, ToNode,
+    connections::{Activity, ConnectionGuard, Connections},
+    socket::{Socket, WRITE_TIMEOUT},
+    tls::{Tls, is_http2},
+    unread::Unread,
+    unsent::{ACCEPT_TIMEOUT, Unsent},
+    workers::Workers,
 };
 
 /// Timeout for a request head, and for idle connections. HTTP/2 connections are pinged at this

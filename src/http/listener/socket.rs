@@ -22,7 +22,7 @@ use tokio::{
     time::{Sleep, sleep},
 };
 
-use crate::server::connections::Activity;
+use crate::listener::connections::Activity;
 
 /// Maximum time for which a client may accept no data while the server has some to send.
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(30);

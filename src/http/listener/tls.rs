@@ -11,6 +11,8 @@ use std::{
 };
 
 use anyhow::anyhow;
+use playmark_core::crdt::WallTime;
+use playmark_util::{fairness::next_slice, file_watch::Reloaded, pem};
 use rustls::{ServerConfig, crypto::ring, server::Acceptor};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -18,8 +20,6 @@ use tokio::{
 };
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 use ureq::tls::{RootCerts, TlsConfig};
-
-use crate::{crdt::WallTime, fairness::next_slice, file_watch::Reloaded, pem};
 
 /// Timeout of a handshake: three round trips to the other side of the world, and a slow television.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);

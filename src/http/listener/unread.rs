@@ -22,8 +22,9 @@ use axum::{
 use http_body_util::BodyExt;
 use hyper::body::{Frame, Incoming, SizeHint};
 use parking_lot::Mutex;
+use playmark_util::timeout::with_timeout;
 
-use crate::{server::body::BODY_BYTES_MAX, timeout::with_timeout};
+use crate::listener::BODY_BYTES_MAX;
 
 /// Maximum number of bytes that are read and discarded before a response: one whole body.
 const DISCARDED_BYTES_MAX: usize = BODY_BYTES_MAX;

@@ -1,13 +1,13 @@
 //! The problems that errors of other layers become.
 
 use axum::extract::rejection::{PathRejection, QueryRejection};
-
-use super::Problem;
-use crate::{
+use playmark_core::{
     crdt::WallTime,
-    node::{ReadError, Readiness, WriteError},
     playback::{InvalidRequest, RejectReason, TokenError},
 };
+use playmark_node::{ReadError, Readiness, WriteError};
+
+use super::Problem;
 
 impl From<InvalidRequest> for Problem {
     fn from(error: InvalidRequest) -> Self {

@@ -6,20 +6,22 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use playmark_core::playback::{Claims, Policy, to_ms};
+use playmark_node::{Backup, BackupOptions, Handle};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 use crate::{
-    node::{Backup, BackupOptions, Handle},
-    playback::{Claims, Policy, to_ms},
+    listener::{
+        connections::{CONNECTIONS_MAX, Connections},
+        tls::Tls,
+    },
+    problems::Problem,
     server::{
         budget::{BODIES_BYTES, MemoryBudget},
         cells::{Cells, check_whole_service},
-        connections::{CONNECTIONS_MAX, Connections},
         guard::RequestGuard,
         metrics::RequestMetrics,
-        problems::Problem,
         streams::{STREAMS_MAX, Streams},
-        tls::Tls,
         tokens::Tokens,
     },
 };

@@ -9,18 +9,14 @@ use axum::{
     response::Response,
 };
 use http_body_util::BodyExt;
-use serde::Serialize;
-
-use crate::{
-    cells::PAGE_BYTES_MAX,
+use playmark_core::{cells::PAGE_BYTES_MAX, playback::json};
+use playmark_util::{
     fairness::{SLICE_BYTES, next_slice},
-    playback::json,
-    server::{app::App, problems::Problem},
     timeout::with_timeout,
 };
+use serde::Serialize;
 
-/// Maximum size of a body: what browsers let a page send while it closes.
-pub const BODY_BYTES_MAX: usize = 64 * 1024;
+use crate::{listener::BODY_BYTES_MAX, problems::Problem, server::app::App};
 
 /// Maximum size of a step of `playmark reshard`: a page of registers, which ends after a whole title.
 pub(crate) const STEP_BYTES_MAX: usize = 4 * PAGE_BYTES_MAX;

@@ -10,10 +10,10 @@ use axum::{
     body::{self, Body, Bytes, HttpBody},
     response::{IntoResponse, Response},
 };
+use playmark_core::playback::TitleState;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
-use super::problems::Problem;
-use crate::playback::TitleState;
+use crate::problems::Problem;
 
 /// Default total size of large bodies in transit: the share of a node with 1 GB of memory.
 pub(super) const BODIES_BYTES: usize = 64 * 1024 * 1024;
@@ -118,9 +118,9 @@ impl ReadMeter<'_> {
 mod tests {
     use axum::http::StatusCode;
     use futures_util::FutureExt;
+    use playmark_core::crdt::{Dot, Register, Slot, Stamp, TitleId};
 
     use super::*;
-    use crate::crdt::{Dot, Register, Slot, Stamp, TitleId};
 
     #[tokio::test]
     async fn large_response_counts_until_its_last_piece_is_dropped() {

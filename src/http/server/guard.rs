@@ -11,19 +11,21 @@ use axum::{
     http::{HeaderMap, Method, Uri, header, uri::Authority},
 };
 use ipnet::IpNet;
+use playmark_node::{Handle, ReadError, WriteError};
+use playmark_util::throttle::Throttle;
 
 use crate::{
-    node::{Handle, ReadError, WriteError},
-    server::{
-        auth::{Auth, AuthOptions, Principal, Purpose, Recheck, RequestAuth, RequiredScope},
-        cells::STEPS_PATH,
+    auth::{Auth, AuthOptions, Principal, Purpose, Recheck, RequestAuth, RequiredScope},
+    listener::{
         client_network::{ClientNetwork, is_in_any},
-        cors::Origins,
-        limits::{LimitOptions, Limits},
-        problems::Problem,
         tls::Certificate,
     },
-    throttle::Throttle,
+    problems::Problem,
+    server::{
+        cells::STEPS_PATH,
+        cors::Origins,
+        limits::{LimitOptions, Limits},
+    },
 };
 
 /// Default time for which a node serves after a signal. HAProxy needs up to 6 s to notice with its

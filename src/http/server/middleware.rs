@@ -15,20 +15,21 @@ use tokio::time::{Instant, sleep};
 use tracing::Instrument;
 
 pub(crate) use crate::server::request_log::REQUEST_ID;
+use playmark_core::cells::{CellState, Hop};
+use playmark_util::timeout::with_timeout;
+
 use crate::{
-    cells::{CellState, Hop},
+    auth::{Purpose, RequestAuth},
+    listener::{ToNode, client_network::ClientNetwork},
+    problems::{Problem, Reason},
     server::{
         app::App,
-        auth::{Purpose, RequestAuth},
         budget,
-        cells::{BodyHash, FORWARDED, Forwarding, PROOF, Relayed, ToNode, check_whole_service, prove},
-        client_network::ClientNetwork,
+        cells::{BodyHash, FORWARDED, Forwarding, PROOF, Relayed, check_whole_service, prove},
         cors::{self, Origins},
         guard::{Listener, Route, check_node},
-        problems::{Problem, Reason},
         request_log::LoggedRequest,
     },
-    timeout::with_timeout,
 };
 
 /// Marks the response of a node that may lack recent writes.

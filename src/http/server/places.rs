@@ -3,11 +3,9 @@
 use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
+use playmark_core::crdt::ProfileId;
 
-use crate::{
-    crdt::ProfileId,
-    server::auth::{RequestAuth, Subject},
-};
+use crate::auth::{RequestAuth, Subject};
 
 /// The places that are taken.
 #[derive(Debug, Default)]

@@ -11,15 +11,13 @@ use axum::{
     http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri},
 };
 use data_encoding::HEXLOWER;
+use playmark_core::playback::to_ms;
+use playmark_util::throttle::Throttle;
 use tracing::{Span, field::display};
 
 use crate::{
-    playback::to_ms,
-    server::{
-        auth::{RequestAuth, Subject},
-        client_network::ClientNetwork,
-    },
-    throttle::Throttle,
+    auth::{RequestAuth, Subject},
+    listener::client_network::ClientNetwork,
 };
 
 /// The header that load balancers use for the id of a request.

@@ -8,16 +8,14 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use futures_util::stream::unfold;
+use playmark_core::crdt::ProfileId;
 use rand::Rng;
 use tokio::time::{Instant, timeout_at};
 
 use crate::{
-    crdt::ProfileId,
-    server::{
-        auth::RequestAuth,
-        places::{Full, Place, Places, Viewer},
-        problems::Problem,
-    },
+    auth::RequestAuth,
+    problems::Problem,
+    server::places::{Full, Place, Places, Viewer},
 };
 
 /// Maximum number of event streams on a node. Clients that get none receive 503, and try another

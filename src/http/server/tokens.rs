@@ -6,12 +6,11 @@
 use std::{path::Path, sync::Arc};
 
 use data_encoding::HEXLOWER_PERMISSIVE;
-
-use crate::{
+use playmark_core::{
     crdt::WallTime,
-    file_watch::Reloaded,
     playback::{Claims, SECRET_BYTES_MIN, TokenKeys},
 };
+use playmark_util::file_watch::Reloaded;
 
 /// Signs and verifies session tokens.
 #[derive(Debug)]

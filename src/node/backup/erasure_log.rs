@@ -24,22 +24,21 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
-use tokio::{
-    sync::watch,
-    task::spawn_blocking,
-    time::{sleep, timeout},
-};
-
-use crate::{
+use playmark_core::{
     cells::CellMark,
     crdt::{
         ContentId, Dot, Key, Monotonic, Now, ProfileId, Register, RegisterValue, Span, Stamp, TitleId,
         VersionVector, WallTime, decode, encode,
     },
-    durable,
     playback::{Closing, Deletion, DeletionScope, Write, slot::TOMBSTONE},
     store::{Read, StoreError},
+};
+use playmark_util::durable;
+use serde::{Deserialize, Serialize};
+use tokio::{
+    sync::watch,
+    task::spawn_blocking,
+    time::{sleep, timeout},
 };
 
 /// File extension of the erasure log.
@@ -68,7 +67,7 @@ const COMPACTED_BYTES_MIN: u64 = 16 * 1024;
 
 /// The erasure log of a node.
 #[derive(Debug)]
-pub(in crate::node) struct ErasureLog {
+pub(crate) struct ErasureLog {
     file: PathBuf,
     cluster: String,
     /// When the last mark was written. The lock also keeps two writers of the file apart.
@@ -77,7 +76,7 @@ pub(in crate::node) struct ErasureLog {
 
 /// Whether an update of the log ends with a mark.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::node) enum Marking {
+pub(crate) enum Marking {
     /// The node may lack erasures of its peers.
     Never,
     /// After new erasures, or after [`MARK_INTERVAL`].
@@ -219,7 +218,7 @@ fn complete_len(bytes: &[u8]) -> usize {
 
 /// Maintains the log until the driver has ended. `current_time` returns `None` while the node may lack erasures of
 /// its peers.
-pub(in crate::node) async fn log_erasures<S: Read + Clone + Send + 'static>(
+pub(crate) async fn log_erasures<S: Read + Clone + Send + 'static>(
     log: Arc<ErasureLog>,
     store: S,
     mut vector: watch::Receiver<VersionVector>,
@@ -260,7 +259,7 @@ pub(in crate::node) async fn log_erasures<S: Read + Clone + Send + 'static>(
 
 impl ErasureLog {
     /// Continues the log that the node has in this directory, or chooses the name of a new one.
-    pub(in crate::node) fn new(directory: &Path, node: &str, cluster: &str) -> Self {
+    pub(crate) fn new(directory: &Path, node: &str, cluster: &str) -> Self {
         let file = find_log(directory, node, cluster).unwrap_or_else(|| {
             let id: u64 = rand::random();
             directory.join(format!("{node}.{id:016x}.{ERASURES_EXTENSION}"))
@@ -269,7 +268,7 @@ impl ErasureLog {
     }
 
     /// Logs the missing tombstones up to a vector, then saves the vector.
-    pub(in crate::node) fn update(
+    pub(crate) fn update(
         &self,
         store: &impl Read,
         up_to: &VersionVector,
@@ -343,7 +342,7 @@ impl ErasureLog {
 
     /// Removes the lines that a later erasure of their whole profile makes obsolete, because they name its titles
     /// and series. Also removes erasures that were repeated later, and all marks but the last.
-    pub(in crate::node) fn compact(&self, store: &impl Read) -> io::Result<()> {
+    pub(crate) fn compact(&self, store: &impl Read) -> io::Result<()> {
         let logged = store.vector().map_err(io::Error::other)?;
         self.update(store, &logged, Marking::Never)?;
         let _only_writer = self.marked_at.lock();
@@ -471,12 +470,13 @@ fn progress_path(file: &Path) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::{
+    use playmark_core::{
         crdt::{Dot, Origin, Version},
         playback::Series,
         store::{Batch, CommitMode, MemoryStore, Store},
     };
+
+    use super::*;
 
     fn tombstone(profile: &str, content: Option<&str>, time: u64) -> Write {
         let profile = ProfileId::parse(profile).expect("an id");
@@ -556,7 +556,7 @@ mod tests {
                 200..400 => span.to_write(&profile),
                 _ => Write {
                     value: Closing { time: now, generation: 0 }.encode(),
-                    ..crate::playback::close_generation(&profile)
+                    ..playmark_core::playback::close_generation(&profile)
                 },
             };
             let dot = Dot { origin: Origin::from_random(1), version: Version::from_u64(time) };
@@ -583,7 +583,8 @@ mod tests {
             [tombstone("ada", Some("film"), 5), tombstone("bob", None, 6), series_deletion("bob")];
         for (version, write) in (1..).zip(&tombstones) {
             let dot = Dot { origin: Origin::from_random(1), version: Version::from_u64(version) };
-            let other = Write { key: write.key.title.key(crate::playback::slot::SETTINGS), ..write.clone() };
+            let other =
+                Write { key: write.key.title.key(playmark_core::playback::slot::SETTINGS), ..write.clone() };
             let mut batch = Batch::default();
             for write in [write, &other] {
                 batch.registers.insert(write.key.clone(), Some(register(write, dot)));

@@ -36,15 +36,16 @@ pub(super) use erasure_log::{ErasureLog, Marking, log_erasures};
 pub use restore::{ErasuresUnknown, MissingErasures, RestoreMode, Restored, restore};
 pub use retention::{BackupOptions, list_backups};
 
-use self::retention::remove_old_backups;
-use crate::{
+use playmark_core::{
     crdt::{Now, ReplicaId},
-    durable,
-    node::cluster_name,
-    rocks::RocksReader,
     store::{CachedReader, Read},
-    transport::NodeName,
 };
+use playmark_rocks::RocksReader;
+use playmark_transport::NodeName;
+use playmark_util::durable;
+
+use self::retention::remove_old_backups;
+use crate::cluster_name;
 
 /// Format version of the manifest.
 const FORMAT: u32 = 1;
@@ -101,7 +102,7 @@ impl Backup {
         let name = format!("{}-{}", node.name(), now.wall.as_ms());
         let manifest = Manifest {
             format: FORMAT,
-            version: crate::VERSION.to_owned(),
+            version: playmark_util::VERSION.to_owned(),
             node: node.name().to_owned(),
             region: node.region().to_string(),
             cluster: node.cluster().to_owned(),

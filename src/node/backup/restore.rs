@@ -8,21 +8,22 @@ use std::{
     time::Duration,
 };
 
+use playmark_core::{
+    cells::CellMark,
+    crdt::{WallTime, WriteResult},
+    playback::Write,
+    replica::{GcOptions, Linger, Replica, ReplicaOptions, StartMode},
+    store::{CommitMode, Store},
+};
+use playmark_rocks::{RocksOptions, RocksStore};
+use playmark_util::{clock::Clock, durable};
+
 use super::{
     ERASURES_EXTENSION, Manifest, STORE,
     erasure_log::{LogLine, LogMark, visit_lines},
     file_error, hash_file, list_directory, read_manifest,
 };
-use crate::{
-    cells::CellMark,
-    crdt::{WallTime, WriteResult},
-    durable,
-    node::{Clock, cluster_name, identity, options::RETAIN_RULE},
-    playback::Write,
-    replica::{GcOptions, Linger, Replica, ReplicaOptions, StartMode},
-    rocks::{RocksOptions, RocksStore},
-    store::{CommitMode, Store},
-};
+use crate::{cluster_name, identity, options::RETAIN_RULE};
 
 /// Age up to which a log counts as current. A running node marks it every minute.
 const CURRENT_LOG_AGE_MAX: Duration = Duration::from_mins(5);

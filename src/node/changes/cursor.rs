@@ -17,9 +17,8 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use playmark_core::crdt::{Origin, Version, VersionVector};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
-
-use crate::crdt::{Origin, Version, VersionVector};
 
 /// Maximum number of origins that a cursor names: the incarnations of a cluster over many restarts.
 pub const CURSOR_ORIGINS_MAX: usize = 64;

@@ -9,12 +9,11 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
-
-use crate::{
+use playmark_core::{
     crdt::{ContentId, Key, ProfileId, Span, VersionVector},
     playback::{SessionId, SlotKind},
 };
+use tokio::sync::Notify;
 
 /// Maximum number of changed titles that wait for a subscriber: far more than a household plays at
 /// the same time.

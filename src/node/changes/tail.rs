@@ -41,13 +41,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::{sync::watch, task::yield_now, time::sleep};
-
-use super::subscribers::Subscribers;
-use crate::{
+use playmark_core::{
     crdt::{Span, Version, VersionVector},
     store::{Read, StoreError},
 };
+use tokio::{sync::watch, task::yield_now, time::sleep};
+
+use super::subscribers::Subscribers;
 
 /// Maximum number of index entries that are read before other tasks run: under 1 ms of work.
 pub const TAIL_ENTRIES_MAX: usize = 256;
@@ -108,13 +108,14 @@ async fn notify_subscribers<S: Read>(
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::{
+    use playmark_core::{
         crdt::{Dot, Key, Origin, Register, Stamp, TitleId},
-        node::Subscription,
         playback::{SessionId, slot},
         store::{Batch, CommitMode, MemoryStore, Store},
     };
+
+    use super::*;
+    use crate::Subscription;
 
     /// A store with its subscribers, in place of a driver.
     struct Fixture {
@@ -166,7 +167,7 @@ mod tests {
         fn subscribe(&self, profile: &str) -> Subscription {
             Subscribers::subscribe(
                 &self.subscribers,
-                crate::crdt::ProfileId::parse(profile).expect("an id"),
+                playmark_core::crdt::ProfileId::parse(profile).expect("an id"),
                 None,
             )
         }

@@ -52,7 +52,7 @@ pub(crate) fn watch_disk(directory: PathBuf, reserve: u64, health: Arc<Health>) 
 
 impl Health {
     /// Publishes whether the node's cell is being replaced.
-    pub(in crate::node) fn report_replacement(&self, is_being_replaced: bool) {
+    pub(crate) fn report_replacement(&self, is_being_replaced: bool) {
         self.update(|flags| flags.is_being_replaced = is_being_replaced);
     }
 

@@ -8,8 +8,7 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-
-use crate::crdt::Monotonic;
+use playmark_core::crdt::Monotonic;
 
 /// Minimum length of a gap. The driver reads its links at least every second, to send a status.
 const GAP_MIN: Duration = Duration::from_secs(2);

@@ -6,8 +6,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-
-use crate::crdt::Monotonic;
+use playmark_core::crdt::Monotonic;
 
 /// Time over which the load is measured. Less would follow single commits, more would react late.
 const PERIOD: Duration = Duration::from_secs(1);

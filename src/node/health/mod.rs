@@ -20,7 +20,7 @@ use load::DriverLoad;
 pub use watchdog::{STALL_TIMEOUT, Stall};
 pub(super) use watchdog::{StallTimer, start_watchdog};
 
-use crate::{
+use playmark_core::{
     crdt::{Monotonic, Now, WallTime},
     replica::{ClockCheck, OFFSET_MAX, RELEASED, Readiness},
 };
@@ -162,8 +162,9 @@ impl Health {
 
 #[cfg(test)]
 mod tests {
+    use playmark_core::crdt::ReplicaId;
+
     use super::*;
-    use crate::crdt::ReplicaId;
 
     #[test]
     fn standalone_node_reports_clock_change_until_a_peer_confirms_it() {

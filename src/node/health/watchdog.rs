@@ -11,10 +11,10 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use playmark_core::driver::DriverPhase;
+use playmark_core::{crdt::Monotonic, driver::DriverPhase};
+use playmark_util::clock::Clock;
 
 use super::Health;
-use crate::{crdt::Monotonic, node::Clock};
 
 /// Minimum duration of a stall. A busy device responds much sooner, and viewers give up later.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(5);

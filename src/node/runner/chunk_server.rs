@@ -10,13 +10,14 @@ use std::{
     thread,
 };
 
-use super::links::send;
-use crate::{
+use playmark_core::{
     replica::{CHUNKS_IN_FLIGHT_MAX, Chunk, ChunkRequest, Message, read_chunk},
-    rocks::RocksReader,
     store::{CachedReader, Read},
-    transport::Link,
 };
+use playmark_rocks::RocksReader;
+use playmark_transport::Link;
+
+use super::links::send;
 
 /// Maximum number of queued requests: those of eight peers. Further ones are dropped, and peers
 /// repeat them.
@@ -73,8 +74,9 @@ fn serve_requests<L>(
 
 #[cfg(test)]
 mod tests {
+    use playmark_core::{crdt::SHARDS, replica::ChunkRange, store::MemoryStore};
+
     use super::*;
-    use crate::{crdt::SHARDS, replica::ChunkRange, store::MemoryStore};
 
     #[test]
     fn queued_requests_of_closed_links_are_dropped() {

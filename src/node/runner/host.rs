@@ -2,17 +2,17 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use playmark_core::driver::{DriverPhase, Host, PeerEvent, WriteResponse};
+use playmark_core::{
+    cells::CellMark,
+    crdt::{Origin, ReplicaId, VersionVector},
+    driver::{DriverPhase, Host, PeerEvent, WriteResponse},
+    replica::{ForkDetected, HandleError, Message, Readiness, Transmit},
+};
+use playmark_transport::LinkEvent;
 use tokio::sync::watch;
 
 use super::{ChunkServer, inbox::Reply, links::Links};
-use crate::{
-    cells::CellMark,
-    crdt::{Origin, ReplicaId, VersionVector},
-    node::{context::NodeContext, identity},
-    replica::{ForkDetected, HandleError, Message, Readiness, Transmit},
-    transport::LinkEvent,
-};
+use crate::{context::NodeContext, identity};
 
 /// The surroundings of a node's driver.
 pub(super) struct NodeHost {

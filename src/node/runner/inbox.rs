@@ -1,13 +1,12 @@
 //! Commands for the driver, and the limits of its queue.
 
-use playmark_core::driver::{WriteRequest, WriteResponse};
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
-
-use crate::{
+use playmark_core::{
+    driver::{WriteRequest, WriteResponse},
     replica::Replica,
-    rocks::RocksStore,
     store::{CachedStore, StoreError},
 };
+use playmark_rocks::RocksStore;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 /// Maximum number of writes that wait for the driver, over all requests. Further ones are rejected.
 ///

@@ -3,18 +3,18 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use playmark_core::driver::PeerEvent;
-
-use crate::{
+use playmark_core::{
     crdt::{DecodeError, ReplicaId},
-    node::Counters,
+    driver::PeerEvent,
     replica::{
         Message, Transmit,
         fragment::{Reassembler, split},
         wire,
     },
-    transport::{Link, LinkEvent, LinkId, Priority, SendError},
 };
+use playmark_transport::{Link, LinkEvent, LinkId, Priority, SendError};
+
+use crate::Counters;
 
 /// At most one link per peer. Frames of other links are stale.
 #[derive(Debug)]

@@ -36,14 +36,15 @@ pub use links::Links;
 pub(super) use shared::{Inbox, Queued, SharedRunner};
 pub use shutdown::HANDOFF_TIMEOUT;
 
-use crate::{
+use playmark_core::{
     crdt::{Monotonic, VersionVector},
-    node::context::NodeContext,
     replica::{AntiEntropyStats, ClockCheck, Replica},
-    rocks::RocksStore,
     store::{CachedStore, StoreError},
-    transport::LinkEvent,
 };
+use playmark_rocks::RocksStore;
+use playmark_transport::LinkEvent;
+
+use crate::context::NodeContext;
 
 /// Maximum time that a commit stays unsynced.
 ///

@@ -9,7 +9,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use playmark_core::driver::DriverPhase;
+use playmark_core::{crdt::Monotonic, driver::DriverPhase, store::StoreError};
+use playmark_transport::LinkEvent;
 use tokio::{
     runtime, spawn,
     sync::mpsc::{self, error::TrySendError},
@@ -22,7 +23,7 @@ use super::{
     combiner::{Backlog, Combiner, InlineTurn},
     receive,
 };
-use crate::{crdt::Monotonic, node::context::NodeContext, store::StoreError, transport::LinkEvent};
+use crate::context::NodeContext;
 
 /// Maximum number of inline turns in a row. The driver's thread runs the rest.
 ///

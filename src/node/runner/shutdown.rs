@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use playmark_core::{
+    crdt::{Dot, Version},
+    store::StoreError,
+};
+use playmark_transport::LinkEvent;
 use tokio::{runtime, sync::mpsc, time::sleep};
 
 use super::{Runner, receive};
-use crate::{
-    crdt::{Dot, Version},
-    store::StoreError,
-    transport::LinkEvent,
-};
 
 /// Maximum time that a node waits at shutdown until a peer has synced its last writes.
 ///

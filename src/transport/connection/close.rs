@@ -5,7 +5,7 @@ use std::time::Duration;
 use quinn::{ConnectError, ConnectionError};
 
 use super::FRAME_BYTES_MAX;
-use crate::transport::NodeName;
+use crate::NodeName;
 
 /// Maximum length of a reason in bytes, sent or received: two terminal lines.
 pub const REASON_BYTES_MAX: usize = 200;

@@ -14,11 +14,12 @@ mod in_process;
 use std::time::{Duration, Instant};
 
 use bench::cpu_time;
-use playmark::{
+use playmark_core::{
     crdt::{Key, Stamp, TitleId, WallTime},
-    node::{BackupOptions, Clock, DurabilityLevel, Handle, Node, Options},
     playback::{SessionId, Write, slot},
 };
+use playmark_node::{BackupOptions, DurabilityLevel, Handle, Node, Options};
+use playmark_util::clock::Clock;
 use tempfile::TempDir;
 use tokio::{runtime::Builder, time::sleep};
 

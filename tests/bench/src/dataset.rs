@@ -7,12 +7,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use playmark::{
+use playmark_core::{
     crdt::{Dot, Origin, Register, RegisterValue, Stamp, TitleId, Version, WallTime},
     playback::{Heartbeat, Policy, Sender, SessionId, TitleState, accept, slot},
-    rocks::{RocksOptions, RocksStore},
     store::{Batch, CommitMode, Store},
 };
+use playmark_rocks::{RocksOptions, RocksStore};
 
 /// Number of titles in a profile.
 pub const TITLES: u64 = 50;

@@ -1,6 +1,6 @@
 //! Pages that play offline, and synchronise later.
 
-use playmark::node::Clock;
+use playmark_util::clock::Clock;
 use serde_json::{Value, json};
 
 use super::{Network, TestPlayer, test_site::ProxyMode};

@@ -1,6 +1,6 @@
 //! Pages that resume after a long pause, an outage, or from the browser's back/forward cache.
 
-use playmark::node::Clock;
+use playmark_util::clock::Clock;
 use serde_json::{Value, json};
 
 use super::{Browser, Network, TestPlayer, test_player::is_engaged, test_site::ProxyMode};

@@ -1,6 +1,7 @@
 //! A browser that plays the film, with its site and node.
 
-use playmark::{node::Clock, playback::Claims};
+use playmark_core::playback::Claims;
+use playmark_util::clock::Clock;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

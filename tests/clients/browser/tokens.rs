@@ -1,6 +1,7 @@
 //! Rejected, expired and outdated tokens.
 
-use playmark::{node::Clock, playback::Claims};
+use playmark_core::playback::Claims;
+use playmark_util::clock::Clock;
 use serde_json::{Value, json};
 
 use super::{

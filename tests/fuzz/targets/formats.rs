@@ -2,13 +2,13 @@
 
 use std::fmt::Debug;
 
-use playmark::node::ChangeCursor;
 use playmark_core::{
     crdt::{Key, Register, VersionVector, decode, encode, encode_named},
     membership::{MemberUpdate, Members},
     playback::{Completion, PageCursor, PlayerState, Sample, Settings, TokenKeys, Watched},
     replica::wire,
 };
+use playmark_node::ChangeCursor;
 
 fn check<T: PartialEq + Debug, E: Debug>(
     input: &[u8],

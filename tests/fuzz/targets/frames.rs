@@ -2,7 +2,7 @@
 //! they were encoded.
 
 use bytes::Bytes;
-use playmark::transport::{FRAME_BYTES_MAX, FrameDecoder, HELLO_BYTES_MAX, PeerHello, ProtocolViolation};
+use playmark_transport::{FRAME_BYTES_MAX, FrameDecoder, HELLO_BYTES_MAX, PeerHello, ProtocolViolation};
 
 /// Enough for a long input. A compressed one can expand to gigabytes.
 const FRAMES_MAX: usize = 256;

@@ -9,18 +9,20 @@ use axum::{
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use http_body_util::BodyExt;
-use playmark::{
-    node::{Clock, GcOptions, Node, Options},
+use playmark_core::{
     playback::{Policy, TokenKeys},
-    rocks::RocksOptions,
-    routes::Routes,
-    server::{
-        AppState, HttpOptions, Listener, RequestGuard, Respond,
-        auth::{Audiences, AuthOptions, ClaimOptions},
-    },
     store::TITLE_CACHE_BYTES,
-    transport::NodeName,
 };
+use playmark_http::{
+    auth::{Audiences, AuthOptions, ClaimOptions},
+    listener::Respond,
+    routes::Routes,
+    server::{AppState, HttpOptions, Listener, RequestGuard},
+};
+use playmark_node::{GcOptions, Node, Options};
+use playmark_rocks::RocksOptions;
+use playmark_transport::NodeName;
+use playmark_util::clock::Clock;
 use ring::hmac;
 use tempfile::TempDir;
 use tokio::{runtime::Runtime, time::timeout};

@@ -1,6 +1,7 @@
 //! Overload with ten times the capacity of a node.
 
-use playmark::{node::INBOX_WRITES_MAX, playback::HEARTBEATS_MAX};
+use playmark_core::playback::HEARTBEATS_MAX;
+use playmark_node::INBOX_WRITES_MAX;
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;

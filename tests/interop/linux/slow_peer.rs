@@ -1,6 +1,6 @@
 //! A peer that reads its links slowly.
 
-use playmark::playback::HEARTBEATS_MAX;
+use playmark_core::playback::HEARTBEATS_MAX;
 use reqwest::StatusCode;
 use serde_json::json;
 

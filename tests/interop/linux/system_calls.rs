@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use playmark::{
+use playmark_core::{
     crdt::{Dot, Register, Stamp, TitleId},
-    node::Clock,
     playback::{Watched, slot},
-    rocks::{RocksOptions, RocksStore},
     store::{Batch, CommitMode, Store},
 };
+use playmark_rocks::{RocksOptions, RocksStore};
+use playmark_util::clock::Clock;
 use tempfile::TempDir;
 
 use crate::{

@@ -2,12 +2,12 @@
 
 use std::{fs, path::Path};
 
-use playmark::{
+use playmark_core::{
     cells::{CellMark, ShardRange},
     crdt::{Stamp, TitleId},
-    node::{DurabilityLevel, ReadError, WriteError, list_backups},
     playback::{Write, slot::TOMBSTONE},
 };
+use playmark_node::{DurabilityLevel, ReadError, WriteError, list_backups};
 use reqwest::StatusCode;
 use tempfile::TempDir;
 

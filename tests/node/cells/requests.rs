@@ -2,11 +2,11 @@
 
 use std::net::SocketAddr;
 
-use playmark::{
-    admin::{CellStep, STEP_FORMAT},
+use playmark_core::{
     cells::{Pass, ReadFrom, home_shard},
     crdt::{ProfileId, VersionVector, encode_named},
 };
+use playmark_http::admin::{CellStep, STEP_FORMAT};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use tokio::{

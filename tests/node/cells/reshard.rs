@@ -11,10 +11,12 @@ use std::{
     time::Duration,
 };
 
-use playmark::{
-    admin::{CellStep, STEP_FORMAT, STEP_MEDIA_TYPE},
+use playmark_core::{
     cells::{CellState, CopyPage, Pass, ReadFrom},
     crdt::{decode, encode_named},
+};
+use playmark_http::{
+    admin::{CellStep, STEP_FORMAT, STEP_MEDIA_TYPE},
     server::cells::CellsFile,
 };
 use reqwest::StatusCode;

@@ -241,5 +241,5 @@ fn split_cells(line: &str) -> Vec<&str> {
 }
 
 fn document() -> Value {
-    serde_json::from_str(playmark::routes::openapi_json()).expect("it is JSON")
+    serde_json::from_str(playmark_http::routes::openapi_json()).expect("it is JSON")
 }

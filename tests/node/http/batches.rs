@@ -1,6 +1,6 @@
 //! Batches: an invalid heartbeat is rejected alone, a wrong order rejects the whole batch.
 
-use playmark::node::Clock;
+use playmark_util::clock::Clock;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 

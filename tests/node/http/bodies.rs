@@ -1,6 +1,7 @@
 //! Invalid bodies, and the formats that bodies may have.
 
-use playmark::{playback::HEARTBEATS_MAX, server::BODY_BYTES_MAX};
+use playmark_core::playback::HEARTBEATS_MAX;
+use playmark_http::listener::BODY_BYTES_MAX;
 use reqwest::{StatusCode, header};
 use serde_json::{Value, json};
 

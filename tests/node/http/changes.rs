@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use playmark::{crdt::VersionVector, node::ChangeCursor};
+use playmark_core::crdt::VersionVector;
+use playmark_node::ChangeCursor;
 use reqwest::{Response, header};
 use serde_json::{Value, json};
 

@@ -2,11 +2,9 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use playmark::{
-    api::RECONNECT_TITLES_MAX,
-    crdt::{Origin, Version, VersionVector},
-    node::ChangeCursor,
-};
+use playmark_core::crdt::{Origin, Version, VersionVector};
+use playmark_http::api::RECONNECT_TITLES_MAX;
+use playmark_node::ChangeCursor;
 use reqwest::StatusCode;
 use serde_json::json;
 use tokio::time::Instant;

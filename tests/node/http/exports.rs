@@ -148,7 +148,7 @@ async fn large_export_is_sent_in_bounded_chunks() {
     let mut chunks = 0;
     while let Some((size, after)) = rest.split_once("\r\n") {
         let size = usize::from_str_radix(size, 16).expect("a chunk's size");
-        assert!(size <= playmark::api::EXPORT_PIECE_BYTES + TITLE_BYTES, "a chunk of {size} bytes");
+        assert!(size <= playmark_http::api::EXPORT_PIECE_BYTES + TITLE_BYTES, "a chunk of {size} bytes");
         text.push_str(&after[..size]);
         rest = &after[size + 2..];
         chunks += usize::from(size > 0);

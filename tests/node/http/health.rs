@@ -18,7 +18,7 @@ async fn running_node_is_live_and_ready_and_reports_its_status() {
         ("node", "local", "local")
     );
     assert_eq!((before.vector.len(), before.peers.len(), before.heartbeats_total), (0, 0, 0));
-    assert_eq!((before.write_queue.len, before.write_queue.max), (0, playmark::node::INBOX_WRITES_MAX));
+    assert_eq!((before.write_queue.len, before.write_queue.max), (0, playmark_node::INBOX_WRITES_MAX));
 
     let dot = node.store_position("metropolis", 61_000).await;
     let after = node.status_view().await;

@@ -185,7 +185,7 @@ async fn each_row_of_a_request_is_checked_alone() {
     .await;
     expect_problem(post_import(&node, &writer, "application/json", &body).await, 422, "invalid", "JSON")
         .await;
-    let many = "{}\n".repeat(playmark::api::IMPORT_ROWS_MAX + 1);
+    let many = "{}\n".repeat(playmark_http::api::IMPORT_ROWS_MAX + 1);
     expect_problem(
         post_import(&node, &writer, "application/x-ndjson", &many).await,
         413,

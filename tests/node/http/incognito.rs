@@ -1,9 +1,7 @@
 //! Incognito sessions, of which the node stores nothing.
 
-use playmark::{
-    node::Clock,
-    playback::{Claims, RENEW_BEHIND_MS},
-};
+use playmark_core::playback::{Claims, RENEW_BEHIND_MS};
+use playmark_util::clock::Clock;
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 

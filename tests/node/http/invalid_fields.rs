@@ -1,6 +1,6 @@
 //! Invalid members of heartbeats and queries.
 
-use playmark::playback::{DEVICE_CHARS_MAX, TOKEN_CHARS_MAX};
+use playmark_core::playback::{DEVICE_CHARS_MAX, TOKEN_CHARS_MAX};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use axum::{body::Body, extract::Request, http::StatusCode, response::Response};
 use http_body_util::BodyExt;
-use playmark::{
-    node,
-    playback::{Policy, TokenKeys},
+use playmark_core::playback::{Policy, TokenKeys};
+use playmark_http::{
+    listener::Respond,
     routes,
-    server::{App, AppState, Listener, RequestGuard, Respond},
+    server::{App, AppState, Listener, RequestGuard},
 };
 use tempfile::TempDir;
 use tokio::time::Instant;
@@ -18,7 +18,7 @@ use crate::{harness::start_in_process, wait::with_timeout};
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A node in the test's process.
-fn start(home: &TempDir) -> (node::Node, App) {
+fn start(home: &TempDir) -> (playmark_node::Node, App) {
     let node = start_in_process(home);
     let keys = TokenKeys::new(&[7; 32]).expect("it is long enough");
     let mut app = AppState::new(node.handle(), keys, Policy::default(), RequestGuard::default());

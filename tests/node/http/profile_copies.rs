@@ -1,6 +1,6 @@
 //! A copy of a profile answers as the original does, after any history of requests.
 
-use playmark::node::Clock;
+use playmark_util::clock::Clock;
 use rand::{Rng, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};

@@ -1,6 +1,7 @@
 //! Settings and erasure of whole profiles.
 
-use playmark::{node::Clock, playback::Claims};
+use playmark_core::playback::Claims;
+use playmark_util::clock::Clock;
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 

@@ -2,12 +2,13 @@
 
 use std::net::SocketAddr;
 
-use playmark::{
-    node::{self, Handle},
-    playback::{Policy, TokenKeys},
+use playmark_core::playback::{Policy, TokenKeys};
+use playmark_http::{
+    listener::{self, Connections},
     routes,
-    server::{self, AppState, Connections, Listener, RequestGuard},
+    server::{self, AppState, Listener, RequestGuard},
 };
+use playmark_node::Handle;
 use tempfile::TempDir;
 use tokio::{
     io::AsyncWriteExt,
@@ -24,7 +25,7 @@ use crate::{
 /// A node and its server in the test's process.
 struct InProcessNode {
     _home: TempDir,
-    node: node::Node,
+    node: playmark_node::Node,
     handle: Handle,
     address: SocketAddr,
     stop: oneshot::Sender<()>,
@@ -49,9 +50,9 @@ impl InProcessNode {
         let routes = routes::Routes::new(app.into(), Listener::Operators);
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("it listens");
-        let workers = server::Workers::start().expect("threads can be had");
+        let workers = listener::Workers::start().expect("threads can be had");
         let (stop, stopped) = oneshot::channel();
-        let server = tokio::spawn(server::serve(listener, routes, None, connections, workers, async {
+        let server = tokio::spawn(listener::serve(listener, routes, None, connections, workers, async {
             let _ = stopped.await;
         }));
         Self { _home: home, node, handle, address, stop, server }

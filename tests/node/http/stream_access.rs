@@ -2,7 +2,8 @@
 
 use std::fs;
 
-use playmark::{node::Clock, server::limits::LimitOptions};
+use playmark_http::server::limits::LimitOptions;
+use playmark_util::clock::Clock;
 use reqwest::{Response, StatusCode, header};
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use playmark::{
-    crdt::VersionVector,
-    node::{ChangeCursor, Clock},
-};
+use playmark_core::crdt::VersionVector;
+use playmark_node::ChangeCursor;
+use playmark_util::clock::Clock;
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 
@@ -222,7 +221,7 @@ async fn invalid_item_does_not_affect_other_items() {
     let opened = node.open_session(FILM).await;
     let good = session_heartbeat(&opened, 1, 61_000, "playing");
     let mut others = claims(FILM, Clock::wall());
-    others.title.profile = playmark::crdt::ProfileId::parse("eve").expect("an id");
+    others.title.profile = playmark_core::crdt::ProfileId::parse("eve").expect("an id");
     let others = signer.sign(&others);
     let response = sync(
         &node,

@@ -1,9 +1,7 @@
 //! Token renewal for players whose clock has drifted or stopped.
 
-use playmark::{
-    node::Clock,
-    playback::{CLOCK_TOLERANCE_MS, Claims, RENEW_BEHIND_MS},
-};
+use playmark_core::playback::{CLOCK_TOLERANCE_MS, Claims, RENEW_BEHIND_MS};
+use playmark_util::clock::Clock;
 use reqwest::{Response, StatusCode};
 use serde_json::{Map, Value, json};
 

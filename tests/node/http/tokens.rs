@@ -1,10 +1,10 @@
 //! Session tokens that are forged, of another cluster, expired or read-only.
 
-use playmark::{
+use playmark_core::{
     crdt::WallTime,
-    node::Clock,
     playback::{Claims, Rights},
 };
+use playmark_util::clock::Clock;
 use reqwest::{StatusCode, header};
 use serde_json::{Value, json};
 

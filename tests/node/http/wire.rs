@@ -1,6 +1,6 @@
 //! Malformed and slow requests, and clients that disconnect before the response.
 
-use playmark::server::{HEAD_BYTES_MAX, HEADERS_MAX};
+use playmark_http::listener::{HEAD_BYTES_MAX, HEADERS_MAX};
 use serde_json::Value;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

@@ -2,10 +2,8 @@
 
 use std::{fs, process::Stdio};
 
-use playmark::{
-    node::Clock,
-    transport::certs::{make_ca, make_node},
-};
+use playmark_transport::certs::{make_ca, make_node};
+use playmark_util::clock::Clock;
 use tempfile::TempDir;
 use tokio::process::Command;
 
@@ -193,7 +191,7 @@ async fn json_log_starts_with_the_version_and_the_file() {
     let log = String::from_utf8(output.stderr).expect("it is text");
     let lines: Vec<serde_json::Value> =
         log.lines().map(|line| serde_json::from_str(line).expect("each line is JSON")).collect();
-    assert_eq!(lines[0]["fields"]["version"], playmark::VERSION, "{log}");
+    assert_eq!(lines[0]["fields"]["version"], playmark_util::VERSION, "{log}");
     assert_eq!(lines[0]["fields"]["config"], "playmark.toml", "{log}");
     assert!(log.contains("http listens on 127.0.0.1:"), "{log}");
 }
@@ -205,7 +203,7 @@ async fn soft_limit_of_open_files_is_raised() {
     let node = ServeCommand::new(home.path()).run_under(&limited).start().await;
     let metrics = node.get_text("/metrics").await;
     assert!(
-        metrics.contains(&format!("playmark_connections_max {}\n", playmark::server::CONNECTIONS_MAX)),
+        metrics.contains(&format!("playmark_connections_max {}\n", playmark_http::listener::CONNECTIONS_MAX)),
         "{metrics}"
     );
 }

@@ -1,9 +1,7 @@
 //! Cursors of the change log.
 
-use playmark::{
-    crdt::{Origin, Version, VersionVector},
-    node::{CURSOR_CHARS_MAX, CURSOR_ORIGINS_MAX, ChangeCursor, CursorStatus},
-};
+use playmark_core::crdt::{Origin, Version, VersionVector};
+use playmark_node::{CURSOR_CHARS_MAX, CURSOR_ORIGINS_MAX, ChangeCursor, CursorStatus};
 use xxhash_rust::xxh3::xxh3_64;
 
 fn origin(n: u64) -> Origin {

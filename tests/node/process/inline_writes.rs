@@ -1,11 +1,11 @@
 //! Concurrent writers with and without fsync. No write may get stuck in the queue.
 
-use playmark::{
+use playmark_core::{
     crdt::{Stamp, TitleId, WallTime},
-    node::{DurabilityLevel, Handle},
     playback::{SessionId, Write, slot},
-    rocks::{RocksOptions, RocksStore},
 };
+use playmark_node::{DurabilityLevel, Handle};
+use playmark_rocks::{RocksOptions, RocksStore};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
 

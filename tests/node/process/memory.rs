@@ -1,6 +1,6 @@
 //! Memory has limits in bytes. `tests/deploy/memory/run` tries them all together, in a cgroup.
 
-use playmark::server::BODY_BYTES_MAX;
+use playmark_http::listener::BODY_BYTES_MAX;
 use serde_json::{Value, json};
 
 use crate::{
@@ -64,7 +64,7 @@ async fn profile_that_takes_several_commits_to_delete_is_erased_with_the_respons
     assert_eq!(node.delete("/v1/profiles/ada").await.status(), 202);
     assert_eq!(node.position("film 9 99").await, None);
     assert_eq!(node.history_titles().await, Vec::<String>::new());
-    let shard = playmark::crdt::ProfileId::parse("ada").expect("an id").shard();
+    let shard = playmark_core::crdt::ProfileId::parse("ada").expect("an id").shard();
     wait_until(async || {
         let page = node.get_json(&format!("/v1/admin/shards/{shard}")).await;
         page["registers"].as_array().expect("a list").len() == 1

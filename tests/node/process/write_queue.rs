@@ -1,6 +1,7 @@
 //! Write queue limits: writes that wait for a peer keep their places in the queue.
 
-use playmark::{node::INBOX_WRITES_MAX, playback::HEARTBEATS_MAX};
+use playmark_core::playback::HEARTBEATS_MAX;
+use playmark_node::INBOX_WRITES_MAX;
 use reqwest::StatusCode;
 use serde_json::json;
 use tokio::task::JoinSet;

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use playmark::{
+use playmark_core::{
     crdt::TitleId,
-    rocks::{RocksOptions, RocksStore},
     store::{Batch, CommitMode, Read, Store},
 };
+use playmark_rocks::{RocksOptions, RocksStore};
 
 use crate::{harness::ThreeRegions, wait::wait_until};
 

@@ -2,10 +2,9 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use playmark::{
-    node::{self, Clock, Readiness, Replication},
-    transport::{Advertise, PeerAddress},
-};
+use playmark_node::{Readiness, Replication};
+use playmark_transport::{Advertise, PeerAddress};
+use playmark_util::clock::Clock;
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::net::UdpSocket;
@@ -133,7 +132,7 @@ fn start_with_peer(
     address: SocketAddr,
     init_cluster: bool,
     solo_timeout: Duration,
-) -> node::Node {
+) -> playmark_node::Node {
     let identity = authority.identity("eu");
     let peers = vec![PeerAddress { name: Authority::name("us"), address: address.to_string() }];
     let listen = SocketAddr::from(([127, 0, 0, 1], 0));
@@ -141,6 +140,7 @@ fn start_with_peer(
     let join = Vec::new();
     let replication =
         Some(Replication { listen, identity, advertise, peers, join, init_cluster, solo_timeout });
-    let options = node::Options { name: Authority::name("eu"), replication, ..single_node_options(home) };
-    node::Node::start(options, Clock::start()).expect("the directory is ours")
+    let options =
+        playmark_node::Options { name: Authority::name("eu"), replication, ..single_node_options(home) };
+    playmark_node::Node::start(options, Clock::start()).expect("the directory is ours")
 }

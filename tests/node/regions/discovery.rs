@@ -1,6 +1,7 @@
 //! Discovery: nodes know one seed address or their saved members, and find all others.
 
-use playmark::{admin::PeerStatusView, node::SOLO_TIMEOUT};
+use playmark_http::admin::PeerStatusView;
+use playmark_node::SOLO_TIMEOUT;
 use tokio::time::Instant;
 
 use crate::{

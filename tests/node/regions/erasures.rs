@@ -1,6 +1,7 @@
 //! An erasure is complete once every region has synced it to disk.
 
-use playmark::{node::Clock, playback::CLOCKS_APART_MS_MAX};
+use playmark_core::playback::CLOCKS_APART_MS_MAX;
+use playmark_util::clock::Clock;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 

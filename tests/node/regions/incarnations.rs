@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use playmark::{
+use playmark_core::{
     crdt::{Origin, Version, WallTime, encode},
     replica::wire::FRAME_BYTES_MAX,
-    rocks::{RocksOptions, RocksStore},
     store::{Batch, CommitMode, Store},
 };
+use playmark_rocks::{RocksOptions, RocksStore};
 
 use crate::{harness::Authority, wait::wait_until};
 

@@ -2,10 +2,8 @@
 
 use std::time::Duration;
 
-use playmark::{
-    crdt::{Origin, ReplicaId},
-    transport::{LinkEvent, Priority, SendError, Transport, TransportOptions},
-};
+use playmark_core::crdt::{Origin, ReplicaId};
+use playmark_transport::{LinkEvent, Priority, SendError, Transport, TransportOptions};
 use tokio::{sync::mpsc, task::yield_now};
 
 use crate::{

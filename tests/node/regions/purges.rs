@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use playmark::node::PURGE_INTERVAL;
+use playmark_node::PURGE_INTERVAL;
 use rand::{Rng, distr::Alphanumeric};
 use serde_json::json;
 use tempfile::TempDir;

@@ -2,10 +2,8 @@
 
 use std::{fs, path::Path, thread};
 
-use playmark::{
-    rocks::{RocksOptions, RocksStore},
-    store::{Batch, CommitMode, Store},
-};
+use playmark_core::store::{Batch, CommitMode, Store};
+use playmark_rocks::{RocksOptions, RocksStore};
 
 use crate::{store::workload, wait::wait_until};
 

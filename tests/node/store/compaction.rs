@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use playmark::{
+use playmark_core::{
     crdt::{Dot, Key, Slot, TitleId, Version},
-    rocks::{RocksOptions, RocksStore},
     store::{Batch, CommitMode, Store},
 };
+use playmark_rocks::{RocksOptions, RocksStore};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 use crate::{

@@ -2,10 +2,8 @@
 
 use std::path::Path;
 
-use playmark::{
-    rocks::{RocksOptions, RocksStore},
-    store::{Batch, CommitMode, Store, conformance},
-};
+use playmark_core::store::{Batch, CommitMode, Store, conformance};
+use playmark_rocks::{RocksOptions, RocksStore};
 
 use crate::store::workload;
 

@@ -5,11 +5,11 @@ use std::{
     thread,
 };
 
-use playmark::{
+use playmark_core::{
     crdt::{Dot, Span, Version, VersionVector},
-    rocks::{RocksReader, RocksStore},
     store::{Batch, CachedReader, CachedStore, CommitMode, Read, Store},
 };
+use playmark_rocks::{RocksReader, RocksStore};
 
 use crate::store::workload::{self, key, register, small_buffers};
 

@@ -5,11 +5,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use playmark::{
+use playmark_core::{
     crdt::{Register, Version, VersionVector},
-    rocks::{RocksOptions, RocksReader, RocksStore},
     store::{Batch, CommitMode, Read, Store, StoreError},
 };
+use playmark_rocks::{RocksOptions, RocksReader, RocksStore};
 
 use crate::store::workload::{self, Model, key, register};
 

@@ -13,10 +13,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use playmark::{
-    rocks::{RocksOptions, RocksStore},
-    store::{CachedStore, CommitMode, Store, StoreError},
-};
+use playmark_core::store::{CachedStore, CommitMode, Store, StoreError};
+use playmark_rocks::{RocksOptions, RocksStore};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 use crate::store::{

@@ -5,10 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use playmark::{
-    rocks::{RocksOptions, RocksStore},
-    store::StoreError,
-};
+use playmark_core::store::StoreError;
+use playmark_rocks::{RocksOptions, RocksStore};
 
 use crate::store::{
     child::{self, RunningChild},

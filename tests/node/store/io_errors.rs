@@ -14,10 +14,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use playmark::{
-    rocks::{RocksOptions, RocksStore},
-    store::{CommitMode, Store, StoreError},
-};
+use playmark_core::store::{CommitMode, Store, StoreError};
+use playmark_rocks::{RocksOptions, RocksStore};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 use crate::store::{

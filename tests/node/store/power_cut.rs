@@ -13,10 +13,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use playmark::{
-    rocks::{RocksReader, RocksStore},
-    store::StoreError,
-};
+use playmark_core::store::StoreError;
+use playmark_rocks::{RocksReader, RocksStore};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 use crate::store::{

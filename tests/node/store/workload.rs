@@ -6,11 +6,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use playmark::{
+use playmark_core::{
     crdt::{Dot, Key, Origin, Register, Slot, Span, Stamp, TitleId, Version, WallTime},
-    rocks::{RocksOptions, RocksStore},
     store::{Batch, CachedStore, CommitMode, MemoryStore, Read, Store, StoreError},
 };
+use playmark_rocks::{RocksOptions, RocksStore};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
 const ORIGIN: Origin = Origin::from_random(0xa11c);

@@ -6,14 +6,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use playmark::{
-    node::Clock,
-    transport::{
-        NodeName, TlsPaths, TransportOptions,
-        certs::{CertsError, make_ca, make_node, make_secret},
-        check_identity,
-    },
+use playmark_transport::{
+    NodeName, TlsPaths, TransportOptions,
+    certs::{CertsError, make_ca, make_node, make_secret},
+    check_identity,
 };
+use playmark_util::clock::Clock;
 
 use super::fixtures::{Authority, Node, create_directory};
 use crate::harness::playmark;

@@ -6,14 +6,12 @@ use std::{
     sync::atomic::{AtomicU32, Ordering},
 };
 
-use playmark::{
-    crdt::{Origin, ReplicaId, WallTime},
-    node::Clock,
-    transport::{
-        CloseReason, Link, LinkEvent, LinkId, NodeName, PeerAddress, PeerHello, PeerState, PeerStatus,
-        TlsPaths, Transport, TransportOptions, certs,
-    },
+use playmark_core::crdt::{Origin, ReplicaId, WallTime};
+use playmark_transport::{
+    CloseReason, Link, LinkEvent, LinkId, NodeName, PeerAddress, PeerHello, PeerState, PeerStatus, TlsPaths,
+    Transport, TransportOptions, certs,
 };
+use playmark_util::clock::Clock;
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tokio::sync::mpsc;
 

@@ -2,12 +2,10 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use playmark::{
-    crdt::Version,
-    transport::{
-        CloseReason, FRAME_BYTES_MAX, Link, LinkEvent, PeerAddress, PeerState, Priority, QUEUE_FRAMES_MAX,
-        RemovalMode, RemoveError, SendError, TransportOptions,
-    },
+use playmark_core::crdt::Version;
+use playmark_transport::{
+    CloseReason, FRAME_BYTES_MAX, Link, LinkEvent, PeerAddress, PeerState, Priority, QUEUE_FRAMES_MAX,
+    RemovalMode, RemoveError, SendError, TransportOptions,
 };
 
 use super::{

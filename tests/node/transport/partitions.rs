@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use playmark::transport::{Priority, TransportOptions};
+use playmark_transport::{Priority, TransportOptions};
 
 use super::{
     fixtures::{Authority, Node},

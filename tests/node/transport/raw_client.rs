@@ -2,10 +2,8 @@
 
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
-use playmark::{
-    crdt::{Origin, ReplicaId, encode},
-    transport::{ALPN, NodeName, TlsPaths},
-};
+use playmark_core::crdt::{Origin, ReplicaId, encode};
+use playmark_transport::{ALPN, NodeName, TlsPaths};
 use quinn::crypto::rustls::QuicClientConfig;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 

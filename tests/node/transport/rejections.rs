@@ -2,14 +2,12 @@
 
 use std::{fs, time::Duration};
 
-use playmark::{
-    crdt::{Version, WallTime},
-    node::Clock,
-    transport::{
-        CloseReason, HANDSHAKES_MAX, LinkEvent, PeerState, ProtocolViolation, Transport, TransportError,
-        TransportOptions, UNCONFIGURED_PEERS_MAX,
-    },
+use playmark_core::crdt::{Version, WallTime};
+use playmark_transport::{
+    CloseReason, HANDSHAKES_MAX, LinkEvent, PeerState, ProtocolViolation, Transport, TransportError,
+    TransportOptions, UNCONFIGURED_PEERS_MAX,
 };
+use playmark_util::clock::Clock;
 use tokio::sync::mpsc;
 
 use super::{
@@ -98,14 +96,14 @@ async fn second_replica_with_a_name_is_rejected_before_its_link_is_up() {
 
         let clone = Node::dial(demo.options("b", second), demo.peer("a", a.address()));
         clone.wait_for_error(&demo.name("a"), &["code 21", "two nodes have the same name"]).await;
-        to_b.send("still here", playmark::transport::Priority::Control)
+        to_b.send("still here", playmark_transport::Priority::Control)
             .expect("the first link is established");
         drop(b);
         let (id, reason) = a.wait_down().await;
         assert_eq!(id, to_b.id());
         assert!(matches!(reason, CloseReason::PeerShutdown(_)), "{reason}");
         let (hello, _) = a.wait_up().await;
-        assert_eq!(hello.replica, playmark::crdt::ReplicaId::from_random(second));
+        assert_eq!(hello.replica, playmark_core::crdt::ReplicaId::from_random(second));
     }
 }
 

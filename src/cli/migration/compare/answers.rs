@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use playmark::{
-    api::BATCH_TITLES_MAX,
+use playmark_core::{
     crdt::{ProfileId, WallTime},
     playback::{ImportRow, PAGE_MAX, Policy},
 };
+use playmark_http::api::BATCH_TITLES_MAX;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::json;
 
-use crate::cli::client::{Client, encode_path, is_gone, retry};
+use crate::client::{Client, encode_path, is_gone, retry};
 
 /// The answers about one viewer.
 #[derive(Default)]

@@ -12,7 +12,8 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use anyhow::{anyhow, bail};
 use clap::Args;
-use playmark::{crdt::WallTime, node::Clock};
+use playmark_core::crdt::WallTime;
+use playmark_util::clock::Clock;
 
 use self::{
     answers::Answers,
@@ -25,7 +26,7 @@ use super::{
     survey::Examples,
     times::parse_time,
 };
-use crate::cli::{
+use crate::{
     Failure,
     client::{Client, OneNode, run_parallel},
     output::print_line,
@@ -37,7 +38,7 @@ const EXAMPLES_MAX: usize = 10;
 
 /// Flags of `playmark compare`.
 #[derive(Args, Debug)]
-pub(in crate::cli) struct CompareFlags {
+pub(crate) struct CompareFlags {
     /// Export of the other store, in a format of `playmark import`. `-` is the standard input.
     file: PathBuf,
     /// Minimum number of viewers to compare. Of a larger file, a random selection is compared.
@@ -65,7 +66,7 @@ struct Report {
 }
 
 /// Compares a file with a node. Fails if a viewer would notice a difference, or a row cannot be compared.
-pub(in crate::cli) fn run(flags: &CompareFlags) -> Result<(), Failure> {
+pub(crate) fn run(flags: &CompareFlags) -> Result<(), Failure> {
     let node = flags.node.connect()?;
     let file = flags.file.display();
     let mut rows = Rows::open(&flags.file, &flags.options).map_err(Failure::Usage)?;

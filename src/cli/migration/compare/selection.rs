@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use playmark::{crdt::ProfileId, playback::ImportRow};
+use playmark_core::{crdt::ProfileId, playback::ImportRow};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The rows of some viewers, chosen by a hash of their ids. So two comparisons choose the same.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use playmark::{
+use playmark_core::{
     crdt::{ContentId, ProfileId, WallTime},
     playback::{
         COUNTS_FROM_MS, ContinueWatchingItem, Grouping, ImportRow, Imported, Progress, ResumePoint, RowEntry,
@@ -11,7 +11,7 @@ use playmark::{
 };
 
 use super::answers::{Answers, Point};
-use crate::cli::migration::values::format_position;
+use crate::migration::values::format_position;
 
 /// Maximum distance of two positions that count as the same place. Stores receive reports at
 /// different times.

@@ -7,10 +7,8 @@ use std::{collections::VecDeque, io, path::Path};
 
 use anyhow::{Context, anyhow, ensure};
 use jiff::tz::TimeZone;
-use playmark::{
-    node::Clock,
-    playback::{COUNTS_FROM_MS, ImportRow, Imported, Progress, Series},
-};
+use playmark_core::playback::{COUNTS_FROM_MS, ImportRow, Imported, Progress, Series};
+use playmark_util::clock::Clock;
 use serde_json::Value;
 
 use super::{

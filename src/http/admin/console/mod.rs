@@ -10,7 +10,10 @@ use axum::{
     response::{Redirect, Response},
 };
 
-use crate::server::{Problem, etag, openapi::params::IfNoneMatchHeader};
+use crate::{
+    problems::Problem,
+    server::{etag, openapi::params::IfNoneMatchHeader},
+};
 
 const PAGE: &str = include_str!("console.html");
 

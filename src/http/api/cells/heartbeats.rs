@@ -7,6 +7,12 @@ use axum::{
     http::{HeaderMap, HeaderName, HeaderValue, header},
     response::Response,
 };
+use playmark_core::{
+    crdt::ProfileId,
+    playback::{Heartbeat, TokenKeys},
+};
+use playmark_node::DurabilityLevel;
+use playmark_util::fairness::Slice;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json, value::RawValue};
 
@@ -16,11 +22,8 @@ use crate::{
         ingest::{self, HEARTBEAT_INTERVAL, HeartbeatTexts, IGNORED, ItemResult, SEQ},
         params::{DURABILITY, parse_durability},
     },
-    crdt::ProfileId,
-    fairness::Slice,
-    node::DurabilityLevel,
-    playback::{Heartbeat, TokenKeys},
-    server::{Problem, body, cells::Outgoing},
+    problems::Problem,
+    server::{body, cells::Outgoing},
 };
 
 /// A heartbeat of the request.

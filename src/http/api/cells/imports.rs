@@ -5,14 +5,14 @@ use axum::{
     body::Body,
     response::{IntoResponse, Response},
 };
+use playmark_core::playback::ImportRow;
+use playmark_util::fairness::Slice;
 
 use super::{Part, Route, read_part};
 use crate::{
     api::import_result::{IMPORT_ROWS_MAX, ImportResult, split_rows},
-    fairness::Slice,
-    playback::ImportRow,
+    problems::Problem,
     server::{
-        Problem,
         body::{self, MediaType},
         cells::Outgoing,
     },

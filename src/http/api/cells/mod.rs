@@ -27,6 +27,11 @@ use futures_util::{
     future::{BoxFuture, join_all},
     stream::FuturesUnordered,
 };
+use playmark_core::{
+    cells::{Cell, CellRouter, CellState, Destination, Hop, home_shard},
+    crdt::ProfileId,
+    playback::{self, json, members::Profile},
+};
 use serde::Deserialize;
 
 use crate::{
@@ -34,11 +39,9 @@ use crate::{
         ingest::SEQ,
         params::{CellQuery, no_such_cell},
     },
-    cells::{Cell, CellRouter, CellState, Destination, Hop, home_shard},
-    crdt::ProfileId,
-    playback::{self, json, members::Profile},
+    problems::Problem,
     server::{
-        App, Problem, body,
+        App, body,
         cells::{BodyHash, CELL, Cells, Directory, Forwarding, Outgoing, Relayed, STEPS_PATH},
         guard::check_caught_up,
         middleware::{Checked, REQUEST_ID},

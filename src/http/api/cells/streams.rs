@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use axum::{body::Body, http::header, response::Response};
 use http_body_util::BodyExt;
+use playmark_core::crdt::ProfileId;
+use playmark_node::Handle;
 use tokio::time::timeout;
 
 use crate::{
-    crdt::ProfileId,
-    node::Handle,
+    auth::RequestAuth,
+    problems::Problem,
     server::{
-        App, Problem,
-        auth::RequestAuth,
+        App,
         streams::{self, EventSource},
     },
 };

@@ -2,20 +2,22 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use playmark_core::{
+    crdt::{TitleId, WallTime},
+    playback::{
+        self, Accepted, Claims, Heartbeat, RejectReason, Sender, TitleState, TokenKeys, Write, accept,
+    },
+};
+use playmark_node::ReadError;
+
 use crate::{
     api::{
         generation::{check_not_overtaken, find_open_generation},
         title_quota::TitleQuota,
     },
-    crdt::{TitleId, WallTime},
-    node::ReadError,
-    playback::{
-        self, Accepted, Claims, Heartbeat, RejectReason, Sender, TitleState, TokenKeys, Write, accept,
-    },
-    server::{
-        App, Problem,
-        auth::{RequestAuth, Scope},
-    },
+    auth::{RequestAuth, Scope},
+    problems::Problem,
+    server::App,
 };
 
 /// A valid heartbeat.

@@ -9,6 +9,9 @@ mod results;
 pub(super) use results::{HeartbeatResults, ItemResult, ItemStatus};
 
 use axum::http::{HeaderMap, HeaderName};
+use playmark_core::playback::{HEARTBEATS_MAX, Heartbeat, Write, fill_defaults};
+use playmark_node::{DurabilityLevel, Reservation, WriteResponse};
+use playmark_util::fairness::Slice;
 use serde_json::value::RawValue;
 
 use self::{
@@ -16,12 +19,10 @@ use self::{
     results::build_results,
 };
 use crate::{
-    fairness::Slice,
-    node::{DurabilityLevel, Reservation, WriteResponse},
-    playback::{HEARTBEATS_MAX, Heartbeat, Write, fill_defaults},
+    auth::RequestAuth,
+    problems::Problem,
     server::{
-        App, Problem,
-        auth::RequestAuth,
+        App,
         body::{MediaType, check_count, unsupported_media_type},
     },
 };

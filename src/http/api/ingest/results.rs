@@ -2,6 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use playmark_core::{
+    crdt::{Dot, WallTime, WriteResult},
+    playback,
+};
+use playmark_node::{WriteOutcome, WriteResponse};
+use playmark_util::fairness::Slice;
 use serde::Serialize;
 use serde_json::{Map, Value};
 use serde_with::{As, DisplayFromStr};
@@ -12,11 +18,8 @@ use crate::{
         schemas,
         views::ResumeView,
     },
-    crdt::{Dot, WallTime, WriteResult},
-    fairness::Slice,
-    node::{WriteOutcome, WriteResponse},
-    playback,
-    server::{App, Problem, openapi::responses::ProblemDocument},
+    problems::Problem,
+    server::{App, openapi::responses::ProblemDocument},
 };
 
 /// What became of a heartbeat or a command.

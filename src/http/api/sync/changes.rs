@@ -3,6 +3,9 @@
 //! The cursors are those of [`events`](crate::api::events) and `GET /v1/changes`, so a device can
 //! switch between the three. Titles are in the order of their first new register.
 
+use playmark_core::crdt::{ProfileId, Version, VersionVector};
+use playmark_node::{ChangeCursor, CursorStatus, ReadError};
+use playmark_util::fairness::{Slice, next_slice};
 use serde::Serialize;
 
 use crate::{
@@ -10,10 +13,8 @@ use crate::{
         title_event::{ChangedData, SentEvents, TitleSnapshot, titles_to_scan},
         views::ResumeView,
     },
-    crdt::{ProfileId, Version, VersionVector},
-    fairness::{Slice, next_slice},
-    node::{ChangeCursor, CursorStatus, ReadError},
-    server::{App, Problem},
+    problems::Problem,
+    server::App,
 };
 
 /// Maximum size of all changes. Beyond it, the device must read the whole profile, page by page.

@@ -1,5 +1,15 @@
 //! Commands that a device recorded while it was offline.
 
+use playmark_core::{
+    crdt::{ProfileId, WriteResult},
+    playback::{
+        CommandKind, Heartbeat, InvalidRequest, OfflineCommand, RawHeartbeat, RejectReason, Watched,
+        bookmark_event, members,
+    },
+};
+use playmark_node::DurabilityLevel;
+use playmark_util::fairness::Slice;
+
 use crate::{
     api::{
         command_execution::{check_not_expired, reserve},
@@ -8,14 +18,9 @@ use crate::{
         requests,
         sync::DURABILITY_MIN,
     },
-    crdt::{ProfileId, WriteResult},
-    fairness::Slice,
-    node::DurabilityLevel,
-    playback::{
-        CommandKind, Heartbeat, InvalidRequest, OfflineCommand, RawHeartbeat, RejectReason, Watched,
-        bookmark_event, members,
-    },
-    server::{App, Problem, auth::RequestAuth},
+    auth::RequestAuth,
+    problems::Problem,
+    server::App,
 };
 
 /// An offline command. Like a sample, it is dated by its token.

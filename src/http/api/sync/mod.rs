@@ -21,6 +21,15 @@ use axum::{
     extract::State,
     response::{IntoResponse, Response},
 };
+use playmark_core::{
+    crdt::{ProfileId, TitleId, WallTime},
+    playback::{
+        Claims, HEARTBEATS_MAX, Heartbeat, InvalidRequest, OfflineSession, Rights, TokenKeys, json,
+        members::Profile, requested_at, slot::TOMBSTONE,
+    },
+};
+use playmark_node::{DurabilityLevel, ReadError};
+use playmark_util::fairness::Slice;
 use serde::Serialize;
 use serde_json::{Map, Value, value::RawValue};
 
@@ -35,16 +44,10 @@ use crate::{
         params::{DurabilityQuery, write_headers},
         requests::{self, SYNC_COMMANDS_MAX, SYNC_SESSIONS_MAX},
     },
-    crdt::{ProfileId, TitleId, WallTime},
-    fairness::Slice,
-    node::{DurabilityLevel, ReadError},
-    playback::{
-        Claims, HEARTBEATS_MAX, Heartbeat, InvalidRequest, OfflineSession, Rights, TokenKeys, json,
-        members::Profile, requested_at, slot::TOMBSTONE,
-    },
+    auth::{RequestAuth, Scope},
+    problems::Problem,
     server::{
-        App, Problem,
-        auth::{RequestAuth, Scope},
+        App,
         body::{JsonBody, check_count},
         openapi::responses::ProblemDocument,
     },

@@ -19,6 +19,9 @@ use hyper_util::{
     client::legacy::{self, Client, connect::HttpConnector},
     rt::{TokioExecutor, TokioTimer},
 };
+use playmark_core::{cells::Hop, crdt::WallTime};
+use playmark_node::Handle;
+use playmark_util::pem;
 use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::ServerName};
 use thread_local::ThreadLocal;
 use tokio::time::{sleep, timeout};
@@ -27,13 +30,7 @@ use super::{
     directory::{Address, AddressHealth, RemoteCell},
     signature::{FORWARDED, Forwarding, PROOF, is_proof},
 };
-use crate::{
-    cells::Hop,
-    crdt::WallTime,
-    node::Handle,
-    pem,
-    server::{problems::Problem, tokens::Tokens},
-};
+use crate::{problems::Problem, server::tokens::Tokens};
 
 /// Maximum number of requests that wait for one cell. Further ones are rejected.
 pub const FORWARDS_MAX: usize = 1_024;
@@ -88,10 +85,6 @@ pub(crate) struct Outgoing {
 /// Marks a response that depends on another cell, as an extension.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Relayed;
-
-/// Marks the response to a request that another node has signed, as an extension.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ToNode;
 
 /// A response lacks the proof that it comes from the cell for which its request was meant.
 #[derive(Debug, thiserror::Error)]
@@ -315,10 +308,10 @@ fn is_timeout(error: &(dyn Error + 'static)) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use playmark_core::playback::TokenKeys;
     use tokio::net::{TcpSocket, TcpStream};
 
     use super::*;
-    use crate::playback::TokenKeys;
 
     /// A machine that has lost its power looks like this. Requests would try an address that is only not ready.
     #[tokio::test]

@@ -6,14 +6,12 @@ use std::{
 };
 
 use axum::http::Uri;
+use playmark_core::cells::{CellMark, CellRouter, Contradiction, Layout};
+use playmark_node::{Counter, Handle};
 use rand::seq::SliceRandom;
 use tokio::sync::Semaphore;
 
 use super::{CellsFile, FORWARDS_MAX};
-use crate::{
-    cells::{CellMark, CellRouter, Contradiction, Layout},
-    node::{Counter, Handle},
-};
 
 /// The cells with their addresses.
 #[derive(Debug)]

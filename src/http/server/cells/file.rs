@@ -4,9 +4,8 @@ use std::{fs, path::Path};
 
 use anyhow::{Context, ensure};
 use axum::http::Uri;
+use playmark_core::cells::{Cell, Layout, LayoutError, ShardRange};
 use serde::Deserialize;
-
-use crate::cells::{Cell, Layout, LayoutError, ShardRange};
 
 /// Maximum number of addresses of a cell. Every node checks each of them every second.
 const URLS_MAX: usize = 32;

@@ -1,6 +1,6 @@
 //! The other cells of a service: their list, and the requests to them.
 //!
-//! [`crate::cells`] has the rules. `api::routing` finds the profiles of a request. A node without `cells_file` has
+//! [`playmark_core::cells`] has the rules. `api::routing` finds the profiles of a request. A node without `cells_file` has
 //! none of this.
 
 mod client;
@@ -11,7 +11,7 @@ mod signature;
 pub use client::{CellTls, FORWARDS_MAX};
 pub use file::{CellEntry, CellsFile};
 
-pub(crate) use client::{Outgoing, Relayed, ToNode, describe_error};
+pub(crate) use client::{Outgoing, Relayed, describe_error};
 pub(crate) use directory::Directory;
 pub(crate) use signature::{BodyHash, FORWARDED, Forwarding, PROOF, prove};
 
@@ -24,17 +24,19 @@ use std::{
 
 use axum::{http::HeaderName, response::Response};
 use futures_util::{FutureExt, future::join_all};
+use playmark_core::{
+    cells::{CellMark, Contradiction},
+    playback::to_ms,
+};
+use playmark_node::{CellNote, Handle, Readiness, WriteError};
+use playmark_util::file_watch::Reloaded;
 use tokio::time::{Instant, sleep};
 
 use self::{client::CellClient, directory::RemoteCell};
 use crate::{
-    cells::{CellMark, Contradiction},
-    file_watch::Reloaded,
-    node::{CellNote, Handle, Readiness, WriteError},
-    playback::to_ms,
+    problems::Problem,
     server::{
         places::{Place, Places, Viewer},
-        problems::Problem,
         tokens::Tokens,
     },
 };

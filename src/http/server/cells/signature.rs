@@ -21,14 +21,11 @@ use axum::{
     http::{HeaderName, HeaderValue, Method, uri::PathAndQuery},
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use playmark_core::{cells::Hop, crdt::WallTime};
 use sha2::{Digest, Sha256};
 
 use super::Outgoing;
-use crate::{
-    cells::Hop,
-    crdt::WallTime,
-    server::{client_network::ClientNetwork, problems::Problem, tokens::Tokens},
-};
+use crate::{listener::client_network::ClientNetwork, problems::Problem, server::tokens::Tokens};
 
 pub(crate) const FORWARDED: HeaderName = HeaderName::from_static("playmark-forwarded");
 pub(crate) const PROOF: HeaderName = HeaderName::from_static("playmark-proof");
@@ -155,9 +152,9 @@ fn signed_text(assertions: &str, method: &Method, path: &str) -> String {
 #[cfg(test)]
 mod tests {
     use axum::body::Body;
+    use playmark_core::playback::TokenKeys;
 
     use super::*;
-    use crate::playback::TokenKeys;
 
     #[test]
     fn signature_is_valid_only_for_its_request_cell_time_and_secret() {

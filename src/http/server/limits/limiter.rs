@@ -11,7 +11,7 @@ use governor::{
 };
 use parking_lot::Mutex;
 
-use crate::server::problems::Problem;
+use crate::problems::Problem;
 
 /// Maximum burst, in seconds of quota. Covers a page load, or a phone that reconnects.
 const BURST: u32 = 6;

@@ -16,9 +16,9 @@ mod limiter;
 use governor::clock::MonotonicClock;
 
 use self::limiter::Limiter;
-use crate::server::{
+use crate::{
     auth::{Principal, Subject},
-    client_network::ClientNetwork,
+    listener::client_network::ClientNetwork,
     problems::Problem,
 };
 

@@ -6,11 +6,12 @@
 use std::{collections::VecDeque, time::Duration};
 
 use parking_lot::Mutex;
+use playmark_core::playback::to_ms;
+use playmark_node::Handle;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::latency::RequestLatency;
-use crate::{node::Handle, playback::to_ms};
 
 /// Interval between snapshots.
 pub(crate) const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(5);

@@ -5,11 +5,9 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use playmark_node::{DURATION_BOUNDS_US, DurationCounts, Histogram};
 
-use crate::{
-    node::{DURATION_BOUNDS_US, DurationCounts, Histogram},
-    server::auth::Purpose,
-};
+use crate::auth::Purpose;
 
 /// First digits of the status codes.
 const CLASSES: [u16; 4] = [2, 3, 4, 5];

@@ -4,7 +4,7 @@ mod history;
 mod latency;
 mod requests;
 
-use crate::throttle::Throttle;
+use playmark_util::throttle::Throttle;
 
 pub(crate) use history::{MetricsHistory, MetricsSnapshot, SNAPSHOT_INTERVAL};
 pub(crate) use latency::RequestLatency;

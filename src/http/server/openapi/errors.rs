@@ -9,11 +9,11 @@ use utoipa::openapi::{
     response::{Response, ResponseBuilder},
 };
 
-use crate::server::{
+use crate::{
     auth::RequiredScope,
-    guard::is_health_check,
+    listener::{HEAD_BYTES_MAX, HEADERS_MAX},
     problems::{Type, types},
-    serve::{HEAD_BYTES_MAX, HEADERS_MAX},
+    server::guard::is_health_check,
 };
 
 /// The extension in which handlers name their own errors.

@@ -1,7 +1,7 @@
 //! Generates the `OpenAPI` document, so that it always agrees with the code:
 //!
 //! - `base.json` has everything that does not depend on the routes.
-//! - Each handler describes its operation. `src/routes.rs` accepts no route without that.
+//! - Each handler describes its operation. `src/http/routes.rs` accepts no route without that.
 //! - The types that are sent describe the responses.
 //! - The authorization table adds the required scopes, and the table of problems adds the errors
 //!   ([`errors`]).

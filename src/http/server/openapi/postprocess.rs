@@ -12,7 +12,7 @@ use super::{
     descriptions::{describe_headers, describe_members},
     errors, nullability,
 };
-use crate::server::auth::{Purpose, RequiredScope, Scope};
+use crate::auth::{Purpose, RequiredScope, Scope};
 
 /// Adds security, errors and descriptions to all operations.
 pub(crate) fn complete(document: &mut OpenApi) {

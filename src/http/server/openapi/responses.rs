@@ -3,7 +3,7 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::server::auth::Scope;
+use crate::auth::Scope;
 
 /// An error (RFC 9457). Its type determines which of the optional members it has.
 #[derive(ToSchema, Serialize)]

@@ -3,10 +3,6 @@
 use std::{collections::VecDeque, hint::black_box};
 
 use bench::fixtures::{self, NOW, TURN, claims, replica, title, title_with_eight_sessions, write, writes};
-use playmark::{
-    rocks::{RocksOptions, RocksStore},
-    store::{CachedStore, TITLE_CACHE_BYTES},
-};
 use playmark_core::{
     crdt::{ReplicaId, TitleId},
     playback::{
@@ -14,8 +10,9 @@ use playmark_core::{
         continue_watching, resume,
     },
     replica::{Message, Replica, wire},
-    store::{CommitMode, MemoryStore, Read, Store},
+    store::{CachedStore, CommitMode, MemoryStore, Read, Store, TITLE_CACHE_BYTES},
 };
+use playmark_rocks::{RocksOptions, RocksStore};
 
 use crate::meter::Meter;
 

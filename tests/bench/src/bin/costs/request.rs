@@ -10,19 +10,20 @@ use std::{
 };
 
 use bench::fixtures::title;
-use playmark::{
-    node::{Clock, Handle, Node, Options},
+use playmark_core::{
+    playback::{Claims, Device, Policy, Rights, SessionId, TitleState, TokenKeys},
     replica::GcOptions,
-    rocks::RocksOptions,
-    routes::Routes,
-    server::{
-        AppState, CONNECTIONS_MAX, Connections, HttpOptions, Listener, RequestGuard, Workers, cors::Origins,
-        serve,
-    },
     store::TITLE_CACHE_BYTES,
-    transport::NodeName,
 };
-use playmark_core::playback::{Claims, Device, Policy, Rights, SessionId, TitleState, TokenKeys};
+use playmark_http::{
+    listener::{CONNECTIONS_MAX, Connections, Workers, serve},
+    routes::Routes,
+    server::{AppState, HttpOptions, Listener, RequestGuard, cors::Origins},
+};
+use playmark_node::{Handle, Node, Options};
+use playmark_rocks::RocksOptions;
+use playmark_transport::NodeName;
+use playmark_util::clock::Clock;
 use tokio::{
     io::AsyncReadExt,
     net::{TcpListener, TcpStream},

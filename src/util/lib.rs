@@ -1,0 +1,19 @@
+//! Small tools that several crates of a node share: time, files, and the pace of work.
+
+// These macros panic if their write fails.
+#![deny(clippy::print_stdout, clippy::print_stderr)]
+
+pub mod backoff;
+pub mod clock;
+pub mod durable;
+pub mod fairness;
+pub mod file_watch;
+pub mod pem;
+pub mod throttle;
+pub mod timeout;
+
+/// Version of this build. Releases add the time and the commit, such as `0.1.0+20261222.153042.3b5e1a2c`.
+pub const VERSION: &str = match option_env!("PLAYMARK_VERSION") {
+    Some(version) => version,
+    None => env!("CARGO_PKG_VERSION"),
+};
