@@ -216,15 +216,10 @@ struct Block {
 
 /// The blocks of a page that can be run here.
 fn blocks(page: &str) -> Vec<Block> {
-    let text = read(page);
-    let fence = "\n```sh\n";
     let mut blocks = Vec::new();
-    for (index, _) in text.match_indices(fence) {
-        let (before, rest) = text.split_at(index + fence.len());
-        let (commands, _) = rest.split_once("```").expect("a block ends");
-        if !NOT_RUN.iter().any(|text| commands.contains(text)) {
-            let line = before.lines().count() + 1;
-            blocks.push(Block { page: page.to_owned(), line, commands: commands.to_owned() });
+    for pages::Block { language, line, code } in pages::blocks(&read(page)) {
+        if language == "sh" && !NOT_RUN.iter().any(|text| code.contains(text)) {
+            blocks.push(Block { page: page.to_owned(), line, commands: code });
         }
     }
     blocks
@@ -259,9 +254,8 @@ async fn paste_page(home: &Path, page: &str, blocks: &[Block], replacements: &[(
 
 /// The page's configuration for `eu`, but for another region, and with the files of the test.
 fn configuration_of(home: &Path, region: &str) -> String {
-    let page = read(CLUSTER);
-    let (_, configuration) = page.split_once("```toml\nname = ").expect("it configures a node");
-    let (configuration, _) = configuration.split_once("```").expect("a block ends");
+    let mut blocks = pages::blocks(&read(CLUSTER)).into_iter();
+    let configuration = blocks.find(|block| block.code.starts_with("name = ")).expect("it configures a node");
     let replacements = [
         ("eu-1", format!("{region}-1")),
         ("\"eu\"", format!("\"{region}\"")),
@@ -270,7 +264,7 @@ fn configuration_of(home: &Path, region: &str) -> String {
         // Without this line, the node advertises the port that it got.
         ("advertise = \"eu.example.net:7090\"\n", String::new()),
     ];
-    replace_all(format!("name = {configuration}"), &replacements)
+    replace_all(configuration.code, &replacements)
 }
 
 /// Configures a node as the page does, but on free ports, and with backups.

@@ -1,6 +1,6 @@
 //! Checks the layers of `src`, the names in it, and the links between pages.
 //!
-//! It reads the repository as text with only `std`, so nothing needs to be built.
+//! It reads the repository as text and starts no node.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -201,7 +201,7 @@ fn depends_on(manifest: &Path, library: &str) -> bool {
 #[test]
 fn readme_starts_with_the_two_commands() {
     let readme = read("README.md");
-    let first_block = readme.split("```").nth(1).expect("the README has a block of commands");
+    let first_block = pages::blocks(&readme).remove(0).code;
     let commands: Vec<_> = first_block.lines().filter_map(|line| line.split_whitespace().next()).collect();
     for command in ["cluster/up", "tests/run"] {
         assert!(commands.contains(&command), "the first commands in the README lack {command}");
@@ -297,7 +297,9 @@ struct Link {
 fn local_links(page: &Path) -> Vec<Link> {
     let folder = page.parent().expect("a page is in a folder");
     let mut links = Vec::new();
-    for target in without_code_blocks(page).split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
+    for target in
+        pages::without_blocks(&read(page)).split("](").skip(1).filter_map(|rest| rest.split(')').next())
+    {
         if target.contains("://") || target.starts_with("mailto:") {
             continue;
         }
@@ -314,17 +316,12 @@ fn local_links(page: &Path) -> Vec<Link> {
 /// The anchors that GitHub and mdBook give the headings of a page: `## TLS, keys` has `tls-keys`.
 fn heading_anchors(page: &Path) -> BTreeSet<String> {
     let mut anchors = BTreeSet::new();
-    for heading in without_code_blocks(page).lines().filter(|line| line.starts_with('#')) {
+    for heading in pages::without_blocks(&read(page)).lines().filter(|line| line.starts_with('#')) {
         let mut anchor = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
         anchor.retain(|c| c.is_alphanumeric() || c == '-' || c == '_');
         anchors.insert(anchor);
     }
     anchors
-}
-
-/// The text of a page. A comment in a block of commands would look like a heading.
-fn without_code_blocks(page: &Path) -> String {
-    read(page).split("```").step_by(2).collect()
 }
 
 /// A promise without its test would stay on the page.

@@ -260,8 +260,7 @@ impl TestSite {
 
 /// The example page in the documentation, with the node's address replaced.
 fn example(node: &str) -> String {
-    let rest = include_str!("../../../docs/guides/sdk.md").split("```html").nth(1).expect("it shows a page");
-    let page = rest.split("```").next().expect("splitting gives at least one piece");
+    let page = pages::first_block(include_str!("../../../docs/guides/sdk.md"), "html");
     assert!(page.contains("127.0.0.1:7080"), "the page uses the default address");
     page.replace("127.0.0.1:7080", node)
 }

@@ -7,7 +7,6 @@ mod partition;
 mod rules;
 mod service;
 mod session;
-mod svg;
 
 use std::{env, fs, path::Path};
 

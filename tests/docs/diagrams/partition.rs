@@ -2,12 +2,10 @@
 //!
 //! Three nodes run the story. The diagram shows where two of them would resume the film at each moment.
 
+use pages::{Anchor, Drawing};
 use playmark_core::playback::close_generation;
 
-use super::{
-    check_file, clock,
-    svg::{Anchor, Drawing},
-};
+use super::{check_file, clock};
 use crate::{
     generators::title,
     nodes::Nodes,

@@ -5,12 +5,10 @@
 
 use std::cell::RefCell;
 
+use pages::{Anchor, Drawing};
 use playmark_core::playback::{ResumePoint, RowStatus};
 
-use super::{
-    check_file, clock,
-    svg::{Anchor, Drawing},
-};
+use super::{check_file, clock};
 use crate::{
     players::{Cluster, Player, Request, scenario_time, seconds},
     scenarios::check_both_directions,

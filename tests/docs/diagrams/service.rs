@@ -1,9 +1,8 @@
 //! A video service before and after it uses Playmark.
 
-use super::{
-    check_file,
-    svg::{Anchor, Drawing},
-};
+use pages::{Anchor, Drawing};
+
+use super::check_file;
 
 const WIDTH: u32 = 880;
 const HEIGHT: u32 = 190;

@@ -1,11 +1,9 @@
 //! The life of a player's session: what it sends, and what nodes respond.
 
+use pages::{Anchor, Drawing};
 use playmark_core::playback::HeartbeatReply;
 
-use super::{
-    check_file, clock,
-    svg::{Anchor, Drawing},
-};
+use super::{check_file, clock};
 use crate::{
     nodes::{LATE_MS, Node, Nodes},
     players::{Cluster, Player, Request, seconds},

@@ -168,8 +168,7 @@ pub(crate) async fn start_haproxy_with(home: &Path, flags: Vec<String>) -> (Chil
 /// Starts nginx with the lines of the documentation, and returns a client for it.
 async fn start_nginx(home: &Path, nodes: [&str; 3]) -> (Child, HttpClient) {
     let page = fs::read_to_string("docs/operations/load-balancers.md").expect("the page exists");
-    let (_, recipe) = page.split_once("```nginx\n").expect("the page configures nginx");
-    let (recipe, _) = recipe.split_once("```").expect("a block ends");
+    let recipe = pages::first_block(&page, "nginx");
     let address = free_address();
     let mut recipe = recipe.replace("listen 80;", &format!("listen {address};"));
     for (index, node) in nodes.into_iter().enumerate() {

@@ -82,10 +82,9 @@ impl Example {
     /// Starts the example with this heading, without some of its settings.
     async fn start(heading: &str, omitted: &[&str]) -> Self {
         let (_, section) = PAGE.split_once(&format!("\n### {heading}\n")).expect("the page has the example");
-        let mut configuration: toml::Table =
-            between(section, "```toml\n", "```").parse().expect("it is TOML");
+        let mut configuration: toml::Table = pages::first_block(section, "toml").parse().expect("it is TOML");
         let mut claims: Value =
-            serde_json::from_str(between(section, "```json\n", "```")).expect("it is JSON");
+            serde_json::from_str(&pages::first_block(section, "json")).expect("it is JSON");
         claims["exp"] = ada_claims()["exp"].clone();
 
         let home = TempDir::new().expect("a directory can be made");

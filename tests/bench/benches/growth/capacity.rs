@@ -3,11 +3,11 @@
 use std::{fmt::Write, time::Duration};
 
 use anyhow::Result;
+use pages::{Bar, BarChart, BarGroup, Shade};
 use tokio::time::{Instant, sleep};
 
 use crate::{
     Flags, Spread,
-    chart::Bar,
     load::{Load, Routing, count_accepted},
     machine::{self, Machine},
     service::{Node, REGIONS, Service, equal_cells},
@@ -151,13 +151,25 @@ impl Results {
     }
 
     /// The results for the chart.
-    pub(crate) fn bars(&self) -> Vec<Bar> {
-        let bar = |(shape, routing): (Shape, Routing)| Bar {
-            name: shape.name(routing),
-            routing: (shape.cells > 1).then_some(routing),
-            ratio: self.relative(shape, routing, Run::capacity),
-        };
-        lines().map(bar).collect()
+    pub(crate) fn chart(&self) -> BarChart {
+        let mut bars = Vec::new();
+        for (shape, routing) in lines() {
+            let Spread { min, median, max } = self.relative(shape, routing, Run::capacity);
+            let shade = match routing {
+                _ if shape.cells == 1 => Shade::Grey,
+                Routing::Hint => Shade::Strong,
+                Routing::Any => Shade::Light,
+            };
+            let label = format!("{median:.2} ×");
+            bars.push(Bar { name: shape.name(routing), value: median, range: Some(min..=max), label, shade });
+        }
+        BarChart {
+            title: "Heartbeats for the same CPU time of the busiest node. More is better.",
+            note: Some(
+                "Computed from CPU time, relative to one cell of three nodes. Bars are medians, and lines span all rounds.",
+            ),
+            groups: vec![BarGroup { heading: None, bars }],
+        }
     }
 
     /// Divides a figure by that of the reference in the same round.

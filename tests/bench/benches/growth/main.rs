@@ -6,7 +6,6 @@
 #![expect(clippy::cast_precision_loss, reason = "the counts are far below 2^52")]
 
 mod capacity;
-mod chart;
 // All figures of speed come from one workload.
 #[path = "../../rivals/src/client.rs"]
 mod client;
@@ -82,7 +81,7 @@ async fn main() -> Result<()> {
             Mode::Capacity => {
                 let results = capacity::measure(&flags).await?;
                 if flags.write {
-                    fs::write(CHART, chart::draw(&results.bars())).context(CHART)?;
+                    fs::write(CHART, results.chart().draw()).context(CHART)?;
                 }
                 ("capacity", results.section(&flags))
             }
@@ -91,19 +90,10 @@ async fn main() -> Result<()> {
         };
         println!("{section}");
         if flags.write {
-            replace_section(name, &section)?;
+            pages::replace_marked(PAGE, &format!("tests/bench/run growth {name} --write"), &section)?;
         }
     }
     Ok(())
-}
-
-fn replace_section(name: &str, section: &str) -> Result<()> {
-    let begin = format!("<!-- tests/bench/run growth {name} --write begins -->\n");
-    let end = format!("<!-- tests/bench/run growth {name} --write ends -->\n");
-    let page = fs::read_to_string(PAGE).context(PAGE)?;
-    let (before, rest) = page.split_once(&begin).with_context(|| format!("{PAGE} lacks {begin}"))?;
-    let (_, after) = rest.split_once(&end).with_context(|| format!("{PAGE} lacks {end}"))?;
-    fs::write(PAGE, format!("{before}{begin}{section}{end}{after}")).context(PAGE)
 }
 
 /// The median of some rounds, with their extremes.

@@ -16,7 +16,6 @@ mod frontends;
 mod load;
 mod logins;
 mod page;
-mod plot;
 mod process;
 mod servers;
 mod workload;

@@ -2,19 +2,18 @@
 
 use std::{collections::BTreeMap, fs};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
+use pages::{Bar, BarChart, BarGroup, Shade};
 
 use crate::{
     costs::{Cost, Round},
     designs::Kind,
     failures::{OUTAGE, Outcome, Victim},
     load::{STEADY_RATE, Traffic},
-    plot,
 };
 
-/// The tables of a page are between these two lines.
-const TABLES_START: &str = "<!-- tests/bench/rivals/run --write begins -->\n";
-const TABLES_END: &str = "<!-- tests/bench/rivals/run --write ends -->\n";
+/// Names the part of a page that has the tables.
+const COMMAND: &str = "tests/bench/rivals/run --write";
 
 /// Designs that promise about the same. Each is compared with one of them, which is Redis if it is there.
 struct Group {
@@ -82,21 +81,27 @@ pub(crate) struct Failure {
 impl Figures {
     /// Writes the tables into their pages, and the chart beside them.
     pub(crate) fn write_pages(&self) -> Result<()> {
-        replace_tables("docs/evidence/comparison.md", &self.comparison())?;
-        replace_tables("docs/evidence/performance.md", &self.playmark())?;
+        pages::replace_marked("docs/evidence/comparison.md", COMMAND, &self.comparison())?;
+        pages::replace_marked("docs/evidence/performance.md", COMMAND, &self.playmark())?;
+        Ok(fs::write("docs/evidence/comparison.svg", self.chart().draw())?)
+    }
+
+    fn chart(&self) -> BarChart {
         let mut groups = Vec::new();
         for group in &GROUPS {
             let mut bars = Vec::new();
             for &kind in group.kinds {
-                bars.extend(
-                    self.median(kind, Traffic::Single, |cost| cost.cpu_s * 1e6).map(|us| (kind.name(), us)),
-                );
+                let Some(us) = self.median(kind, Traffic::Single, |cost| cost.cpu_s * 1e6) else { continue };
+                let name = kind.name().replace('`', "");
+                let shade = if name.starts_with("Playmark") { Shade::Strong } else { Shade::Grey };
+                bars.push(Bar { name, value: us, range: None, label: format!("{us:.0} µs"), shade });
             }
             if !bars.is_empty() {
-                groups.push((group.heading, bars));
+                groups.push(BarGroup { heading: Some(group.heading), bars });
             }
         }
-        Ok(fs::write("docs/evidence/comparison.svg", plot::draw(&groups))?)
+        let title = "CPU time of all servers for a single heartbeat, with 100,000 sessions. Less is better.";
+        BarChart { title, note: None, groups }
     }
 
     /// The tables that compare designs.
@@ -290,14 +295,6 @@ impl Figures {
     fn costs(&self, kind: Kind, traffic: Traffic) -> Vec<&Cost> {
         self.rounds.get(&kind).into_iter().flatten().filter_map(|round| round.costs.get(&traffic)).collect()
     }
-}
-
-fn replace_tables(page: &str, tables: &str) -> Result<()> {
-    let text = fs::read_to_string(page).with_context(|| page.to_owned())?;
-    let (before, rest) =
-        text.split_once(TABLES_START).context("the page does not say where the tables begin")?;
-    let (_, after) = rest.split_once(TABLES_END).context("the page does not say where they end")?;
-    Ok(fs::write(page, format!("{before}{TABLES_START}{tables}{TABLES_END}{after}"))?)
 }
 
 /// A table under a heading, or nothing without rows.

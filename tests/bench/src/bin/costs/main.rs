@@ -47,9 +47,7 @@ fn page() -> PathBuf {
 fn write() -> anyhow::Result<ExitCode> {
     let costs: Vec<Cost> =
         PATHS.iter().map(|path| meter::measure(&[RUN_PATH, path.name])).collect::<Result<_, _>>()?;
-    let old = fs::read_to_string(page())?;
-    let text = page::replace_table(&old, &costs)?;
-    fs::write(page(), text)?;
+    pages::replace_marked(page(), "cargo costs --write", &page::table(&costs))?;
     Ok(ExitCode::SUCCESS)
 }
 

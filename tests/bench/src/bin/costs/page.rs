@@ -6,10 +6,6 @@ use anyhow::Context;
 
 use crate::{meter::Cost, paths::PATHS};
 
-/// The table is between these two lines.
-const TABLE_START: &str = "<!-- cargo costs --write begins -->\n";
-const TABLE_END: &str = "<!-- cargo costs --write ends -->\n";
-
 /// Tolerance for instructions. Hash tables have a new seed in each run, and a new compiler patch
 /// changes a few.
 const TOLERANCE_PER_MILLE: u64 = 30;
@@ -17,15 +13,10 @@ const TOLERANCE_PER_MILLE: u64 = 30;
 /// Tolerance for allocations. Paths with RocksDB differ by one in a thousand between runs.
 const ALLOCATIONS_TOLERANCE_PER_MILLE: u64 = 5;
 
-/// Returns the page with a new table.
-pub(crate) fn replace_table(page: &str, costs: &[Cost]) -> anyhow::Result<String> {
-    let (before, rest) =
-        page.split_once(TABLE_START).context("the page does not say where the table begins")?;
-    let (_, after) = rest.split_once(TABLE_END).context("the page does not say where the table ends")?;
+/// The table with these costs.
+pub(crate) fn table(costs: &[Cost]) -> String {
     let rows: String = PATHS.iter().zip(costs).map(row).collect();
-    Ok(format!(
-        "{before}{TABLE_START}| path | what | instructions | allocations |\n|---|---|---|---|\n{rows}{TABLE_END}{after}"
-    ))
+    format!("| path | what | instructions | allocations |\n|---|---|---|---|\n{rows}")
 }
 
 /// Cost of a path according to the page.
@@ -81,10 +72,7 @@ mod tests {
     #[test]
     fn written_costs_are_read_back() {
         let costs = [RECORDED; PATHS.len()];
-        let page = replace_table(&format!("before\n{TABLE_START}old\n{TABLE_END}after\n"), &costs)
-            .expect("it has its place");
-        assert!(page.starts_with("before\n") && page.ends_with("after\n") && !page.contains("old"));
-        assert_eq!(recorded(&page, "merge").expect("it is there"), RECORDED);
+        assert_eq!(recorded(&table(&costs), "merge").expect("it is there"), RECORDED);
     }
 
     #[test]

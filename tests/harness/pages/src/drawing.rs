@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+/// The classes that shapes and texts can have.
 const STYLE: &str = "
 text { font: 14px system-ui, -apple-system, 'Segoe UI', 'Liberation Sans', sans-serif; fill: #24292f }
 .page { fill: #ffffff; stroke: #d0d7de }
@@ -18,6 +19,10 @@ text { font: 14px system-ui, -apple-system, 'Segoe UI', 'Liberation Sans', sans-
 .fault { stroke: #cf222e; stroke-width: 2; stroke-dasharray: 5 4 }
 .problem { fill: #cf222e; font-weight: 600 }
 .inside { fill: #ffffff; font-size: 12px }
+.strong { fill: #1098ad }
+.light { fill: #99d5df }
+.grey { fill: #adb5bd }
+.range { stroke: #24292f; stroke-width: 1.5 }
 @media (prefers-color-scheme: dark) {
   text { fill: #e6edf3 }
   .page { fill: #0d1117; stroke: #30363d }
@@ -32,30 +37,39 @@ text { font: 14px system-ui, -apple-system, 'Segoe UI', 'Liberation Sans', sans-
   .fault { stroke: #f85149 }
   .problem { fill: #f85149 }
   .inside { fill: #0d1117 }
+  .light { fill: #2f6a75 }
+  .grey { fill: #59636e }
+  .range { stroke: #e6edf3 }
 }
 ";
 
 /// Where a text has its position.
-#[derive(Clone, Copy)]
-pub(super) enum Anchor {
+#[derive(Clone, Copy, Debug)]
+pub enum Anchor {
+    /// At its left end.
     Start,
+    /// In its centre.
     Middle,
+    /// At its right end.
     End,
 }
 
 /// A diagram with a width and a height in pixels.
-pub(super) struct Drawing {
+#[derive(Debug)]
+pub struct Drawing {
     width: u32,
     height: u32,
     shapes: String,
 }
 
 impl Drawing {
-    pub(super) fn new(width: u32, height: u32) -> Self {
+    /// An empty page.
+    pub fn new(width: u32, height: u32) -> Self {
         Self { width, height, shapes: String::new() }
     }
 
-    pub(super) fn text(&mut self, class: &str, anchor: Anchor, x: u32, y: u32, text: &str) {
+    /// A line of text, whose baseline is at `y`.
+    pub fn text(&mut self, class: &str, anchor: Anchor, x: u32, y: u32, text: &str) {
         let anchor = match anchor {
             Anchor::Start => "start",
             Anchor::Middle => "middle",
@@ -66,21 +80,22 @@ impl Drawing {
     }
 
     /// A bar from `x` to `end`, at least two pixels wide.
-    pub(super) fn bar(&mut self, class: &str, x: u32, end: u32, y: u32, height: u32) {
+    pub fn bar(&mut self, class: &str, x: u32, end: u32, y: u32, height: u32) {
         let width = end.saturating_sub(x).max(2);
         self.push(&format!(
             r#"<rect class="{class}" x="{x}" y="{y}" width="{width}" height="{height}" rx="2"/>"#
         ));
     }
 
-    pub(super) fn line(&mut self, class: &str, from: (u32, u32), to: (u32, u32)) {
+    /// A straight line between two points (x, y).
+    pub fn line(&mut self, class: &str, from: (u32, u32), to: (u32, u32)) {
         let (x1, y1) = from;
         let (x2, y2) = to;
         self.push(&format!(r#"<line class="{class}" x1="{x1}" y1="{y1}" x2="{x2}" y2="{y2}"/>"#));
     }
 
     /// A triangle that points to (x, y): down from above, or sideways from the left or the right.
-    pub(super) fn arrow_head(&mut self, class: &str, (x, y): (u32, u32), (dx, dy): (i32, i32)) {
+    pub fn arrow_head(&mut self, class: &str, (x, y): (u32, u32), (dx, dy): (i32, i32)) {
         const SIZE: i32 = 7;
         let x = x.cast_signed();
         let y = y.cast_signed();
@@ -103,7 +118,7 @@ impl Drawing {
     }
 
     /// The file. Screen readers read the title.
-    pub(super) fn finish(self, title: &str) -> String {
+    pub fn finish(self, title: &str) -> String {
         let Self { width, height, shapes } = self;
         let mut svg = String::new();
         let _ = write!(
