@@ -10,14 +10,10 @@ use std::{
     process::Stdio,
 };
 
+use harness::{NO_URL, Node, ServeCommand, binary, cell_entry, playmark, playmark_in, with_timeout};
 use playmark_http::problems::PROBLEMS;
 use tempfile::TempDir;
 use tokio::{net::UdpSocket, process::Command};
-
-use crate::{
-    harness::{Node, ServeCommand, playmark, playmark_in},
-    wait::with_timeout,
-};
 
 /// The pages whose commands build on each other or need a cluster, in the order in which an operator needs them.
 const OPERATIONS: &[&str] = &[
@@ -138,9 +134,7 @@ async fn operators_can_create_check_back_up_and_restore_a_cluster() {
 
 #[tokio::test]
 async fn operators_can_create_check_back_up_and_restore_a_cell() {
-    let cell = |name, shards| {
-        format!("[[cells]]\nname = {name:?}\nshards = {shards:?}\nurls = [\"http://127.0.0.1:1\"]\n")
-    };
+    let cell = |name, shards| cell_entry(name, shards, &[NO_URL.to_owned()]);
     paste_operations(Some([cell("demo", "0-4094"), cell("other", "4095")].concat())).await;
 }
 
@@ -244,7 +238,7 @@ async fn paste_page(home: &Path, page: &str, blocks: &[Block], replacements: &[(
     fs::write(&prelude, PRELUDE).expect("a file can be written");
     let mut shell = Command::new("bash");
     shell.args(["-euo", "pipefail", "-c", &script, page]).current_dir(home);
-    shell.env("BASH_ENV", &prelude).env("BINARY", env!("CARGO_BIN_EXE_playmark"));
+    shell.env("BASH_ENV", &prelude).env("BINARY", binary());
     shell.stdin(Stdio::null()).kill_on_drop(true);
     let result = with_timeout(shell.output()).await.expect("bash is installed");
     let output = String::from_utf8_lossy(&result.stdout);

@@ -4,7 +4,3 @@
 //! its own, and `diagrams` is a module of `tests/core`, whose scenarios it draws.
 
 mod commands;
-#[path = "../harness/mod.rs"]
-mod harness;
-#[path = "../harness/wait.rs"]
-mod wait;

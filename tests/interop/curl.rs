@@ -2,13 +2,9 @@
 
 use std::fs;
 
+use harness::{Certificate, ServeCommand, with_timeout};
 use tempfile::TempDir;
 use tokio::process::Command;
-
-use crate::{
-    harness::{Certificate, ServeCommand},
-    wait::with_timeout,
-};
 
 #[tokio::test]
 async fn http2_client_gets_the_error_for_a_body_that_is_too_large() {

@@ -4,10 +4,6 @@
 //! script `run` is a step of its own.
 
 mod curl;
-#[path = "../harness/mod.rs"]
-mod harness;
 mod linux;
 mod prometheus;
 mod proxies;
-#[path = "../harness/wait.rs"]
-mod wait;

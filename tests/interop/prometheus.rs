@@ -2,15 +2,11 @@
 
 use std::{collections::BTreeSet, fs, path::Path, process::Stdio, time::Duration};
 
+use harness::{HttpClient, Service, ThreeRegions, percent_encode, wait_for, wait_until, with_timeout};
 use reqwest::Client;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
-
-use crate::{
-    harness::{HttpClient, Service, ThreeRegions, percent_encode},
-    wait::{wait_for, wait_until, with_timeout},
-};
 
 const ALERTS: &str = include_str!("../../cluster/deploy/monitoring/alerts.yaml");
 const DASHBOARD: &str = include_str!("../../cluster/deploy/monitoring/dashboard.json");

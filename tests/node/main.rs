@@ -6,12 +6,8 @@
 mod cells;
 mod cells_view;
 mod flaky;
-#[path = "../harness/mod.rs"]
-mod harness;
 mod http;
 mod process;
 mod regions;
 mod store;
 mod transport;
-#[path = "../harness/wait.rs"]
-mod wait;

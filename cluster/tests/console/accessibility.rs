@@ -2,7 +2,10 @@
 
 use serde_json::{Value, json};
 
-use crate::{harness::ConsoleTest, partition::TWO_REGIONS};
+use crate::{
+    console_test::{ConsoleTest, accessibility_violations},
+    partition::TWO_REGIONS,
+};
 
 /// Roles and names of everything that gets the focus, in this order.
 const FOCUS_ORDER: [&str; 17] = [
@@ -61,7 +64,7 @@ async fn has_no_serious_accessibility_violations() {
         }
         test.browser.set_viewport(width, height).await;
         test.save_screenshot(name).await;
-        assert_eq!(test.browser.accessibility_violations().await, json!([]), "{name}");
+        assert_eq!(accessibility_violations(&test.browser).await, json!([]), "{name}");
         let wide = test
             .browser
             .evaluate("document.documentElement.scrollWidth - document.documentElement.clientWidth");

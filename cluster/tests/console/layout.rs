@@ -1,15 +1,16 @@
 //! The layout of each kind of console, on a laptop and on a phone.
 
-use std::{fs, process::Stdio};
+use std::fs;
 
-use cluster::local;
+use harness::{Browser, Node, ServeCommand};
 use serde_json::json;
-use tokio::{
-    io::{AsyncBufReadExt, BufReader},
-    process::{Child, Command},
-};
+use tempfile::TempDir;
+use tokio::process::Command;
 
-use crate::{chromium::Browser, harness::ConsoleTest, tour::three_regions};
+use crate::{
+    console_test::{ConsoleTest, accessibility_violations},
+    tour::three_regions,
+};
 
 /// Width and height of the page on screens of 1366 × 768 and 390 × 844, without the browser's bars.
 const VIEWPORTS: [(u32, u32); 2] = [(1_366, 650), (390, 740)];
@@ -53,20 +54,20 @@ async fn the_consoles_of_a_cluster_fit_a_laptop_and_a_phone() {
     browser.wait_until("document.querySelector('#links td')").await;
     check_layout(browser, "layout.outsideFirstScreen('#inspect')").await;
     check_sections(browser, &["inspector-section", "traffic", "nodes-section", "network"]).await;
-    assert_eq!(browser.accessibility_violations().await, json!([]));
+    assert_eq!(accessibility_violations(browser).await, json!([]));
     test.tool.stop().await;
 }
 
 #[tokio::test]
 async fn a_node_without_data_shows_requests_that_work() {
-    let node = LoneNode::start(&[]).await;
+    let (_home, node) = Node::start_in_temp_dir().await;
     let browser = Browser::start().await;
-    browser.open(&node.url).await;
+    browser.open(&first_page(&node)).await;
     browser.wait_until("document.querySelector('#first-write').textContent").await;
     check_layout(&browser, "layout.outsideFirstScreen('#first-write')").await;
     check_sections(&browser, &["start"]).await;
     check_links(&browser).await;
-    assert_eq!(browser.accessibility_violations().await, json!([]));
+    assert_eq!(accessibility_violations(&browser).await, json!([]));
 
     paste(&browser, "#first-write", &node).await;
     browser.wait_until("document.querySelector('#start-state').textContent.includes('has data')").await;
@@ -77,7 +78,7 @@ async fn a_node_without_data_shows_requests_that_work() {
     check_layout(&browser, "[]").await;
 
     // With data, the inspector comes first. A single node needs no map.
-    browser.open(&node.url).await;
+    browser.open(&first_page(&node)).await;
     browser.wait_until("document.querySelector('#nodes td')").await;
     check_layout(&browser, "layout.outsideFirstScreen('#inspect')").await;
     check_sections(&browser, &["inspector-section", "traffic", "nodes-section"]).await;
@@ -86,14 +87,20 @@ async fn a_node_without_data_shows_requests_that_work() {
 
 #[tokio::test]
 async fn a_node_with_authentication_asks_for_a_credential_first() {
-    let keys = tempfile::NamedTempFile::new().expect("the temporary directory is writable");
-    let node = LoneNode::start(&["--auth-keys-file", keys.path().to_str().expect("it is UTF-8")]).await;
+    let home = TempDir::new().expect("a directory can be made");
+    let keys = home.path().join("keys.toml");
+    fs::write(&keys, "").expect("a file can be written");
+    let node = ServeCommand::new(home.path()).with_flag("--auth-keys-file", keys).start().await;
     let browser = Browser::start().await;
-    browser.open(&node.url).await;
+    browser.open(&first_page(&node)).await;
     browser.wait_until("!document.querySelector('#access').hidden").await;
     check_layout(&browser, "layout.outsideFirstScreen('#credential')").await;
     check_sections(&browser, &["access"]).await;
-    assert_eq!(browser.accessibility_violations().await, json!([]));
+    assert_eq!(accessibility_violations(&browser).await, json!([]));
+}
+
+fn first_page(node: &Node) -> String {
+    format!("http://{}/", node.admin_address)
 }
 
 async fn check_stage(browser: &Browser) {
@@ -133,42 +140,11 @@ async fn check_links(browser: &Browser) {
 }
 
 /// Runs a command of the page in a shell, and returns its output.
-async fn paste(browser: &Browser, selector: &str, node: &LoneNode) -> String {
+async fn paste(browser: &Browser, selector: &str, node: &Node) -> String {
     let command = browser.evaluate(&format!("document.querySelector('{selector}').textContent")).await;
     let command = command.as_str().expect("it is text");
-    assert!(command.contains(&format!("http://{}/v1/", node.players_address)), "{command}");
+    assert!(command.contains(&format!("http://{}/v1/", node.address)), "{command}");
     let output = Command::new("sh").args(["-c", command]).output().await.expect("every system has a shell");
     assert!(output.status.success(), "{command}: {output:?}");
     String::from_utf8(output.stdout).expect("it is text")
-}
-
-/// `playmark serve` with an empty directory, on free ports.
-struct LoneNode {
-    /// Its first page.
-    url: String,
-    players_address: String,
-    _process: Child,
-    _dir: local::StateDir,
-}
-
-impl LoneNode {
-    async fn start(arguments: &[&str]) -> Self {
-        let dir = local::StateDir::temporary().expect("the temporary directory is writable");
-        let data_dir = dir.path().join("data");
-        let mut command = Command::new(local::binary().expect("the binary is built"));
-        command.args(["serve", "--http-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"]);
-        command.arg("--data-dir").arg(&data_dir).args(arguments);
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
-        let mut process = command.spawn().expect("the node starts");
-        let mut lines = BufReader::new(process.stdout.as_mut().expect("it is piped")).lines();
-        let players_address = loop {
-            let line = lines.next_line().await.expect("it is text").expect("the node keeps running");
-            if let Some(address) = line.strip_prefix("http listens on ") {
-                break address.to_owned();
-            }
-        };
-        let admin_address = fs::read_to_string(data_dir.join("admin.addr")).expect("the node wrote it");
-        let url = format!("http://{}/", admin_address.trim());
-        Self { url, players_address, _process: process, _dir: dir }
-    }
 }

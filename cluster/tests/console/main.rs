@@ -5,9 +5,7 @@
 #![expect(clippy::disallowed_methods, reason = "the environment names the tools of these tests")]
 
 mod accessibility;
-#[path = "../../../tests/clients/browser/chromium.rs"]
-mod chromium;
-mod harness;
+mod console_test;
 mod layout;
 mod partition;
 mod story;

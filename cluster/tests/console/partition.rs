@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::harness::ConsoleTest;
+use crate::console_test::{ConsoleTest, accessibility_violations};
 
 /// Two regions with a short delay and no simulated viewers, which keeps the test fast.
 pub(crate) const TWO_REGIONS: &str = r#"
@@ -64,7 +64,7 @@ async fn resumes_on_the_other_side_after_a_partition() {
     );
     test.browser.evaluate("void document.querySelector('#inspector-title').scrollIntoView()").await;
     test.save_screenshot("healed").await;
-    assert_eq!(test.browser.accessibility_violations().await, json!([]), "with an inspected viewer");
+    assert_eq!(accessibility_violations(&test.browser).await, json!([]), "with an inspected viewer");
     assert_eq!(test.browser.evaluate(button_positions).await, before, "buttons stay where they are");
     assert_eq!(test.browser.console_errors().await, Vec::<String>::new());
     test.tool.stop().await;

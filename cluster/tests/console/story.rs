@@ -6,7 +6,7 @@ use std::{fs, path::Path};
 
 use serde_json::json;
 
-use crate::{harness::ConsoleTest, tour::three_regions};
+use crate::{console_test::ConsoleTest, tour::three_regions};
 
 /// Positions in seconds at which the story leaves the phone and the television.
 const PHONE_STOP: f64 = 9.0;

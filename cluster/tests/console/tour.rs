@@ -1,6 +1,6 @@
 //! Runs the experiments of `docs/guides/local-cluster.md` in a browser, and takes the screenshots of that page.
 
-use crate::harness::ConsoleTest;
+use crate::console_test::ConsoleTest;
 
 /// The default topology of `cluster/up`, but with free ports.
 pub(crate) fn three_regions() -> String {

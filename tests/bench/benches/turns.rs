@@ -7,10 +7,6 @@
 
 #![expect(clippy::disallowed_methods, reason = "it tells how fast a node is; no run of it sees the time")]
 
-#[allow(dead_code, reason = "tests use the rest")]
-#[path = "../../harness/in_process.rs"]
-mod in_process;
-
 use std::time::{Duration, Instant};
 
 use bench::cpu_time;
@@ -60,7 +56,7 @@ fn main() {
 async fn compare(sessions: usize) {
     let home = TempDir::new().expect("a directory can be made");
     let titles_bytes = u64::try_from(sessions * TITLE_BYTES).expect("there is memory");
-    let options = Options { title_cache_bytes: titles_bytes, ..in_process::single_node_options(&home) };
+    let options = Options { title_cache_bytes: titles_bytes, ..harness::single_node_options(&home) };
     let node = Node::start(options.clone(), Clock::start()).expect("it starts");
     let raw = rocksdb::DB::open_default(home.path().join("raw")).expect("it is new");
     let handle = node.handle();

@@ -2,8 +2,7 @@
 
 use std::fs;
 
-use super::Browser;
-use crate::harness::{Node, Service};
+use harness::{Browser, Node, Service};
 
 const ANSWER: &str = "document.getElementById('answer').textContent";
 

@@ -1,16 +1,13 @@
 //! Credentials of pages, and incognito sessions.
 
+use harness::{Browser, Issuer, ada_claims, wait_until};
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::{
-    Browser, TestPlayer, TestSite,
+    TestPlayer, TestSite,
     test_player::is_engaged,
     test_site::{ProxyMode, ReceivedRequest},
-};
-use crate::{
-    harness::{Issuer, ada_claims},
-    wait::wait_until,
 };
 
 #[tokio::test]

@@ -2,14 +2,11 @@
 
 use std::fs;
 
+use harness::{Authority, Browser, HttpClient, Node, wait_until};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use super::{Browser, TestPlayer, TestSite};
-use crate::{
-    harness::{Authority, HttpClient, Node},
-    wait::wait_until,
-};
+use super::{TestPlayer, TestSite};
 
 /// Maximum distance between the stored position and where another browser resumes.
 const POSITION_TOLERANCE_MS: u64 = 1_500;
@@ -94,7 +91,7 @@ async fn page_seeks_to_the_latest_position_after_its_device_slept() {
     tv.pause().await;
     wait_until(async || us.resume_point("film").await["event"] == "paused").await;
     let opened = us.open_session("film").await;
-    us.store_heartbeat(&crate::harness::session_heartbeat(&opened, 1, 90_000, "paused")).await;
+    us.store_heartbeat(&harness::session_heartbeat(&opened, 1, 90_000, "paused")).await;
     wait_for_position(&eu, 90_000).await;
     assert!(tv.position_ms().await < 30_000, "the page has not requested the position yet");
 

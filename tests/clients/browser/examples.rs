@@ -1,5 +1,6 @@
 //! The examples for web players, which readers copy.
 
+use harness::title_path;
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -7,7 +8,6 @@ use super::{
     TestPlayer,
     titles::{check_positions, media},
 };
-use crate::harness::title_path;
 
 const EXAMPLES: [&str; 7] =
     ["hls", "hls-advertisement", "shaka", "video.js", "react", "react-next", "avplay"];

@@ -2,15 +2,12 @@
 
 use std::time::Duration;
 
+use harness::{Browser, Node, ServeCommand, wait_for, wait_until};
 use serde_json::json;
 
 use super::{
-    Browser, TestPlayer, TestSite,
+    TestPlayer, TestSite,
     test_site::{CannedResponse, ReceivedRequest},
-};
-use crate::{
-    harness::{Node, ServeCommand},
-    wait::{wait_for, wait_until},
 };
 
 const HEARTBEATS: &str = "/v1/heartbeats";

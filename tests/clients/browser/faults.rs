@@ -1,7 +1,8 @@
 //! Sessions of which one or two requests fail, each at another place.
 
+use harness::{title_path, wait_until};
+
 use super::TestPlayer;
-use crate::{harness::title_path, wait::wait_until};
 
 /// All sessions follow one film. Timeouts are a fifth, so that the test takes seconds.
 pub(super) const PAGE: &str = r#"<!doctype html><title>Faults</title>

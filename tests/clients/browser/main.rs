@@ -1,12 +1,11 @@
 //! The JavaScript module in a real browser that plays a real film.
 //!
-//! A [`Browser`] is a headless Chromium, controlled over `WebDriver`. A [`TestSite`] serves the page
+//! A [`harness::Browser`] is a headless Chromium, controlled over `WebDriver`. A [`TestSite`] serves the page
 //! and the film, and can inject faults between the page and a node.
 //!
 //! `tests/run browser` installs what they need. A plain `cargo test` does not build this target.
 
 mod cells_console;
-mod chromium;
 mod credentials;
 mod cross_region;
 mod encoder;
@@ -14,8 +13,6 @@ mod examples;
 mod failover;
 mod faults;
 mod first_frame;
-#[path = "../../harness/mod.rs"]
-mod harness;
 mod offline;
 mod outages;
 mod package;
@@ -30,9 +27,6 @@ mod test_site;
 mod titles;
 mod tokens;
 mod types;
-#[path = "../../harness/wait.rs"]
-mod wait;
 
-use chromium::{Browser, Network};
 use test_player::TestPlayer;
 use test_site::TestSite;

@@ -1,13 +1,10 @@
 //! Pages that play offline, and synchronise later.
 
+use harness::{Network, claims, session_heartbeat, title_path, wait_until};
 use playmark_util::clock::Clock;
 use serde_json::{Value, json};
 
-use super::{Network, TestPlayer, test_site::ProxyMode};
-use crate::{
-    harness::{claims, session_heartbeat, title_path},
-    wait::wait_until,
-};
+use super::{TestPlayer, test_site::ProxyMode};
 
 const MINUTE_MS: u64 = 60_000;
 

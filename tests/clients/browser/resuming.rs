@@ -1,13 +1,10 @@
 //! Pages that resume after a long pause, an outage, or from the browser's back/forward cache.
 
+use harness::{Browser, Network, claims, session_heartbeat, wait_until};
 use playmark_util::clock::Clock;
 use serde_json::{Value, json};
 
-use super::{Browser, Network, TestPlayer, test_player::is_engaged, test_site::ProxyMode};
-use crate::{
-    harness::{claims, session_heartbeat},
-    wait::wait_until,
-};
+use super::{TestPlayer, test_player::is_engaged, test_site::ProxyMode};
 
 /// Another device plays up to 90 s.
 async fn play_on_other_device(player: &TestPlayer) {

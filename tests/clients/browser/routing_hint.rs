@@ -1,13 +1,10 @@
 //! The routing hint, which pages send only to a service with cells.
 
+use harness::{Browser, Node, ServeCommand, Service, wait_until};
 use serde_json::json;
 use tempfile::TempDir;
 
-use super::{Browser, TestSite};
-use crate::{
-    harness::{Node, ServeCommand, Service},
-    wait::wait_until,
-};
+use super::TestSite;
 
 const ANY_ORIGIN: &str = "[http]\ncors_origins = [\"*\"]\n";
 const SESSIONS: &str = "/v1/sessions";

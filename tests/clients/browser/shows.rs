@@ -9,10 +9,10 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use harness::{Browser, title_path};
 use serde_json::{Value, json};
 
-use super::{Browser, TestPlayer};
-use crate::harness::title_path;
+use super::TestPlayer;
 
 /// The ids of the row's cards, once it has loaded.
 const ROW: &str = "document.querySelector('#row h2') && \

@@ -1,15 +1,15 @@
 //! A browser that plays the film, with its site and node.
 
+use harness::{Browser, Node, TokenSigner, claims};
 use playmark_core::playback::Claims;
 use playmark_util::clock::Clock;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::{
-    Browser, TestSite,
+    TestSite,
     test_site::{CannedResponse, ProxyMode},
 };
-use crate::harness::{Node, TokenSigner, claims};
 
 /// Playing time from which nodes store positions without a seek.
 const ENGAGED_MS: u64 = 3_000;

@@ -18,6 +18,7 @@ use axum::{
     response::{Html, IntoResponse, Response},
     routing::{any, get},
 };
+use harness::{wait_for, wait_until};
 use serde_json::{Value, json};
 use tokio::{
     net::TcpListener,
@@ -31,7 +32,6 @@ use super::{
     streams::{self, LiveStreams},
     titles,
 };
-use crate::wait::{wait_for, wait_until};
 
 /// Longer than the interval of heartbeats, and shorter than a timeout.
 const SLOW_RESPONSE: Duration = Duration::from_millis(1_500);

@@ -9,6 +9,7 @@ use axum::{
     response::{Html, IntoResponse, Response},
     routing::get,
 };
+use harness::title_path;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::sync::OnceCell;
@@ -19,7 +20,6 @@ use super::{
     streams::players_folder,
     test_site::serve_range,
 };
-use crate::harness::title_path;
 
 const PLAYERS: [&str; 6] = ["plain", "hls", "shaka", "videojs", "dash", "vidstack"];
 const ORDERS: [&str; 2] = ["attach-first", "load-first"];

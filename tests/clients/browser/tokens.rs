@@ -1,5 +1,6 @@
 //! Rejected, expired and outdated tokens.
 
+use harness::{claims, title_path, wait_for};
 use playmark_core::playback::Claims;
 use playmark_util::clock::Clock;
 use serde_json::{Value, json};
@@ -7,10 +8,6 @@ use serde_json::{Value, json};
 use super::{
     TestPlayer, TestSite,
     test_site::{ProxyMode, ReceivedRequest},
-};
-use crate::{
-    harness::{claims, title_path},
-    wait::wait_for,
 };
 
 #[tokio::test]

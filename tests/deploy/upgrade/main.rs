@@ -2,19 +2,10 @@
 //!
 //! `PLAYMARK_PREVIOUS` is the path of the previous build. `tests/run upgrade` builds it.
 
-#[path = "../../harness/mod.rs"]
-mod harness;
-#[path = "../../harness/wait.rs"]
-mod wait;
-
 use std::path::PathBuf;
 
+use harness::{Authority, Node, resume_point_after, session_heartbeat, wait_until};
 use serde_json::Value;
-
-use crate::{
-    harness::{Authority, Node, resume_point_after, session_heartbeat},
-    wait::wait_until,
-};
 
 /// The binary of the previous build.
 #[expect(clippy::disallowed_methods, reason = "the caller of the test passes the path")]

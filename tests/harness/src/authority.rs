@@ -9,36 +9,27 @@ use std::{
 use playmark_transport::{NodeName, TlsPaths};
 use tempfile::TempDir;
 
-use super::{ServeCommand, playmark};
+use crate::{ServeCommand, playmark};
 
 /// The CA of the cluster `demo`, and the home directories of its nodes.
-pub(crate) struct Authority {
+pub struct Authority {
     home: TempDir,
 }
 
 impl Authority {
-    pub(crate) async fn create() -> Self {
+    /// Creates the CA and the secret in a temporary directory.
+    pub async fn create() -> Self {
         let authority = Self { home: TempDir::new().expect("a directory can be made") };
-        authority.run_certs(&["ca", "--cluster", "demo"]).await;
+        run_certs(&["ca", "--cluster", "demo"], &authority.certs_dir()).await;
         authority
     }
 
     /// Creates a certificate for the node `REGION-1`. The node dials these peers.
-    pub(crate) async fn prepare_node(&self, region: &str, peers: &[(&str, SocketAddr)]) -> ServeCommand {
+    pub async fn prepare_node(&self, region: &str, peers: &[(&str, SocketAddr)]) -> ServeCommand {
         self.create_certificate(region).await;
-        let name = node_name(region);
-        let home = self.home.path().join(region);
+        let home = self.home_dir(region);
         fs::create_dir(&home).expect("it is the only one of its region");
-        let TlsPaths { ca, certificate, key } = self.identity(region);
-        let mut serve = ServeCommand::new(&home)
-            .with_flag("--name", &name)
-            .with_flag("--region", region)
-            .with_flag("--cluster", "demo")
-            .with_flag("--tokens-secret-file", self.certs_dir().join("cluster.secret"))
-            .with_flag("--replication-listen", "127.0.0.1:0")
-            .with_flag("--replication-ca", ca)
-            .with_flag("--replication-certificate", certificate)
-            .with_flag("--replication-key", key);
+        let mut serve = self.serve(&home, &self.certs_dir(), &node_name(region), region, "demo");
         for (region, address) in peers {
             serve =
                 serve.with_flag("--replication-peer", format!("{}.{region}={address}", node_name(region)));
@@ -46,13 +37,35 @@ impl Authority {
         serve
     }
 
+    /// Creates a certificate for any node of any cluster or cell, in its home directory `NAME.CLUSTER`.
+    pub async fn prepare_member(&self, name: &str, region: &str, cluster: &str) -> ServeCommand {
+        let home = self.home.path().join(format!("{name}.{cluster}"));
+        let ca = path_to_string(&self.certs_dir());
+        run_certs(&["node", "--ca", &ca, "--name", name, "--region", region, "--cluster", cluster], &home)
+            .await;
+        self.serve(&home, &home, name, region, cluster)
+    }
+
+    /// The command for a node whose certificate is in the directory `certs`.
+    fn serve(&self, home: &Path, certs: &Path, name: &str, region: &str, cluster: &str) -> ServeCommand {
+        ServeCommand::new(home)
+            .with_flag("--name", name)
+            .with_flag("--region", region)
+            .with_flag("--cluster", cluster)
+            .with_flag("--tokens-secret-file", self.certs_dir().join("cluster.secret"))
+            .with_flag("--replication-listen", "127.0.0.1:0")
+            .with_flag("--replication-ca", self.certs_dir().join("ca.crt"))
+            .with_flag("--replication-certificate", certs.join(format!("{name}.crt")))
+            .with_flag("--replication-key", certs.join(format!("{name}.key")))
+    }
+
     /// The full name of the node of a region.
-    pub(crate) fn name(region: &str) -> NodeName {
+    pub fn name(region: &str) -> NodeName {
         NodeName::new(&node_name(region), region.parse().expect("a region"), "demo").expect("a name")
     }
 
     /// The files with which the node of a region proves its name.
-    pub(crate) fn identity(&self, region: &str) -> TlsPaths {
+    pub fn identity(&self, region: &str) -> TlsPaths {
         let dir = self.certs_dir();
         let name = node_name(region);
         TlsPaths {
@@ -63,7 +76,7 @@ impl Authority {
     }
 
     /// Replaces the certificate and the key of a node.
-    pub(crate) async fn renew_certificate(&self, region: &str) {
+    pub async fn renew_certificate(&self, region: &str) {
         for extension in ["crt", "key"] {
             let file = self.certs_dir().join(format!("{}.{extension}", node_name(region)));
             fs::remove_file(file).expect("the node has one");
@@ -74,33 +87,32 @@ impl Authority {
     async fn create_certificate(&self, region: &str) {
         let ca = path_to_string(&self.certs_dir());
         let name = node_name(region);
-        self.run_certs(&["node", "--ca", &ca, "--name", &name, "--region", region]).await;
+        run_certs(&["node", "--ca", &ca, "--name", &name, "--region", region], &self.certs_dir()).await;
     }
 
     /// Like `prepare_node`, but the node knows only an address to join, not the name behind it.
-    pub(crate) async fn prepare_joining_node(
-        &self,
-        region: &str,
-        address: impl std::fmt::Display,
-    ) -> ServeCommand {
+    pub async fn prepare_joining_node(&self, region: &str, address: impl std::fmt::Display) -> ServeCommand {
         self.prepare_node(region, &[]).await.with_flag("--replication-join", address.to_string())
     }
 
     /// Directory of the certificates.
-    pub(crate) fn certs_dir(&self) -> PathBuf {
+    pub fn certs_dir(&self) -> PathBuf {
         self.home.path().join("certs")
     }
 
     /// Home directory of a node.
-    pub(crate) fn home_dir(&self, region: &str) -> PathBuf {
+    pub fn home_dir(&self, region: &str) -> PathBuf {
         self.home.path().join(region)
     }
 
-    async fn run_certs(&self, args: &[&str]) {
-        playmark([&["certs"], args, &["--out", &path_to_string(&self.certs_dir())]].concat())
-            .await
-            .expect_success();
+    /// The temporary directory with the certificates and all home directories.
+    pub fn dir(&self) -> &Path {
+        self.home.path()
     }
+}
+
+async fn run_certs(args: &[&str], out: &Path) {
+    playmark([&["certs"], args, &["--out", &path_to_string(out)]].concat()).await.expect_success();
 }
 
 fn node_name(region: &str) -> String {

@@ -10,14 +10,16 @@ use rcgen::{CertificateParams, KeyPair};
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 
 /// The files of a self-signed certificate for `localhost`.
-pub(crate) struct Certificate {
-    pub(crate) chain: PathBuf,
-    pub(crate) key: PathBuf,
+pub struct Certificate {
+    /// The certificate, in PEM.
+    pub chain: PathBuf,
+    /// Its private key, in PEM.
+    pub key: PathBuf,
 }
 
 impl Certificate {
     /// Writes both files to a directory, and replaces existing ones.
-    pub(crate) fn create(directory: &Path) -> Self {
+    pub fn create(directory: &Path) -> Self {
         let key = KeyPair::generate().expect("there is randomness");
         let params = CertificateParams::new(["localhost".into()]).expect("a name");
         let certificate = params.self_signed(&key).expect("it signs itself");
@@ -29,9 +31,7 @@ impl Certificate {
 }
 
 /// The start of the TLS configuration of a client that trusts a CA.
-pub(crate) fn trust(
-    ca: &Path,
-) -> rustls::ConfigBuilder<rustls::ClientConfig, rustls::client::WantsClientCert> {
+pub fn trust(ca: &Path) -> rustls::ConfigBuilder<rustls::ClientConfig, rustls::client::WantsClientCert> {
     let mut roots = rustls::RootCertStore::empty();
     for root in CertificateDer::pem_file_iter(ca).expect("a file") {
         roots.add(root.expect("a certificate")).expect("a root");

@@ -1,5 +1,4 @@
 //! Controls a headless Chromium over `WebDriver`.
-#![allow(dead_code, reason = "several tests share this file, and each uses a part")]
 
 use std::{
     process::{Command as Program, Stdio},
@@ -24,13 +23,15 @@ const DRIVER_STARTS_MAX: usize = 5;
 
 /// The network state of a browser.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Network {
+pub enum Network {
+    /// Requests reach their servers.
     Online,
+    /// Every request fails at once.
     Offline,
 }
 
 /// A browser with an empty profile. Dropping it kills the browser.
-pub(super) struct Browser {
+pub struct Browser {
     client: Client,
     /// Address of the driver.
     address: String,
@@ -40,7 +41,8 @@ pub(super) struct Browser {
 }
 
 impl Browser {
-    pub(super) async fn start() -> Self {
+    /// Starts a driver and a browser.
+    pub async fn start() -> Self {
         let profile = TempDir::new().expect("a directory can be made");
         let (driver, port) = start_driver().await;
         let address = format!("http://127.0.0.1:{port}");
@@ -52,23 +54,30 @@ impl Browser {
         Self { client, address, process, driver, _profile: profile }
     }
 
-    pub(super) async fn open(&self, url: &str) {
+    /// Opens a page, and waits until it has loaded.
+    pub async fn open(&self, url: &str) {
         self.client.goto(url).await.expect("the page loads");
     }
 
+    /// Sets the size of the page, without the browser's own bars.
+    pub async fn set_viewport(&self, width: u32, height: u32) {
+        let metrics = json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
+        self.send_devtools_command("Emulation.setDeviceMetricsOverride", metrics).await;
+    }
+
     /// Navigates back in the history.
-    pub(super) async fn back(&self) {
+    pub async fn back(&self) {
         self.client.back().await.expect("the history has a page");
     }
 
     /// Evaluates an expression in the page.
-    pub(super) async fn evaluate(&self, expression: &str) -> Value {
+    pub async fn evaluate(&self, expression: &str) -> Value {
         let script = format!("return {expression}");
         self.client.execute(&script, Vec::new()).await.unwrap_or_else(|error| panic!("{expression}: {error}"))
     }
 
     /// Waits until an expression is true.
-    pub(super) async fn wait_until(&self, expression: &str) {
+    pub async fn wait_until(&self, expression: &str) {
         let deadline = Instant::now() + BROWSER_TIMEOUT;
         while self.evaluate(&format!("Boolean({expression})")).await != json!(true) {
             let received = self
@@ -80,34 +89,34 @@ impl Browser {
     }
 
     /// Opens a page, and plays the film up to this position.
-    pub(super) async fn play(&self, url: &str, until_ms: u64) {
+    pub async fn play(&self, url: &str, until_ms: u64) {
         self.open(url).await;
         self.wait_until("window.session?.id").await;
         self.play_until(until_ms).await;
     }
 
     /// Plays up to this position.
-    pub(super) async fn play_until(&self, position_ms: u64) {
+    pub async fn play_until(&self, position_ms: u64) {
         self.evaluate("void video.play()").await;
         self.wait_until(&format!("video.currentTime * 1000 >= {position_ms}")).await;
     }
 
     /// Plays for this time from the current position, which is later on a busy machine. Returns the
     /// position that the film has then passed.
-    pub(super) async fn play_for(&self, duration_ms: u64) -> u64 {
+    pub async fn play_for(&self, duration_ms: u64) -> u64 {
         let until_ms = self.position_ms().await + duration_ms;
         self.play_until(until_ms).await;
         until_ms
     }
 
     /// Pauses, and waits until the module has handled the event.
-    pub(super) async fn pause(&self) {
+    pub async fn pause(&self) {
         self.evaluate("void video.pause()").await;
         self.wait_until("video.pauseHandled").await;
     }
 
     /// Seeks, and waits until the module has handled the event.
-    pub(super) async fn seek(&self, position_s: u64) {
+    pub async fn seek(&self, position_s: u64) {
         // `video.seeking` becomes false before the event fires. This listener runs after the module's.
         let listen = "video.addEventListener('seeked', () => (video.seekHandled = true), { once: true })";
         self.evaluate(&format!(
@@ -119,22 +128,22 @@ impl Browser {
     }
 
     /// The kinds of all problems that the module has reported.
-    pub(super) async fn problems(&self) -> Value {
+    pub async fn problems(&self) -> Value {
         self.evaluate("received.filter(([name]) => name === 'problem').map(([, { kind }]) => kind)").await
     }
 
     /// The samples in the module's database.
-    pub(super) async fn stored_samples(&self) -> Vec<Value> {
+    pub async fn stored_samples(&self) -> Vec<Value> {
         serde_json::from_value(self.read_database("samples", "getAll").await).expect("a list")
     }
 
     /// The keys of the module's other data, such as its cursor.
-    pub(super) async fn stored_keys(&self) -> Vec<Value> {
+    pub async fn stored_keys(&self) -> Vec<Value> {
         serde_json::from_value(self.read_database("device", "getAllKeys").await).expect("a list")
     }
 
     /// Waits until the module's database has a sample that meets a condition.
-    pub(super) async fn wait_for_stored_sample(&self, is_wanted: impl Fn(&Value) -> bool) {
+    pub async fn wait_for_stored_sample(&self, is_wanted: impl Fn(&Value) -> bool) {
         let deadline = Instant::now() + BROWSER_TIMEOUT;
         loop {
             let samples = self.stored_samples().await;
@@ -147,7 +156,7 @@ impl Browser {
     }
 
     /// Waits until the module's writes have reached its database. Leaving the page could abort them.
-    pub(super) async fn wait_for_database_writes(&self) {
+    pub async fn wait_for_database_writes(&self) {
         // A transaction that reads starts after all earlier ones that write.
         self.read_database("samples", "count").await;
     }
@@ -166,7 +175,7 @@ impl Browser {
     }
 
     /// Switches the browser's network on or off, and waits until the page notices.
-    pub(super) async fn set_network(&self, network: Network) {
+    pub async fn set_network(&self, network: Network) {
         let offline = network == Network::Offline;
         let conditions =
             json!({"offline": offline, "latency": 0, "downloadThroughput": -1, "uploadThroughput": -1});
@@ -176,7 +185,7 @@ impl Browser {
     }
 
     /// Sends a command of the Chrome `DevTools` protocol, and returns its result.
-    pub(super) async fn send_devtools_command(&self, cmd: &str, params: Value) -> Value {
+    pub async fn send_devtools_command(&self, cmd: &str, params: Value) -> Value {
         let session = self.client.session_id().await.expect("the driver responds").expect("a session");
         let url = format!("{}/session/{session}/goog/cdp/execute", self.address);
         let payload = json!({"cmd": cmd, "params": params}).to_string();
@@ -186,12 +195,12 @@ impl Browser {
     }
 
     /// Position of the film.
-    pub(super) async fn position_ms(&self) -> u64 {
+    pub async fn position_ms(&self) -> u64 {
         self.evaluate("Math.round(video.currentTime * 1000)").await.as_u64().expect("a number")
     }
 
     /// Runs an asynchronous script. Returns what the script passes to its last argument.
-    pub(super) async fn run(&self, script: &str) -> Value {
+    pub async fn run(&self, script: &str) -> Value {
         self.client
             .execute_async(script, Vec::new())
             .await
@@ -199,17 +208,17 @@ impl Browser {
     }
 
     /// Resizes the window.
-    pub(super) async fn resize(&self, width: u32, height: u32) {
+    pub async fn resize(&self, width: u32, height: u32) {
         self.client.set_window_size(width, height).await.expect("a window has a size");
     }
 
     /// Takes a screenshot as PNG.
-    pub(super) async fn screenshot(&self) -> Vec<u8> {
+    pub async fn screenshot(&self) -> Vec<u8> {
         self.client.screenshot().await.expect("it can be drawn")
     }
 
     /// Warnings and errors on the console since the last call.
-    pub(super) async fn console_errors(&self) -> Vec<String> {
+    pub async fn console_errors(&self) -> Vec<String> {
         let session = self.client.session_id().await.expect("the driver responds").expect("a session");
         let url = format!("{}/session/{session}/se/log", self.address);
         let response =
@@ -221,7 +230,7 @@ impl Browser {
     }
 
     /// Closes the current tab, and switches to an empty one.
-    pub(super) async fn close_tab(&self) {
+    pub async fn close_tab(&self) {
         let page = self.client.window().await.expect("a tab is open");
         let empty = self.client.new_window(true).await.expect("a tab can be opened").handle;
         self.client.switch_to_window(page).await.expect("it is still there");

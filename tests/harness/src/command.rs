@@ -1,15 +1,19 @@
 //! Runs `playmark` commands to completion.
 
-use std::{ffi::OsStr, path::Path};
+use std::{
+    env,
+    ffi::OsStr,
+    path::{self, Path},
+    sync::LazyLock,
+};
 
 use tokio::process::Command;
 
-use super::HttpClient;
-use crate::wait::with_timeout;
+use crate::{HttpClient, with_timeout};
 
 /// Exit code and output of a command.
 #[derive(Debug)]
-pub(crate) struct CommandOutput {
+pub struct CommandOutput {
     code: Option<i32>,
     output: String,
     errors: String,
@@ -17,31 +21,50 @@ pub(crate) struct CommandOutput {
 
 impl CommandOutput {
     /// Expects success, and returns the standard output.
-    pub(crate) fn expect_success(self) -> String {
+    pub fn expect_success(self) -> String {
         assert_eq!(self.code, Some(0), "{self:?}");
         self.output
     }
 
     /// Expects this exit code, and returns the standard output and the standard error.
-    pub(crate) fn expect_code(self, code: i32) -> [String; 2] {
+    pub fn expect_code(self, code: i32) -> [String; 2] {
         assert_eq!(self.code, Some(code), "{self:?}");
         [self.output, self.errors]
     }
 
     /// Expects this exit code, and returns all output.
-    pub(crate) fn expect_failure(self, code: i32) -> String {
+    pub fn expect_failure(self, code: i32) -> String {
         self.expect_code(code).concat()
     }
 }
 
+/// Absolute path of the `playmark` binary: `PLAYMARK_BIN`, or the one that cargo has built with this program.
+#[expect(clippy::disallowed_methods, reason = "`tests/run` chooses")]
+pub fn binary() -> &'static str {
+    static BINARY: LazyLock<String> = LazyLock::new(|| {
+        let file = if let Some(file) = env::var_os("PLAYMARK_BIN") {
+            path::absolute(file).expect("PLAYMARK_BIN is not empty")
+        } else {
+            let program = env::current_exe().expect("this program is a file");
+            // A test is one folder below the binaries.
+            let mut candidates = program.ancestors().skip(1).take(2).map(|folder| folder.join("playmark"));
+            candidates
+                .find(|file| file.is_file())
+                .expect("cargo has built the node, or PLAYMARK_BIN names one")
+        };
+        file.to_str().expect("the path is text").to_owned()
+    });
+    &BINARY
+}
+
 /// Runs `playmark` with these arguments.
-pub(crate) async fn playmark(args: impl IntoIterator<Item: AsRef<OsStr>>) -> CommandOutput {
+pub async fn playmark(args: impl IntoIterator<Item: AsRef<OsStr>>) -> CommandOutput {
     playmark_in(Path::new("."), args).await
 }
 
 /// Like `playmark`, but in this directory.
-pub(crate) async fn playmark_in(folder: &Path, args: impl IntoIterator<Item: AsRef<OsStr>>) -> CommandOutput {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_playmark"));
+pub async fn playmark_in(folder: &Path, args: impl IntoIterator<Item: AsRef<OsStr>>) -> CommandOutput {
+    let mut command = Command::new(binary());
     run(command.args(args).current_dir(folder)).await
 }
 
@@ -54,20 +77,19 @@ async fn run(command: &mut Command) -> CommandOutput {
 
 impl HttpClient {
     /// Runs a command against this node.
-    pub(crate) async fn run_command(&self, args: &[&str]) -> CommandOutput {
+    pub async fn run_command(&self, args: &[&str]) -> CommandOutput {
         playmark([args, &["--http", &self.admin_address.to_string()]].concat()).await
     }
 
     /// Runs a script of bash in this directory. Its commands `playmark …` go to this node.
-    pub(crate) async fn run_script(&self, folder: &Path, script: &str) -> CommandOutput {
+    pub async fn run_script(&self, folder: &Path, script: &str) -> CommandOutput {
         let script = format!("playmark() {{ \"$0\" \"$@\" --http {}; }}; {script}", self.admin_address);
-        run(Command::new("bash").args(["-c", &script, env!("CARGO_BIN_EXE_playmark")]).current_dir(folder))
-            .await
+        run(Command::new("bash").args(["-c", &script, binary()]).current_dir(folder)).await
     }
 }
 
 /// Copies a directory, such as the data of a stopped node.
-pub(crate) async fn copy_directory(from: &Path, to: &Path) {
+pub async fn copy_directory(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg("-r").arg(from).arg(to).status().await;
     assert!(copied.expect("every system copies").success());
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 /// Flips a bit in the middle of the largest write-ahead log of a store.
-pub(crate) fn corrupt_log(store: &Path) {
+pub fn corrupt_log(store: &Path) {
     let (mut bytes, path) = largest_file(store, "log", |_| true);
     // RocksDB preallocates the log, so it ends with zeros.
     let middle = bytes.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1) / 2;
@@ -15,7 +15,7 @@ pub(crate) fn corrupt_log(store: &Path) {
 }
 
 /// Flips a bit in the first block of the largest table with registers.
-pub(crate) fn corrupt_table(store: &Path) {
+pub fn corrupt_table(store: &Path) {
     // How each table names its column family.
     const NAME: &[u8] = b"nameregisters";
     let (mut bytes, path) =

@@ -3,36 +3,39 @@
 use reqwest::{Response, StatusCode, header};
 use serde_json::Value;
 
-use super::HttpClient;
-use crate::wait::with_timeout;
+use crate::{HttpClient, with_timeout};
 
 /// An event stream and its latest cursor.
-pub(crate) struct EventStream {
+pub struct EventStream {
     response: Response,
     unread: String,
     /// The last received id, with or without an event.
-    pub(crate) cursor: String,
+    pub cursor: String,
 }
 
 /// A received event.
-pub(crate) struct ReceivedEvent {
-    pub(crate) kind: String,
-    pub(crate) data: Value,
+pub struct ReceivedEvent {
+    /// The field `event`, such as `resume`.
+    pub kind: String,
+    /// The field `data`, parsed.
+    pub data: Value,
 }
 
 impl ReceivedEvent {
-    pub(crate) fn content(&self) -> &str {
+    /// The title of the event, or an empty text.
+    pub fn content(&self) -> &str {
         self.data["content"].as_str().unwrap_or_default()
     }
 
-    pub(crate) fn position_ms(&self) -> u64 {
+    /// The position of the event, or 0.
+    pub fn position_ms(&self) -> u64 {
         self.data["position_ms"].as_u64().unwrap_or_default()
     }
 }
 
 impl EventStream {
     /// Follows the profile `ada` from now on. Returns once the node has sent the first cursor.
-    pub(crate) async fn open(node: &HttpClient, query: &str) -> Self {
+    pub async fn open(node: &HttpClient, query: &str) -> Self {
         let mut stream =
             Self::from_response(node.get(&format!("/v1/profiles/ada/events{query}")).await).await;
         while stream.cursor.is_empty() && !stream.unread.contains("\n\n") {
@@ -43,7 +46,7 @@ impl EventStream {
     }
 
     /// Follows the profile `ada` from a cursor.
-    pub(crate) async fn open_after(node: &HttpClient, cursor: &str) -> Self {
+    pub async fn open_after(node: &HttpClient, cursor: &str) -> Self {
         let mut stream = Self::from_response(
             node.get_with_header("/v1/profiles/ada/events", "Last-Event-ID", cursor).await,
         )
@@ -73,7 +76,7 @@ impl EventStream {
     }
 
     /// Waits for the next event. Returns `None` if the stream has ended properly.
-    pub(crate) async fn next(&mut self) -> Option<ReceivedEvent> {
+    pub async fn next(&mut self) -> Option<ReceivedEvent> {
         // The timeout covers the whole wait, because keep-alives arrive even without events.
         with_timeout(self.next_event()).await
     }
@@ -93,7 +96,7 @@ impl EventStream {
     }
 
     /// Waits for the next event, which must be about this title.
-    pub(crate) async fn expect_event(&mut self, content: &str) -> ReceivedEvent {
+    pub async fn expect_event(&mut self, content: &str) -> ReceivedEvent {
         let event = self.next().await.expect("the stream goes on");
         assert_eq!((event.kind.as_str(), event.content()), ("resume", content), "{}", event.data);
         event

@@ -8,12 +8,12 @@ use playmark_util::clock::Clock;
 use tempfile::TempDir;
 
 /// Starts a single node with its data in this directory.
-pub(crate) fn start_in_process(home: &TempDir) -> playmark_node::Node {
+pub fn start_in_process(home: &TempDir) -> playmark_node::Node {
     playmark_node::Node::start(single_node_options(home), Clock::start()).expect("it starts")
 }
 
 /// Options of a single node.
-pub(crate) fn single_node_options(home: &TempDir) -> playmark_node::Options {
+pub fn single_node_options(home: &TempDir) -> playmark_node::Options {
     let store = home.path().join("store");
     playmark_node::Options {
         name: NodeName::new("node", "local".parse().expect("a region"), "local").expect("a name"),

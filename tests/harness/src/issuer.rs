@@ -30,19 +30,21 @@ use tokio::{
 };
 use tokio_rustls::{TlsAcceptor, rustls};
 
-use super::{Certificate, ServeCommand};
+use crate::{Certificate, ServeCommand};
 
 const RSA_KEY: &str = include_str!("issuer_key.pem");
 
 /// Signs tokens with a secret or one of three private keys.
-pub(crate) struct Issuer {
+pub struct Issuer {
     secret: Vec<u8>,
     ed: Ed25519KeyPair,
     ec: EcdsaKeyPair,
 }
 
 impl Issuer {
-    pub(crate) fn new() -> Self {
+    /// An issuer with new keys for `EdDSA` and ES256. The secret and the RSA key are fixed.
+    #[expect(clippy::new_without_default, reason = "each issuer has other keys")]
+    pub fn new() -> Self {
         let random = SystemRandom::new();
         let ed = Ed25519KeyPair::generate_pkcs8(&random).expect("there is randomness");
         let algorithm = &ECDSA_P256_SHA256_FIXED_SIGNING;
@@ -55,20 +57,20 @@ impl Issuer {
     }
 
     /// Writes the secret with a trailing newline, like an editor.
-    pub(crate) fn secret_file(&self, home: &Path) -> PathBuf {
+    pub fn secret_file(&self, home: &Path) -> PathBuf {
         let file = home.join("jwt.secret");
         fs::write(&file, [&self.secret[..], b"\n"].concat()).expect("a file can be written");
         file
     }
 
     /// A node that accepts the tokens that are signed with the secret.
-    pub(crate) fn serve(&self, home: &Path) -> ServeCommand {
+    pub fn serve(&self, home: &Path) -> ServeCommand {
         let serve = ServeCommand::new(home).with_flag("--auth-audience", "playmark");
         serve.with_flag("--auth-jwt-secret-file", self.secret_file(home))
     }
 
     /// The RSA key as a key set, after a key for encryption, which issuers such as Keycloak list too.
-    pub(crate) fn rsa_keys(id: &str) -> Value {
+    pub fn rsa_keys(id: &str) -> Value {
         let PublicKeyComponents::<Vec<u8>> { n, e } = rsa_key().public().into();
         json!({"keys": [
             {"kty": "RSA", "kid": "other", "use": "enc", "alg": "RSA-OAEP", "n": encode(&n), "e": encode(&e)},
@@ -77,13 +79,13 @@ impl Issuer {
     }
 
     /// The RSA key as a certificate, as Firebase publishes it.
-    pub(crate) fn rsa_certificates(id: &str) -> Value {
+    pub fn rsa_certificates(id: &str) -> Value {
         let key = rcgen::KeyPair::from_pem(RSA_KEY).expect("it is a key");
         json!({id: rcgen::CertificateParams::default().self_signed(&key).expect("it signs itself").pem()})
     }
 
     /// The public keys with these key ids.
-    pub(crate) fn keys(&self, ed: &str, ec: &str) -> Value {
+    pub fn keys(&self, ed: &str, ec: &str) -> Value {
         let point = self.ec.public_key().as_ref();
         json!({"keys": [
             {"kty": "OKP", "crv": "Ed25519", "kid": ed, "x": encode(self.ed.public_key().as_ref())},
@@ -93,7 +95,7 @@ impl Issuer {
     }
 
     /// Signs claims with a key id in the header.
-    pub(crate) fn sign(&self, algorithm: &str, key: &str, claims: &Value) -> String {
+    pub fn sign(&self, algorithm: &str, key: &str, claims: &Value) -> String {
         let header = json!({"alg": algorithm, "kid": key});
         let message = format!("{}.{}", encode(header.to_string()), encode(claims.to_string()));
         let bytes = message.as_bytes();
@@ -122,23 +124,24 @@ fn encode(bytes: impl AsRef<[u8]>) -> String {
 }
 
 /// Claims for one hour of playing as `ada`.
-pub(crate) fn ada_claims() -> Value {
+pub fn ada_claims() -> Value {
     let expires_s = Clock::wall().as_ms() / 1_000 + 3_600;
     json!({"sub": "ada@example", "aud": "playmark", "exp": expires_s, "scope": "play", "profiles": ["ada"]})
 }
 
 /// An HTTPS server with a changeable response for the keys, and the metadata of an OpenID provider.
-pub(crate) struct JwksServer {
+pub struct JwksServer {
     address: SocketAddr,
     /// The CA file that verifies the server.
-    pub(crate) ca: PathBuf,
+    pub ca: PathBuf,
     /// Responses by path. Other paths get none.
     responses: Arc<Mutex<BTreeMap<String, String>>>,
     requests: Arc<AtomicUsize>,
 }
 
 impl JwksServer {
-    pub(crate) async fn start(home: &Path) -> Self {
+    /// Starts a server on a free port, with its certificate in this directory.
+    pub async fn start(home: &Path) -> Self {
         let Certificate { chain: ca, key } = Certificate::create(home);
         let chain = vec![CertificateDer::from_pem_file(&ca).expect("a certificate")];
         let key = PrivateKeyDer::from_pem_file(key).expect("a key");
@@ -176,23 +179,24 @@ impl JwksServer {
         server
     }
 
-    pub(crate) fn url(&self) -> String {
+    /// The URL of the keys.
+    pub fn url(&self) -> String {
         format!("https://localhost:{}/keys", self.address.port())
     }
 
     /// Moves an `https` URL to this server.
-    pub(crate) fn replace_host(&self, url: &str) -> String {
+    pub fn replace_host(&self, url: &str) -> String {
         format!("https://localhost:{}{}", self.address.port(), path_of(url))
     }
 
     /// Publishes the metadata of an issuer on this server, which name the URL of the keys.
-    pub(crate) fn publish_metadata(&self, issuer: &str) {
+    pub fn publish_metadata(&self, issuer: &str) {
         let path = format!("{}/.well-known/openid-configuration", path_of(issuer).trim_end_matches('/'));
         self.respond(&path, "200 OK", &json!({"issuer": issuer, "jwks_uri": self.url()}).to_string());
     }
 
     /// Sets the response for the keys.
-    pub(crate) fn set_response(&self, status: &str, body: &str) {
+    pub fn set_response(&self, status: &str, body: &str) {
         self.respond("/keys", status, body);
     }
 
@@ -204,7 +208,7 @@ impl JwksServer {
     }
 
     /// Number of requests so far.
-    pub(crate) fn request_count(&self) -> usize {
+    pub fn request_count(&self) -> usize {
         self.requests.load(Ordering::Relaxed)
     }
 }

@@ -1,14 +1,22 @@
-//! Test harness that runs `playmark serve` as a process and acts as its clients.
+//! Runs `playmark serve` as a process and acts as its clients, for tests and benchmarks.
 //!
 //! - [`ServeCommand`] is a command line, and [`Node`] a running process.
-//! - [`playmark`] runs any other command.
+//! - [`playmark()`] runs any other command.
 //! - [`TokenSigner`] signs session tokens, and [`Issuer`] bearer tokens.
 //! - [`expect_problem`] checks error responses.
 //! - [`ThreeRegions`] is a cluster, and [`Service`] has several cells.
-#![allow(dead_code, unused_imports, reason = "each test target uses a part of it")]
+//! - [`wait_until`] polls, and [`with_timeout`] limits any other wait.
+//!
+//! Scripts use the program `with-node`. The local cluster starts its nodes without this crate, so that one
+//! bug cannot blind all tests.
+#![expect(clippy::missing_panics_doc, reason = "a panic fails the test, as it should")]
+#![expect(clippy::return_self_not_must_use, reason = "a command that is not used starts no node")]
+#![expect(missing_debug_implementations, reason = "a failed test prints the logs of its nodes instead")]
 
 mod authority;
 mod certificate;
+#[cfg(feature = "browser")]
+mod chromium;
 mod command;
 mod corruption;
 mod event_stream;
@@ -22,23 +30,27 @@ mod raw_http;
 mod service;
 mod three_regions;
 mod tokens;
+mod wait;
 mod wrong_cell;
 
-pub(crate) use authority::Authority;
-pub(crate) use certificate::{Certificate, trust};
-pub(crate) use command::{CommandOutput, copy_directory, playmark, playmark_in};
-pub(crate) use corruption::{corrupt_log, corrupt_table};
-pub(crate) use event_stream::EventStream;
-pub(crate) use http_client::{
+pub use authority::Authority;
+pub use certificate::{Certificate, trust};
+#[cfg(feature = "browser")]
+pub use chromium::{Browser, Network};
+pub use command::{CommandOutput, binary, copy_directory, playmark, playmark_in};
+pub use corruption::{corrupt_log, corrupt_table};
+pub use event_stream::{EventStream, ReceivedEvent};
+pub use http_client::{
     HttpClient, anonymous_heartbeat, percent_encode, resume_point_path, session_heartbeat, title_json,
     title_path,
 };
-pub(crate) use in_process::{single_node_options, start_in_process};
-pub(crate) use issuer::{Issuer, JwksServer, ada_claims};
-pub(crate) use load_generator::LoadGenerator;
-pub(crate) use problem::{expect_invalid, expect_problem, parse_problem};
-pub(crate) use process::{Node, ServeCommand, send_signal};
-pub(crate) use raw_http::{RawConnection, raw_request, split_response};
-pub(crate) use service::{Cell, Service, cell_entry};
-pub(crate) use three_regions::{ThreeRegions, established_links, resume_point_after};
-pub(crate) use tokens::{TokenSigner, claims, days_ms};
+pub use in_process::{single_node_options, start_in_process};
+pub use issuer::{Issuer, JwksServer, ada_claims};
+pub use load_generator::{LoadGenerator, RunningLoad};
+pub use problem::{expect_invalid, expect_problem, parse_problem};
+pub use process::{Node, ServeCommand, send_signal};
+pub use raw_http::{RawConnection, raw_request, split_response};
+pub use service::{Cell, NO_URL, Service, cell_entry};
+pub use three_regions::{ThreeRegions, established_links, resume_point_after};
+pub use tokens::{TokenSigner, claims, days_ms};
+pub use wait::{TEST_TIMEOUT, wait_for, wait_until, with_timeout};

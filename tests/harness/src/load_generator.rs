@@ -8,8 +8,7 @@ use std::sync::{
 use serde_json::{Value, json};
 use tokio::{sync::Notify, task::JoinSet, time::Instant};
 
-use super::{HttpClient, Node, anonymous_heartbeat, session_heartbeat};
-use crate::wait::with_timeout;
+use crate::{HttpClient, Node, anonymous_heartbeat, session_heartbeat, with_timeout};
 
 /// Distance between two samples. It must be large enough to count as movement.
 const STEP_MS: u64 = 5_000;
@@ -32,12 +31,12 @@ struct Viewer {
 }
 
 /// Viewers who survive the nodes that they use.
-pub(crate) struct LoadGenerator {
+pub struct LoadGenerator {
     viewers: Vec<Viewer>,
 }
 
 /// Viewers who send heartbeats until their node fails.
-pub(crate) struct RunningLoad {
+pub struct RunningLoad {
     viewers: JoinSet<Viewer>,
     acknowledged: Arc<AckCounter>,
 }
@@ -50,7 +49,7 @@ struct AckCounter {
 
 impl LoadGenerator {
     /// Creates the viewers. Every other one has a session token.
-    pub(crate) async fn create(node: &Node, count: usize) -> Self {
+    pub async fn create(node: &Node, count: usize) -> Self {
         let mut viewers = Vec::new();
         for number in 0..count {
             let content = format!("film/{number}");
@@ -61,7 +60,7 @@ impl LoadGenerator {
     }
 
     /// Starts sending heartbeats, one after the other per viewer, until a request fails.
-    pub(crate) fn start(self, node: &Node) -> RunningLoad {
+    pub fn start(self, node: &Node) -> RunningLoad {
         let acknowledged = Arc::new(AckCounter::default());
         let mut viewers = JoinSet::new();
         for viewer in self.viewers {
@@ -71,12 +70,12 @@ impl LoadGenerator {
     }
 
     /// Number of acknowledged samples of all viewers.
-    pub(crate) fn acknowledged(&self) -> u64 {
+    pub fn acknowledged(&self) -> u64 {
         self.viewers.iter().map(|viewer| viewer.acknowledged).sum()
     }
 
     /// Checks that each position is between the last acknowledged one and the last sent one.
-    pub(crate) async fn assert_nothing_lost(&self, node: &HttpClient) {
+    pub async fn assert_nothing_lost(&self, node: &HttpClient) {
         for Viewer { content, sent, acknowledged, .. } in &self.viewers {
             let point = node.resume_point(content).await;
             // An error is no lost position.
@@ -94,7 +93,7 @@ impl LoadGenerator {
 
 impl RunningLoad {
     /// Waits for this number of acknowledged requests.
-    pub(crate) async fn wait_for_acks(&self, count: u64) {
+    pub async fn wait_for_acks(&self, count: u64) {
         with_timeout(async {
             while self.acknowledged.count.load(Ordering::Relaxed) < count {
                 self.acknowledged.changed.notified().await;
@@ -104,7 +103,7 @@ impl RunningLoad {
     }
 
     /// Waits until all viewers have stopped.
-    pub(crate) async fn wait_until_stopped(self) -> LoadGenerator {
+    pub async fn wait_until_stopped(self) -> LoadGenerator {
         LoadGenerator { viewers: with_timeout(self.viewers.join_all()).await }
     }
 }

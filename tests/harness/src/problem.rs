@@ -5,10 +5,10 @@ use reqwest::{Response, header};
 use serde_json::Value;
 
 /// The documentation of all error types.
-const PAGE: &str = include_str!("../../docs/reference/problems.md");
+const PAGE: &str = include_str!("../../../docs/reference/problems.md");
 
 /// Expects this error, and checks everything that the documentation promises.
-pub(crate) async fn expect_problem(response: Response, status: u16, kind: &str, context: &str) -> Value {
+pub async fn expect_problem(response: Response, status: u16, kind: &str, context: &str) -> Value {
     let actual = response.status().as_u16();
     let headers = response.headers().clone();
     let text = response.text().await.expect("it is text");
@@ -25,13 +25,13 @@ pub(crate) async fn expect_problem(response: Response, status: u16, kind: &str, 
 }
 
 /// Expects the error for an invalid request, which must name this field.
-pub(crate) async fn expect_invalid(response: Response, field: &str, context: &str) {
+pub async fn expect_invalid(response: Response, field: &str, context: &str) {
     let problem = expect_problem(response, 422, "invalid", context).await;
     assert_eq!(problem["field"], field, "{context}: {problem}");
 }
 
 /// Status and type of an error document. Checks that it is complete and documented.
-pub(crate) fn parse_problem(document: &Value) -> (u16, &str) {
+pub fn parse_problem(document: &Value) -> (u16, &str) {
     let kind = document["type"].as_str().and_then(|value| value.strip_prefix(PROBLEMS)).expect("a type");
     let status = document["status"].as_u64().and_then(|value| u16::try_from(value).ok()).expect("a status");
     assert!(document["title"].is_string() && document["detail"].is_string(), "{document}");

@@ -6,7 +6,7 @@ use std::{
     net::SocketAddr,
     ops::Deref,
     path::{Path, PathBuf},
-    process::Stdio,
+    process::{ExitStatus, Stdio},
     thread,
     time::Duration,
 };
@@ -18,15 +18,14 @@ use tokio::{
     time::timeout,
 };
 
-use super::{HttpClient, wrong_cell};
-use crate::wait::{wait_until, with_timeout};
+use crate::{HttpClient, binary, wait_until, with_timeout, wrong_cell};
 
 /// Time for a node to catch up. One that has all data needs a few milliseconds.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A command line of `playmark serve`.
 #[derive(Clone)]
-pub(crate) struct ServeCommand {
+pub struct ServeCommand {
     args: Vec<OsString>,
     variables: Vec<(&'static str, OsString)>,
     home: PathBuf,
@@ -34,93 +33,106 @@ pub(crate) struct ServeCommand {
 
 impl ServeCommand {
     /// A single node on a free port, with its data in this directory.
-    pub(crate) fn new(home: &Path) -> Self {
-        let args = [env!("CARGO_BIN_EXE_playmark"), "serve", "--http-listen", "127.0.0.1:0"];
+    pub fn new(home: &Path) -> Self {
+        let args = [binary(), "serve", "--http-listen", "127.0.0.1:0"];
         let serve = Self { args: args.map(Into::into).into(), variables: Vec::new(), home: home.to_owned() };
         serve.with_flag("--data-dir", home.join("data"))
     }
 
     /// A node that is configured only by this file.
-    pub(crate) fn with_config_file(home: &Path, file: &Path) -> Self {
-        let args = [env!("CARGO_BIN_EXE_playmark"), "serve"];
+    pub fn with_config_file(home: &Path, file: &Path) -> Self {
+        let args = [binary(), "serve"];
         Self { args: args.map(Into::into).into(), variables: Vec::new(), home: home.to_owned() }
             .with_flag("--config", file)
     }
 
     /// A single node on a free port, with these lines of configuration.
-    pub(crate) fn with_config(home: &Path, lines: &str) -> Self {
-        let file = home.join("playmark.toml");
-        fs::write(&file, lines).expect("a file can be written");
-        Self::new(home).with_flag("--config", file)
+    pub fn with_config(home: &Path, lines: &str) -> Self {
+        Self::new(home).with_lines(lines)
     }
 
-    pub(crate) fn with_flag(mut self, flag: &str, value: impl AsRef<OsStr>) -> Self {
+    /// Writes these lines to a configuration file in the home directory, and adds that file.
+    pub fn with_lines(self, lines: &str) -> Self {
+        let file = self.home.join("playmark.toml");
+        fs::write(&file, lines).expect("a file can be written");
+        self.with_flag("--config", file)
+    }
+
+    /// Adds a flag with a value.
+    pub fn with_flag(mut self, flag: &str, value: impl AsRef<OsStr>) -> Self {
         self.args.extend([flag.into(), value.as_ref().to_owned()]);
         self
     }
 
     /// Replaces the value of an existing flag.
-    pub(crate) fn replace_flag(mut self, flag: &str, value: impl AsRef<OsStr>) -> Self {
+    pub fn replace_flag(mut self, flag: &str, value: impl AsRef<OsStr>) -> Self {
         let index = self.args.iter().position(|arg| arg == flag).expect("it is given");
         value.as_ref().clone_into(&mut self.args[index + 1]);
         self
     }
 
-    pub(crate) fn without_flag(mut self, flag: &str) -> Self {
+    /// Adds a flag, or replaces its value.
+    pub fn set_flag(self, flag: &str, value: impl AsRef<OsStr>) -> Self {
+        if self.flag(flag).is_some() { self.replace_flag(flag, value) } else { self.with_flag(flag, value) }
+    }
+
+    /// Removes an existing flag and its value.
+    pub fn without_flag(mut self, flag: &str) -> Self {
         let index = self.args.iter().position(|arg| arg == flag).expect("it is given");
         self.args.drain(index..=index + 1);
         self
     }
 
     /// The value of a flag, if it is given.
-    pub(super) fn flag(&self, flag: &str) -> Option<&OsString> {
+    pub(crate) fn flag(&self, flag: &str) -> Option<&OsString> {
         self.args.iter().skip_while(|arg| *arg != flag).nth(1)
     }
 
     /// Sets a variable of the node's environment.
-    pub(crate) fn with_variable(mut self, name: &'static str, value: impl AsRef<OsStr>) -> Self {
+    pub fn with_variable(mut self, name: &'static str, value: impl AsRef<OsStr>) -> Self {
         self.variables.push((name, value.as_ref().to_owned()));
         self
     }
 
-    /// The directory of the log.
-    pub(super) fn home(&self) -> &Path {
+    /// The directory of the log, the configuration and the data.
+    pub fn home(&self) -> &Path {
         &self.home
     }
 
-    pub(super) fn in_home(self, home: &Path) -> Self {
+    pub(crate) fn in_home(self, home: &Path) -> Self {
         Self { home: home.to_owned(), ..self }
     }
 
     /// The same node with another binary.
-    pub(crate) fn with_binary(&self, binary: PathBuf) -> Self {
+    pub fn with_binary(&self, binary: PathBuf) -> Self {
         let mut serve = self.clone();
         serve.args[0] = binary.into();
         serve
     }
 
     /// The same node, with this address for its peers.
-    pub(crate) fn with_replication_address(&self, address: SocketAddr) -> Self {
+    pub fn with_replication_address(&self, address: SocketAddr) -> Self {
         self.clone().replace_flag("--replication-listen", address.to_string())
     }
 
     /// Adds a flag without a value.
-    pub(crate) fn with_switch(mut self, flag: &str) -> Self {
+    pub fn with_switch(mut self, flag: &str) -> Self {
         self.args.push(flag.into());
         self
     }
 
     /// Runs the node under another program.
-    pub(crate) fn run_under(mut self, program: &[&str]) -> Self {
+    pub fn run_under(mut self, program: &[&str]) -> Self {
         self.args.splice(0..0, program.iter().map(Into::into));
         self
     }
 
-    fn command(&self) -> Command {
+    /// The command line, for a test that handles the process and its output itself.
+    pub fn command(&self) -> Command {
         let mut command = Command::new(&self.args[0]);
         command.args(&self.args[1..]).stdin(Stdio::null()).kill_on_drop(true);
         command.envs(self.variables.iter().cloned());
-        if self.args.iter().any(|arg| arg == env!("CARGO_BIN_EXE_playmark")) {
+        if self.args.iter().any(|arg| arg == binary()) {
             // No load balancer has to notice the end, and any port may be in use.
             command.env("PLAYMARK_HTTP__DRAIN_S", "0").env("PLAYMARK_ADMIN__LISTEN", "127.0.0.1:0");
         }
@@ -129,22 +141,30 @@ impl ServeCommand {
 
     /// Starts the node, and waits until it prints its address for players. If it does not serve players
     /// yet, requests go to its address for operators.
-    pub(crate) async fn start(&self) -> Node {
+    pub async fn start(&self) -> Node {
         self.try_start().await.unwrap_or_else(|log| panic!("it ended: {log}"))
     }
 
     /// The same for a node that may end instead. The error is its log.
-    pub(crate) async fn try_start(&self) -> Result<Node, String> {
-        let Some(cell) = wrong_cell::as_cell(self) else { return self.try_start_process().await };
+    pub async fn try_start(&self) -> Result<Node, String> {
+        if wrong_cell::applies_to(self) {
+            return Ok(self.start_behind_entry().await);
+        }
+        self.try_start_process().await
+    }
+
+    /// Starts the node as a cell, and a node of another cell that gets the requests of players.
+    pub async fn start_behind_entry(&self) -> Node {
+        let cell = wrong_cell::as_cell(self);
         let mut node = cell.start_for_players().await;
         let entry = wrong_cell::entry_for(&cell, node.address).start_for_players().await;
         node.client.address = entry.address;
         node.entry = Some(Box::new(entry));
-        Ok(node)
+        node
     }
 
     /// Starts the node, and waits until it listens for players, whether or not it is ready.
-    pub(crate) async fn start_for_players(&self) -> Node {
+    pub async fn start_for_players(&self) -> Node {
         let mut process = self.spawn();
         let mut lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();
         let mut next_address = async || {
@@ -183,13 +203,13 @@ impl ServeCommand {
     }
 
     /// Starts the process without waiting for any output.
-    pub(crate) fn spawn(&self) -> Child {
+    pub fn spawn(&self) -> Child {
         let log = File::options().create(true).append(true).open(self.log()).expect("a file can be made");
         self.command().stdout(Stdio::piped()).stderr(log).spawn().expect("it can be started")
     }
 
     /// Expects the process to fail with this exit code. Returns its errors, without the log.
-    pub(crate) async fn expect_failure(&self, code: i32) -> Vec<String> {
+    pub async fn expect_failure(&self, code: i32) -> Vec<String> {
         let output = with_timeout(self.command().output()).await.expect("it can be started");
         let lines = String::from_utf8(output.stderr).expect("it is text");
         assert_eq!(output.status.code(), Some(code), "{lines}");
@@ -201,19 +221,19 @@ impl ServeCommand {
     }
 
     /// The store directory.
-    pub(crate) fn store(&self) -> PathBuf {
+    pub fn store(&self) -> PathBuf {
         self.home.join("data/store")
     }
 
     /// The replication address, which exists once the node has started.
-    pub(crate) fn replication_address(&self) -> SocketAddr {
+    pub fn replication_address(&self) -> SocketAddr {
         let published = fs::read_to_string(self.home.join("data/replication.addr"));
         published.expect("it is published").trim().parse().expect("an address")
     }
 }
 
 /// A running node. Dropping it kills the process and waits, so that its home can be removed.
-pub(crate) struct Node {
+pub struct Node {
     process: Child,
     /// Keeps the pipe open, so that the node can continue to print.
     _stdout: Lines<BufReader<ChildStdout>>,
@@ -244,43 +264,43 @@ async fn read_address(lines: &mut Lines<BufReader<ChildStdout>>) -> Option<(Stri
 
 impl Node {
     /// Starts a single node, as configured by [`ServeCommand::new`].
-    pub(crate) async fn start_in(home: &Path) -> Self {
+    pub async fn start_in(home: &Path) -> Self {
         ServeCommand::new(home).start().await
     }
 
     /// A single node with a temporary home directory.
-    pub(crate) async fn start_in_temp_dir() -> (TempDir, Self) {
+    pub async fn start_in_temp_dir() -> (TempDir, Self) {
         let home = TempDir::new().expect("a directory can be made");
         let node = Self::start_in(home.path()).await;
         (home, node)
     }
 
     /// The same with these lines of configuration.
-    pub(crate) async fn start_with_config(lines: &str) -> (TempDir, Self) {
+    pub async fn start_with_config(lines: &str) -> (TempDir, Self) {
         let home = TempDir::new().expect("a directory can be made");
         let node = ServeCommand::with_config(home.path(), lines).start().await;
         (home, node)
     }
 
     /// Shuts the node down, which must succeed.
-    pub(crate) async fn stop(mut self) {
+    pub async fn stop(mut self) {
         self.signal("TERM").await;
         self.wait_until_exited().await;
     }
 
     /// The log of this process, after those of earlier ones with the same home.
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         read(&self.log)
     }
 
     /// Waits until a line of the log has all of these words.
-    pub(crate) async fn wait_until_logged(&self, words: &[&str]) {
+    pub async fn wait_until_logged(&self, words: &[&str]) {
         wait_until(async || self.log().lines().any(|line| words.iter().all(|word| line.contains(word))))
             .await;
     }
 
     /// Changes a file, sends SIGHUP, and waits until the node logs this event once more.
-    pub(crate) async fn reload(&self, file: &Path, text: &str, event: &str) {
+    pub async fn reload(&self, file: &Path, text: &str, event: &str) {
         let before = self.log().matches(event).count();
         fs::write(file, text).expect("a file can be written");
         self.signal("HUP").await;
@@ -288,24 +308,29 @@ impl Node {
     }
 
     /// Kills the process, and waits until it is gone.
-    pub(crate) async fn kill(mut self) {
+    pub async fn kill(mut self) {
         with_timeout(self.process.kill()).await.expect("it is our child");
     }
 
+    /// The node of another cell in front of this one, if there is any.
+    pub fn entry(&self) -> Option<&Self> {
+        self.entry.as_deref()
+    }
+
     /// The process id.
-    pub(crate) fn pid(&self) -> u32 {
+    pub fn pid(&self) -> u32 {
         self.process.id().expect("it runs")
     }
 
     /// Peak memory use of the process in kB.
-    pub(crate) fn peak_memory_kb(&self) -> u64 {
+    pub fn peak_memory_kb(&self) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("it runs");
         let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("Linux says it");
         line.trim().trim_end_matches(" kB").parse().expect("it is a number")
     }
 
     /// Sends a signal to the process, without waiting for its effect.
-    pub(crate) async fn signal(&self, signal: &str) {
+    pub async fn signal(&self, signal: &str) {
         // Both nodes have the same files, and must reload them.
         if let Some(entry) = self.entry.as_ref().filter(|_| signal == "HUP") {
             send_signal(signal, entry.pid()).await;
@@ -314,14 +339,19 @@ impl Node {
     }
 
     /// Waits until the process has exited successfully.
-    pub(crate) async fn wait_until_exited(&mut self) {
-        let status = with_timeout(self.process.wait()).await.expect("it is our child");
+    pub async fn wait_until_exited(&mut self) {
+        let status = with_timeout(self.ended()).await;
         assert!(status.success(), "{status}");
     }
 
+    /// Waits without a limit until the process ends.
+    pub async fn ended(&mut self) -> ExitStatus {
+        self.process.wait().await.expect("it is our child")
+    }
+
     /// Waits until the process exits. Returns its exit code and log.
-    pub(crate) async fn wait_for_exit(mut self) -> (Option<i32>, Vec<String>) {
-        let status = with_timeout(self.process.wait()).await.expect("it is our child");
+    pub async fn wait_for_exit(mut self) -> (Option<i32>, Vec<String>) {
+        let status = with_timeout(self.ended()).await;
         (status.code(), read(&self.log).lines().map(str::to_owned).collect())
     }
 }
@@ -340,7 +370,7 @@ impl Drop for Node {
 }
 
 /// Sends a signal to a process.
-pub(crate) async fn send_signal(signal: &str, pid: u32) {
+pub async fn send_signal(signal: &str, pid: u32) {
     // The shell's built-in `kill`, because minimal systems have no such program.
     let mut shell = Command::new("sh");
     let sent = shell.args(["-c", "kill -s \"$1\" \"$2\"", "sh", signal, &pid.to_string()]).status().await;

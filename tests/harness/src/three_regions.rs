@@ -5,25 +5,27 @@ use std::net::SocketAddr;
 use playmark_http::admin::StatusView;
 use serde_json::Value;
 
-use crate::{
-    harness::{Authority, HttpClient, Node, ServeCommand, resume_point_path},
-    wait::{wait_for, wait_until},
-};
+use crate::{Authority, HttpClient, Node, ServeCommand, resume_point_path, wait_for, wait_until};
 
 /// Three connected nodes. `eu` dials no peer, and initialised the cluster.
-pub(crate) struct ThreeRegions {
-    pub(crate) authority: Authority,
-    pub(crate) eu: Node,
-    pub(crate) us: Node,
-    pub(crate) ap: Node,
+pub struct ThreeRegions {
+    /// Has the certificates and the home directories.
+    pub authority: Authority,
+    /// The first node.
+    pub eu: Node,
+    /// Dials `eu`.
+    pub us: Node,
+    /// Dials `eu` and `us`.
+    pub ap: Node,
     /// The replication address of `eu`.
-    pub(crate) eu_address: SocketAddr,
+    pub eu_address: SocketAddr,
     /// Starts `ap` again. No peer dials it, so it may use another port.
-    pub(crate) serve_ap: ServeCommand,
+    pub serve_ap: ServeCommand,
 }
 
 impl ThreeRegions {
-    pub(crate) async fn start() -> Self {
+    /// Starts the nodes, and waits until they are connected and ready.
+    pub async fn start() -> Self {
         let authority = Authority::create().await;
         let serve_eu = authority.prepare_node("eu", &[]).await;
         let eu = serve_eu.start().await;
@@ -41,19 +43,20 @@ impl ThreeRegions {
         cluster
     }
 
-    pub(crate) fn nodes(&self) -> [(&str, &Node); 3] {
+    /// The nodes with their regions.
+    pub fn nodes(&self) -> [(&str, &Node); 3] {
         [("eu", &self.eu), ("us", &self.us), ("ap", &self.ap)]
     }
 
     /// Waits until all nodes are connected.
-    pub(crate) async fn wait_until_linked(&self) {
+    pub async fn wait_until_linked(&self) {
         for (_, node) in self.nodes() {
             wait_until(async || established_links(&node.status_view().await) == 2).await;
         }
     }
 
     /// Waits until all nodes have the same digest.
-    pub(crate) async fn wait_until_converged(&self) {
+    pub async fn wait_until_converged(&self) {
         let [(_, first), others @ ..] = self.nodes();
         for (_, other) in others {
             wait_until(async || first.status_view().await.digest == other.status_view().await.digest).await;
@@ -62,12 +65,12 @@ impl ThreeRegions {
 }
 
 /// Number of established links.
-pub(crate) fn established_links(status: &StatusView) -> usize {
+pub fn established_links(status: &StatusView) -> usize {
     status.peers.iter().filter(|peer| peer.state == "up").count()
 }
 
 /// The resume point of a title, once the node has this write.
-pub(crate) async fn resume_point_after(node: &HttpClient, content: &str, dot: &str) -> Value {
+pub async fn resume_point_after(node: &HttpClient, content: &str, dot: &str) -> Value {
     let path = format!("{}?after={dot}", resume_point_path("ada", content));
     wait_for(async || {
         let point = node.get_json(&path).await;

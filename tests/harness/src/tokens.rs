@@ -10,11 +10,11 @@ use playmark_node::identity;
 use playmark_util::clock::Clock;
 
 /// The signing keys of a cluster.
-pub(crate) struct TokenSigner(TokenKeys);
+pub struct TokenSigner(TokenKeys);
 
 impl TokenSigner {
     /// Signs with the keys of the node in this home directory.
-    pub(crate) fn from_home(home: &Path) -> Self {
+    pub fn from_home(home: &Path) -> Self {
         let secret = fs::read_to_string(home.join("data/cluster.secret")).expect("a node has run here");
         let digits =
             secret.trim().as_bytes().chunks(2).map(|pair| str::from_utf8(pair).expect("it is ASCII"));
@@ -24,26 +24,29 @@ impl TokenSigner {
     }
 
     /// Signs with the keys of another cluster.
-    pub(crate) fn other_cluster() -> Self {
+    pub fn other_cluster() -> Self {
         Self(TokenKeys::new(&[7; 32]).expect("it is long enough"))
     }
 
-    pub(crate) fn sign(&self, claims: &Claims) -> String {
+    /// Signs with the current key.
+    pub fn sign(&self, claims: &Claims) -> String {
         self.sign_at(claims, Clock::wall())
     }
 
-    pub(crate) fn sign_at(&self, claims: &Claims, at: WallTime) -> String {
+    /// Signs with the key that is current at this time.
+    pub fn sign_at(&self, claims: &Claims, at: WallTime) -> String {
         self.0.sign(claims, at)
     }
 }
 
 /// Claims of a session of `ada` that has read no position yet.
-pub(crate) fn claims(content: &str, opened: WallTime) -> Claims {
+pub fn claims(content: &str, opened: WallTime) -> Claims {
     let title = TitleId::parse("ada", content).expect("both are ids");
     let session = SessionId::from_random(identity::random());
     Claims::open(title, session, None, Rights::ALL, &TitleState::default(), opened, &Policy::default())
 }
 
-pub(crate) const fn days_ms(days: u64) -> u64 {
+/// Milliseconds in this number of days.
+pub const fn days_ms(days: u64) -> u64 {
     days * 86_400_000
 }

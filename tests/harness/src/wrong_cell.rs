@@ -12,28 +12,30 @@ use std::{
 
 use playmark_transport::certs::make_secret;
 
-use super::{
+use crate::{
     ServeCommand,
     service::{NO_URL, cell_entry},
 };
 
 /// Whether requests go through the wrong cell.
 #[expect(clippy::disallowed_methods, reason = "`tests/run` chooses")]
-pub(super) fn is_through_wrong_cell() -> bool {
+pub(crate) fn is_through_wrong_cell() -> bool {
     static IS_SET: LazyLock<bool> = LazyLock::new(|| env::var_os("PLAYMARK_TEST_WRONG_CELL").is_some());
     *IS_SET
 }
 
-/// The command for the test's node as a cell. `None` if the test has its own cluster or cells.
-pub(super) fn as_cell(serve: &ServeCommand) -> Option<ServeCommand> {
+/// Whether this command starts two nodes: it is a single node, and the tests run through the wrong cell.
+pub(crate) fn applies_to(serve: &ServeCommand) -> bool {
     let has_flag = |flag| serve.flag(flag).is_some();
-    if !is_through_wrong_cell() || has_flag("--cluster") || has_flag("--cells-file") {
-        return None;
-    }
-    let data_dir = Path::new(serve.flag("--data-dir")?);
+    is_through_wrong_cell() && has_flag("--data-dir") && !has_flag("--cluster") && !has_flag("--cells-file")
+}
+
+/// The command for the test's node as a cell.
+pub(crate) fn as_cell(serve: &ServeCommand) -> ServeCommand {
+    let data_dir = Path::new(serve.flag("--data-dir").expect("it has a data directory"));
     let mut cell = serve.clone().with_flag("--cells-file", write_file(serve.home(), "local.toml", NO_URL));
     let config = serve.flag("--config").and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
-    if !has_flag("--tokens-secret-file") && !config.contains("[tokens]\nsecret_file") {
+    if serve.flag("--tokens-secret-file").is_none() && !config.contains("[tokens]\nsecret_file") {
         // Where a single node would create it.
         let secret = data_dir.join("cluster.secret");
         if !secret.exists() {
@@ -42,11 +44,11 @@ pub(super) fn as_cell(serve: &ServeCommand) -> Option<ServeCommand> {
         }
         cell = cell.with_flag("--tokens-secret-file", secret);
     }
-    Some(cell)
+    cell
 }
 
 /// The command for a node of another cell, in front of the `cell` that listens at `address`.
-pub(super) fn entry_for(cell: &ServeCommand, address: SocketAddr) -> ServeCommand {
+pub(crate) fn entry_for(cell: &ServeCommand, address: SocketAddr) -> ServeCommand {
     let home = cell.home().join("entry");
     fs::create_dir_all(&home).expect("a directory can be made");
     let certificate = cell.flag("--http-certificate");
@@ -58,6 +60,9 @@ pub(super) fn entry_for(cell: &ServeCommand, address: SocketAddr) -> ServeComman
         .replace_flag("--data-dir", home.join("data"))
         .replace_flag("--cells-file", file)
         .with_flag("--cluster", "entry");
+    if cell.flag("--backup-dir").is_some() {
+        entry = entry.without_flag("--backup-dir");
+    }
     if let Some(certificate) = certificate {
         entry = entry.with_variable("PLAYMARK_CELLS_TLS__CA", certificate);
         entry = entry.with_variable("PLAYMARK_CELLS_TLS__SERVER_NAME", "localhost");

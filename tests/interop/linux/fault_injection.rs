@@ -2,11 +2,9 @@
 
 use std::{fs, process::Stdio};
 
+use harness::{Node, send_signal, wait_until, with_timeout};
 use tempfile::NamedTempFile;
 use tokio::process::{Child, Command};
-
-use crate::harness::{Node, send_signal};
-use crate::wait::{wait_until, with_timeout};
 
 /// Injects faults into the system calls of one node with `strace`.
 pub(crate) struct FaultInjection {

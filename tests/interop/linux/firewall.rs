@@ -1,10 +1,8 @@
 //! A firewall on the machine of a node rejects its packets.
 
-use crate::{
-    harness::{ThreeRegions, resume_point_after},
-    linux::fault_injection::FaultInjection,
-    wait::wait_until,
-};
+use harness::{ThreeRegions, resume_point_after, wait_until};
+
+use crate::linux::fault_injection::FaultInjection;
 
 #[tokio::test]
 async fn node_whose_packets_are_rejected_by_a_firewall_serves_players_and_converges_later() {

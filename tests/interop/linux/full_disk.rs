@@ -2,12 +2,8 @@
 
 use std::{fs, path::PathBuf};
 
+use harness::{ServeCommand, anonymous_heartbeat, expect_problem, wait_until};
 use tempfile::TempDir;
-
-use crate::{
-    harness::{ServeCommand, anonymous_heartbeat, expect_problem},
-    wait::wait_until,
-};
 
 /// Mounts a small file system in a separate mount namespace, which needs no root.
 const MOUNT_256_MB: &str = r#"mkdir -p "$0" && mount -t tmpfs -o size=256m tmpfs "$0" && exec "$@""#;

@@ -1,16 +1,13 @@
 //! Overload with ten times the capacity of a node.
 
+use harness::{HttpClient, Node, anonymous_heartbeat, parse_problem, wait_until, with_timeout};
 use playmark_core::playback::HEARTBEATS_MAX;
 use playmark_node::INBOX_WRITES_MAX;
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::{
-    harness::{HttpClient, Node, anonymous_heartbeat, parse_problem},
-    linux::fault_injection::FaultInjection,
-    wait::{wait_until, with_timeout},
-};
+use crate::linux::fault_injection::FaultInjection;
 
 /// Delay of each fsync: nearly the write timeout, so that any machine can overload the node.
 const FSYNC_DELAY: &str = "delay_enter=4000000";

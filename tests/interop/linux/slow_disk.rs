@@ -1,10 +1,8 @@
 //! A disk with very slow fsyncs.
 
-use crate::{
-    harness::{Node, anonymous_heartbeat, expect_problem},
-    linux::fault_injection::FaultInjection,
-    wait::wait_until,
-};
+use harness::{Node, anonymous_heartbeat, expect_problem, wait_until};
+
+use crate::linux::fault_injection::FaultInjection;
 
 /// Delay of each fsync, longer than the watchdog's limit and the write timeout.
 const FSYNC_DELAY: &str = "delay_enter=7000000";

@@ -1,10 +1,11 @@
 //! A peer that reads its links slowly.
 
+use harness::{ThreeRegions, wait_until};
 use playmark_core::playback::HEARTBEATS_MAX;
 use reqwest::StatusCode;
 use serde_json::json;
 
-use crate::{harness::ThreeRegions, linux::fault_injection::FaultInjection, wait::wait_until};
+use crate::linux::fault_injection::FaultInjection;
 
 /// Delay of each read from the socket, shorter than the idle timeout.
 const READ_DELAY: &str = "delay_enter=100000";

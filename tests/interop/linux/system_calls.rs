@@ -2,6 +2,10 @@
 
 use std::path::Path;
 
+use harness::{
+    HttpClient, LoadGenerator, Node, RawConnection, ServeCommand, anonymous_heartbeat, expect_problem,
+    raw_request, wait_until, with_timeout,
+};
 use playmark_core::{
     crdt::{Dot, Register, Stamp, TitleId},
     playback::{Watched, slot},
@@ -11,14 +15,7 @@ use playmark_rocks::{RocksOptions, RocksStore};
 use playmark_util::clock::Clock;
 use tempfile::TempDir;
 
-use crate::{
-    harness::{
-        HttpClient, LoadGenerator, Node, RawConnection, ServeCommand, anonymous_heartbeat, expect_problem,
-        raw_request,
-    },
-    linux::fault_injection::FaultInjection,
-    wait::{wait_until, with_timeout},
-};
+use crate::linux::fault_injection::FaultInjection;
 
 const VIEWERS: usize = 8;
 

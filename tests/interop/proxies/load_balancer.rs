@@ -13,6 +13,10 @@ use std::{
     time::Duration,
 };
 
+use harness::{
+    Authority, HttpClient, Node, ServeCommand, anonymous_heartbeat, playmark, session_heartbeat, wait_for,
+    wait_until, with_timeout,
+};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -21,11 +25,6 @@ use tokio::{
     sync::watch,
     task::JoinSet,
     time::sleep,
-};
-
-use crate::{
-    harness::{Authority, HttpClient, Node, ServeCommand, anonymous_heartbeat, playmark, session_heartbeat},
-    wait::{wait_for, wait_until, with_timeout},
 };
 
 /// Players, and the interval of their heartbeats.

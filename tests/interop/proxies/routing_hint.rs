@@ -15,14 +15,11 @@ use std::{
 };
 
 use axum::{Router, extract::Request, http::StatusCode};
+use harness::{HttpClient, cell_entry, playmark, wait_until};
 use tempfile::TempDir;
 use tokio::{net::TcpListener, process::Command};
 
-use crate::{
-    harness::{HttpClient, playmark},
-    proxies::load_balancer::start_haproxy_with,
-    wait::wait_until,
-};
+use crate::proxies::load_balancer::start_haproxy_with;
 
 /// A server in the place of a node.
 struct Server {
@@ -49,10 +46,7 @@ impl Server {
 /// Writes a file with two cells, and returns its path.
 fn write_cells(home: &Path, a: &[String], b: &[String]) -> String {
     let file = home.join("cells.toml");
-    let text = format!(
-        "[[cells]]\nname = 'a'\nshards = '0-2047'\nurls = {a:?}\n\
-         [[cells]]\nname = 'b'\nshards = '2048-4095'\nurls = {b:?}\n"
-    );
+    let text = [cell_entry("a", "0-2047", a), cell_entry("b", "2048-4095", b)].concat();
     fs::write(&file, text).expect("a file can be written");
     file.to_str().expect("temporary directories have plain names").to_owned()
 }

@@ -1,13 +1,10 @@
 //! Cells and nodes that fail.
 
+use harness::{Service, expect_problem, wait_until};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
 use super::{TWO_CELLS, heartbeat, position};
-use crate::{
-    harness::{Service, expect_problem},
-    wait::wait_until,
-};
 
 #[tokio::test]
 async fn frozen_cell_fails_only_its_own_viewers() {

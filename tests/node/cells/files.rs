@@ -2,6 +2,9 @@
 
 use std::{fs, path::Path};
 
+use harness::{
+    Node, ServeCommand, Service, cell_entry, expect_problem, playmark, start_in_process, wait_until,
+};
 use playmark_core::{
     cells::{CellMark, ShardRange},
     crdt::{Stamp, TitleId},
@@ -12,10 +15,6 @@ use reqwest::StatusCode;
 use tempfile::TempDir;
 
 use super::{TWO_CELLS, heartbeat, position};
-use crate::{
-    harness::{Node, ServeCommand, Service, cell_entry, expect_problem, playmark, start_in_process},
-    wait::wait_until,
-};
 
 const REJECTED: &str = "cannot reload file";
 

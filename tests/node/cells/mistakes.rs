@@ -11,18 +11,16 @@ use std::{
 
 use axum::{Router, extract::Request};
 use futures_util::{StreamExt, stream::FuturesUnordered};
+use harness::{
+    HttpClient, Node, ServeCommand, Service, cell_entry, expect_problem, playmark, resume_point_path,
+    wait_until,
+};
 use reqwest::StatusCode;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 
 use super::{TWO_CELLS, heartbeat, position};
-use crate::{
-    harness::{
-        HttpClient, Node, ServeCommand, Service, cell_entry, expect_problem, playmark, resume_point_path,
-    },
-    transport::relay::Relay,
-    wait::wait_until,
-};
+use crate::transport::relay::Relay;
 
 #[tokio::test]
 async fn node_refuses_the_restored_backup_of_another_cell() {

@@ -7,10 +7,9 @@ mod requests;
 mod reshard;
 mod ways_out;
 
+use harness::{HttpClient, resume_point_path};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-
-use crate::harness::{HttpClient, resume_point_path};
 
 const TWO_CELLS: &str = "a=0-2047 b=2048-4095";
 

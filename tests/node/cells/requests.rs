@@ -2,6 +2,9 @@
 
 use std::net::SocketAddr;
 
+use harness::{
+    Service, cell_entry, expect_problem, resume_point_path, session_heartbeat, wait_until, with_timeout,
+};
 use playmark_core::{
     cells::{Pass, ReadFrom, home_shard},
     crdt::{ProfileId, VersionVector, encode_named},
@@ -15,10 +18,6 @@ use tokio::{
 };
 
 use super::{TWO_CELLS, heartbeat, position, stored_profiles};
-use crate::{
-    harness::{Service, cell_entry, expect_problem, resume_point_path, session_heartbeat},
-    wait::{wait_until, with_timeout},
-};
 
 #[tokio::test]
 async fn mixed_batch_is_stored_in_the_cell_of_each_profile() {

@@ -11,6 +11,10 @@ use std::{
     time::Duration,
 };
 
+use harness::{
+    EventStream, HttpClient, Service, binary, cell_entry, expect_problem, session_heartbeat, wait_until,
+    with_timeout,
+};
 use playmark_core::{
     cells::{CellState, CopyPage, Pass, ReadFrom},
     crdt::{decode, encode_named},
@@ -29,11 +33,7 @@ use tokio::{
 };
 
 use super::{TWO_CELLS, heartbeat, position, stored_profiles};
-use crate::{
-    harness::{EventStream, HttpClient, Service, cell_entry, expect_problem, session_heartbeat},
-    transport::relay::Relay,
-    wait::{wait_until, with_timeout},
-};
+use crate::transport::relay::Relay;
 
 /// Number of profiles that play.
 const VIEWERS: usize = 12;
@@ -202,7 +202,7 @@ async fn check_data(node: &HttpClient, expected: &BTreeMap<String, u64>) {
 
 /// Runs the command for the cell `demo`, and kills it when it prints a line with this text.
 async fn reshard_until(node: &HttpClient, text: &str) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_playmark"));
+    let mut command = Command::new(binary());
     command.args(["reshard", "--from", "demo", "--http", &node.admin_address.to_string()]);
     let mut process = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("it can be started");
     let mut lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();

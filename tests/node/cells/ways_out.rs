@@ -5,14 +5,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use harness::{HttpClient, Node, ServeCommand, Service, playmark, wait_until};
 use reqwest::StatusCode;
 use tempfile::TempDir;
 
 use super::{TWO_CELLS, heartbeat, position, reshard::copy_and_retire};
-use crate::{
-    harness::{HttpClient, Node, ServeCommand, Service, playmark},
-    wait::wait_until,
-};
 
 const RESHARD: [&str; 3] = ["reshard", "--from", "demo"];
 

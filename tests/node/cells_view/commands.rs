@@ -2,11 +2,11 @@
 
 use std::{fmt::Write, fs};
 
+use harness::{Node, Service, playmark};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use super::{TWO_CELLS, heartbeat};
-use crate::harness::{Node, Service, playmark};
 
 #[tokio::test]
 async fn status_lists_the_cells_and_succeeds_although_one_has_failed() {

@@ -2,11 +2,9 @@
 
 use std::fs;
 
+use harness::{HttpClient, Service, cell_entry, wait_until};
+
 use super::{TWO_CELLS, heartbeat};
-use crate::{
-    harness::{HttpClient, Service, cell_entry},
-    wait::wait_until,
-};
 
 const ANSWERED: &str = "playmark_forwarded_requests_total{peer_cell=\"b\",result=\"answered\"}";
 const FAILED: &str = "playmark_forwarded_requests_total{peer_cell=\"b\",result=\"failed\"}";

@@ -1,7 +1,8 @@
 //! A reader of all changes never gets data back whose erasure it has seen. `tests/interop/copies/cells.py` runs real readers.
 
+use harness::{HttpClient, Node, Service, expect_problem};
+
 use super::{TWO_CELLS, heartbeat};
-use crate::harness::{HttpClient, Node, Service, expect_problem};
 
 #[tokio::test]
 async fn new_cell_lists_no_changes_before_it_has_all_data() {

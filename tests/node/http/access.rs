@@ -2,15 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use harness::{
+    HttpClient, Issuer, Node, ada_claims, anonymous_heartbeat, session_heartbeat, title_json, with_timeout,
+};
 use reqwest::{Client, StatusCode, header};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::auth::KeyFile;
-use crate::{
-    harness::{HttpClient, Issuer, Node, ada_claims, anonymous_heartbeat, session_heartbeat, title_json},
-    wait::with_timeout,
-};
 
 const PAGE: &str = include_str!("../../../docs/operations/authentication.md");
 

@@ -5,18 +5,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use harness::{
+    HttpClient, Issuer, Node, RawConnection, ServeCommand, ada_claims, anonymous_heartbeat, expect_problem,
+    parse_problem, playmark, resume_point_path, session_heartbeat, split_response, title_json, title_path,
+    wait_until,
+};
 use reqwest::{StatusCode, header};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use crate::{
-    harness::{
-        HttpClient, Issuer, Node, RawConnection, ServeCommand, ada_claims, anonymous_heartbeat,
-        expect_problem, parse_problem, playmark, resume_point_path, session_heartbeat, split_response,
-        title_json, title_path,
-    },
-    wait::wait_until,
-};
 
 /// A key file that is filled with `playmark keys new`.
 pub(super) struct KeyFile {

@@ -1,9 +1,8 @@
 //! Reading the resume points of many titles in one request.
 
+use harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat};
 use reqwest::Response;
 use serde_json::{Value, json};
-
-use crate::harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat};
 
 async fn post_batch_get(node: &HttpClient, body: &Value) -> Response {
     node.post_json("/v1/profiles/ada/resume-points:batchGet", body).await

@@ -1,10 +1,9 @@
 //! Batches: an invalid heartbeat is rejected alone, a wrong order rejects the whole batch.
 
+use harness::{Node, TokenSigner, anonymous_heartbeat, claims, parse_problem, session_heartbeat};
 use playmark_util::clock::Clock;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-
-use crate::harness::{Node, TokenSigner, anonymous_heartbeat, claims, parse_problem, session_heartbeat};
 
 async fn post_batch(node: &Node, kind: &str, body: String) -> Value {
     let response = node.post("/v1/heartbeats", kind, body).await;

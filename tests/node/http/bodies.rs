@@ -1,11 +1,10 @@
 //! Invalid bodies, and the formats that bodies may have.
 
+use harness::{Node, anonymous_heartbeat, expect_problem, title_json};
 use playmark_core::playback::HEARTBEATS_MAX;
 use playmark_http::listener::BODY_BYTES_MAX;
 use reqwest::{StatusCode, header};
 use serde_json::{Value, json};
-
-use crate::harness::{Node, anonymous_heartbeat, expect_problem, title_json};
 
 const JSON: &str = "application/json";
 const NDJSON: &str = "application/x-ndjson";

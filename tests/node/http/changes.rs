@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat};
 use playmark_core::crdt::VersionVector;
 use playmark_node::ChangeCursor;
 use reqwest::{Response, header};
 use serde_json::{Value, json};
-
-use crate::harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat};
 
 /// A page of changes.
 struct Page {

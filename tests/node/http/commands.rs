@@ -1,9 +1,8 @@
 //! Commands of viewers: watched, dismissed, and set a position.
 
+use harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat, title_path};
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
-
-use crate::harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat, title_path};
 
 const FILM: &str = "metropolis";
 
@@ -80,9 +79,9 @@ async fn title_stays_dismissed_until_it_is_played_again() {
 #[tokio::test]
 async fn dismissal_needs_no_body() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    let mut connection = crate::harness::RawConnection::connect(&node).await;
-    connection.send(crate::harness::raw_request("PUT /v1/profiles/ada/dismissed/metropolis", "", "")).await;
-    assert_eq!(crate::harness::split_response(&connection.read_to_end().await).0, 204);
+    let mut connection = harness::RawConnection::connect(&node).await;
+    connection.send(harness::raw_request("PUT /v1/profiles/ada/dismissed/metropolis", "", "")).await;
+    assert_eq!(harness::split_response(&connection.read_to_end().await).0, 204);
 }
 
 #[tokio::test]

@@ -1,9 +1,9 @@
 //! `playmark compare` fails for each kind of difference that a viewer would notice.
 
+use harness::{Node, title_path};
 use serde_json::json;
 
 use super::import::{import, write};
-use crate::harness::{Node, title_path};
 
 const HEADER: &str = "profile,content,position_s,duration_s,time,watched,series,next,dismissed,state\n";
 

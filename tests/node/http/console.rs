@@ -1,11 +1,7 @@
 //! The console and the overview of a single node.
 
+use harness::{Node, ServeCommand, binary, expect_problem, wait_for};
 use serde_json::Value;
-
-use crate::{
-    harness::{Node, ServeCommand, expect_problem},
-    wait::wait_for,
-};
 
 const FILES: [(&str, &str); 3] = [
     ("/console", "text/html; charset=utf-8"),
@@ -40,7 +36,7 @@ async fn a_node_contains_nothing_of_the_demo() {
     // The binary contains the console's files as they are. So this also searches the console.
     let contains = |text: &str| {
         let mut grep = std::process::Command::new("grep");
-        grep.env("LC_ALL", "C").args(["-qF", text, env!("CARGO_BIN_EXE_playmark")]);
+        grep.env("LC_ALL", "C").args(["-qF", text, binary()]);
         grep.status().expect("every system has grep").success()
     };
     assert!(contains("Profile inspector"));
@@ -73,7 +69,7 @@ async fn overview_shows_the_node_and_its_stream_adds_rates() {
     node.store_position("metropolis", 61_000).await;
     while overviews.len() < 2 {
         let bytes =
-            crate::wait::with_timeout(stream.chunk()).await.expect("it goes on").expect("it does not end");
+            harness::with_timeout(stream.chunk()).await.expect("it goes on").expect("it does not end");
         let chunk = String::from_utf8(bytes.into()).expect("it is text");
         let data = chunk.strip_prefix("event: overview\ndata: ").expect("one event per chunk");
         overviews.push(serde_json::from_str::<Value>(data.trim_end()).expect("it is JSON"));

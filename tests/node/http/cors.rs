@@ -1,15 +1,11 @@
 //! CORS: web pages of other origins.
 
+use harness::{Node, anonymous_heartbeat, expect_problem, session_heartbeat, with_timeout};
 use reqwest::{
     Client, Method, Response, StatusCode,
     header::{self, HeaderMap},
 };
 use serde_json::Value;
-
-use crate::{
-    harness::{Node, anonymous_heartbeat, expect_problem, session_heartbeat},
-    wait::with_timeout,
-};
 
 const ALLOWED_ORIGIN: &str = "https://tv.example";
 const CONFIGURATION: &str = "http.cors_origins = ['https://tv.example']";

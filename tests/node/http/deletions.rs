@@ -1,9 +1,8 @@
 //! Erasing a series or a span of time, and devices that report later.
 
+use harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat};
 use reqwest::Response;
 use serde_json::{Value, json};
-
-use crate::harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat};
 
 /// A day in 2014.
 const DAY_MS: u64 = 1_400_000_000_000;

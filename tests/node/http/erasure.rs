@@ -1,11 +1,8 @@
 //! Erasing titles, and which members have confirmed it.
 
+use harness::{Node, anonymous_heartbeat, expect_invalid, expect_problem, session_heartbeat, title_path};
 use reqwest::{StatusCode, header};
 use serde_json::{Value, json};
-
-use crate::harness::{
-    Node, anonymous_heartbeat, expect_invalid, expect_problem, session_heartbeat, title_path,
-};
 
 const FILM: &str = "metropolis";
 

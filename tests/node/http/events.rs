@@ -2,17 +2,13 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use harness::{EventStream, Node, anonymous_heartbeat, expect_invalid, session_heartbeat, with_timeout};
 use playmark_core::crdt::{Origin, Version, VersionVector};
 use playmark_http::api::RECONNECT_TITLES_MAX;
 use playmark_node::ChangeCursor;
 use reqwest::StatusCode;
 use serde_json::json;
 use tokio::time::Instant;
-
-use crate::{
-    harness::{EventStream, Node, anonymous_heartbeat, expect_invalid, session_heartbeat},
-    wait::with_timeout,
-};
 
 const EVENTS: &str = "/v1/profiles/ada/events";
 

@@ -1,8 +1,7 @@
 //! `?explain`: why a resume point was chosen.
 
+use harness::{Node, expect_invalid, resume_point_path, session_heartbeat};
 use serde_json::{Value, json};
-
-use crate::harness::{Node, expect_invalid, resume_point_path, session_heartbeat};
 
 #[tokio::test]
 async fn explain_adds_a_verdict_for_every_session() {

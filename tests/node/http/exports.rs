@@ -1,11 +1,10 @@
 //! The export of a profile.
 
-use serde_json::{Value, json};
-
-use crate::harness::{
+use harness::{
     HttpClient, Node, RawConnection, anonymous_heartbeat, expect_problem, raw_request, session_heartbeat,
     title_json,
 };
+use serde_json::{Value, json};
 
 fn lines(text: &str) -> Vec<Value> {
     text.lines().map(|line| serde_json::from_str(line).expect("each line is JSON")).collect()

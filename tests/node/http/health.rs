@@ -1,8 +1,7 @@
 //! Health checks and status.
 
+use harness::{HttpClient, Node};
 use reqwest::StatusCode;
-
-use crate::harness::{HttpClient, Node};
 
 #[tokio::test]
 async fn running_node_is_live_and_ready_and_reports_its_status() {

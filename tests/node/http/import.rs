@@ -2,16 +2,13 @@
 
 use std::{fs, path::Path, process::Stdio};
 
+use harness::{HttpClient, Node, ServeCommand, binary, expect_problem, title_path, wait_until, with_timeout};
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;
 
 use super::auth::KeyFile;
-use crate::{
-    harness::{HttpClient, Node, ServeCommand, expect_problem, title_path},
-    wait::{wait_until, with_timeout},
-};
 
 const TABLE: &str = "\
 profile,content,position_ms,duration,time,watched,series
@@ -74,7 +71,7 @@ async fn imported_watched_title_stays_watched() {
     let point = node.expect_no_position("nosferatu").await;
     assert_eq!((&point["watched"], &point["plays"]), (&json!(true), &json!(1)));
     let opened = node.open_session("nosferatu").await;
-    let mut heartbeat = crate::harness::session_heartbeat(&opened, 1, 600_000, "playing");
+    let mut heartbeat = harness::session_heartbeat(&opened, 1, 600_000, "playing");
     heartbeat["duration_ms"] = json!(36_000_000);
     node.store_heartbeat(&heartbeat).await;
     let point = node.resume_point("nosferatu").await;
@@ -142,7 +139,7 @@ async fn interrupted_import_continues() {
     let (home, node) = Node::start_in_temp_dir().await;
     let table: String = (0..ROWS).map(csv_row).collect();
     let file = write(&home, "old.csv", &("profile,content,position_s,time\n".to_owned() + &table));
-    let mut command = Command::new(env!("CARGO_BIN_EXE_playmark"));
+    let mut command = Command::new(binary());
     command.args(["import", &file, "--http", &node.admin_address.to_string()]);
     let mut process = command.stdout(Stdio::null()).kill_on_drop(true).spawn().expect("it can be started");
     let progress = format!("{file}.progress");

@@ -2,8 +2,9 @@
 
 use std::fs;
 
+use harness::{Node, playmark};
+
 use super::import::write;
-use crate::harness::{Node, playmark};
 
 const HEADER: &str = "profile,content,position_s,time\n";
 

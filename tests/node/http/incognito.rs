@@ -1,11 +1,10 @@
 //! Incognito sessions, of which the node stores nothing.
 
+use harness::{Node, TokenSigner, claims, expect_invalid, session_heartbeat};
 use playmark_core::playback::{Claims, RENEW_BEHIND_MS};
 use playmark_util::clock::Clock;
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
-
-use crate::harness::{Node, TokenSigner, claims, expect_invalid, session_heartbeat};
 
 async fn open(node: &Node, incognito: &Value) -> Response {
     let body = json!({ "profile": "ada", "content": "metropolis", "incognito": incognito });

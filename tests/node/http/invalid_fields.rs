@@ -1,10 +1,9 @@
 //! Invalid members of heartbeats and queries.
 
+use harness::{Node, anonymous_heartbeat, expect_invalid, title_json};
 use playmark_core::playback::{DEVICE_CHARS_MAX, TOKEN_CHARS_MAX};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-
-use crate::harness::{Node, anonymous_heartbeat, expect_invalid, title_json};
 
 #[tokio::test]
 async fn invalid_field_is_named_and_nothing_is_stored() {
@@ -75,7 +74,7 @@ async fn unknown_fields_and_maximum_values_are_accepted() {
     });
     heartbeat.as_object_mut().expect("an object").extend(rest.as_object().expect("an object").clone());
     assert_eq!(node.post_heartbeat(&heartbeat).await.status(), StatusCode::NO_CONTENT);
-    let response = node.get(&crate::harness::resume_point_path(&profile, &content)).await;
+    let response = node.get(&harness::resume_point_path(&profile, &content)).await;
     let point: Value = response.json().await.expect("it is JSON");
     assert_eq!(point["position_ms"], 31_536_000_000_u64);
     assert_eq!(point["content"], content);

@@ -3,15 +3,14 @@
 //! Each test starts a node with the example's configuration, and sends the example's claims. Only the
 //! issuer's host and the expiry are replaced.
 
+use harness::{
+    HttpClient, Issuer, JwksServer, Node, ServeCommand, ada_claims, expect_problem, title_path, wait_until,
+};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::auth::open;
-use crate::{
-    harness::{HttpClient, Issuer, JwksServer, Node, ServeCommand, ada_claims, expect_problem, title_path},
-    wait::wait_until,
-};
 
 const PAGE: &str = include_str!("../../../docs/operations/authentication.md");
 

@@ -5,15 +5,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use harness::{Issuer, JwksServer, Node, ServeCommand, ada_claims, expect_problem, wait_until};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::auth::open;
-use crate::{
-    harness::{Issuer, JwksServer, Node, ServeCommand, ada_claims, expect_problem},
-    wait::wait_until,
-};
 
 /// A node that verifies tokens with public keys from a file.
 async fn start_with_jwks(home: &Path, keys: &Value) -> (Node, PathBuf) {

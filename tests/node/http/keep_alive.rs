@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use axum::{body::Body, extract::Request, http::StatusCode, response::Response};
+use harness::{start_in_process, with_timeout};
 use http_body_util::BodyExt;
 use playmark_core::playback::{Policy, TokenKeys};
 use playmark_http::{
@@ -12,8 +13,6 @@ use playmark_http::{
 };
 use tempfile::TempDir;
 use tokio::time::Instant;
-
-use crate::{harness::start_in_process, wait::with_timeout};
 
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(50);
 

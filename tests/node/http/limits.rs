@@ -1,13 +1,12 @@
 //! Rate limits and quotas.
 
-use reqwest::{Response, header};
-use serde_json::json;
-use tempfile::TempDir;
-
-use crate::harness::{
+use harness::{
     HttpClient, Issuer, Node, ServeCommand, ada_claims, anonymous_heartbeat, expect_problem,
     session_heartbeat, title_json,
 };
+use reqwest::{Response, header};
+use serde_json::json;
+use tempfile::TempDir;
 
 /// The burst, in seconds. At one request per second it runs out before it refills.
 const BURST_S: usize = 6;

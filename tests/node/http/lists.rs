@@ -2,9 +2,8 @@
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use harness::{HttpClient, Node, anonymous_heartbeat, expect_invalid, session_heartbeat};
 use serde_json::{Value, json};
-
-use crate::harness::{HttpClient, Node, anonymous_heartbeat, expect_invalid, session_heartbeat};
 
 /// Sends a heartbeat that is newer than all earlier ones, even in the same millisecond.
 async fn play(node: &HttpClient, content: &str, series: Option<&str>, position_ms: u64) {

@@ -1,8 +1,7 @@
 //! Metrics in the Prometheus format.
 
+use harness::Node;
 use reqwest::header;
-
-use crate::harness::Node;
 
 #[tokio::test]
 async fn metrics_are_in_the_prometheus_text_format() {

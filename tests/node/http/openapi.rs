@@ -3,10 +3,9 @@
 //! For each member of each body, the tests send values that the document forbids. The node must
 //! reject them and name the member, which proves that it reads it.
 
+use harness::{HttpClient, Node, expect_problem, playmark};
 use reqwest::{Response, StatusCode};
 use serde_json::{Map, Value, json};
-
-use crate::harness::{HttpClient, Node, expect_problem, playmark};
 
 #[tokio::test]
 async fn node_serves_the_openapi_document_that_the_command_prints() {

@@ -1,5 +1,6 @@
 //! A copy of a profile answers as the original does, after any history of requests.
 
+use harness::{HttpClient, Node, title_path};
 use playmark_util::clock::Clock;
 use rand::{Rng, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
@@ -10,7 +11,6 @@ use super::{
     import::write,
     reads_agree::{TITLES, send_any_request},
 };
-use crate::harness::{HttpClient, Node, title_path};
 
 const HISTORIES: u64 = 4;
 const COPIES: usize = 12;

@@ -1,14 +1,13 @@
 //! Settings and erasure of whole profiles.
 
+use harness::{
+    Node, TokenSigner, anonymous_heartbeat, claims, expect_invalid, expect_problem, session_heartbeat,
+    title_path,
+};
 use playmark_core::playback::Claims;
 use playmark_util::clock::Clock;
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
-
-use crate::harness::{
-    Node, TokenSigner, anonymous_heartbeat, claims, expect_invalid, expect_problem, session_heartbeat,
-    title_path,
-};
 
 const SETTINGS: &str = "/v1/profiles/ada/settings";
 

@@ -4,11 +4,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use harness::{EventStream, HttpClient, Node, title_path};
 use rand::{Rng, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
-
-use crate::harness::{EventStream, HttpClient, Node, title_path};
 
 /// The episodes of a series, in order.
 pub(super) const TITLES: [&str; 3] = ["e1", "e2", "e3"];

@@ -1,9 +1,8 @@
 //! Headers and members that accompany a response: tags, dots, durability and tokens.
 
+use harness::{HttpClient, Node, resume_point_path, session_heartbeat};
 use reqwest::{StatusCode, header};
 use serde_json::{Value, json};
-
-use crate::harness::{HttpClient, Node, resume_point_path, session_heartbeat};
 
 const RESUME_POINT: &str = "/v1/profiles/ada/resume-points/metropolis";
 

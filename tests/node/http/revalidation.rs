@@ -1,9 +1,8 @@
 //! Conditional requests with `If-None-Match`.
 
+use harness::{HttpClient, Node};
 use reqwest::{StatusCode, header};
 use serde_json::json;
-
-use crate::harness::{HttpClient, Node};
 
 const CONTINUE_WATCHING: &str = "/v1/profiles/ada/continue-watching?limit=1";
 const HISTORY: &str = "/v1/profiles/ada/history";

@@ -1,8 +1,7 @@
 //! Serving the JavaScript module and its types.
 
+use harness::Node;
 use reqwest::{Response, StatusCode};
-
-use crate::harness::Node;
 
 #[tokio::test]
 async fn sdk_files_are_served_with_etags() {

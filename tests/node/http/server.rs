@@ -2,6 +2,10 @@
 
 use std::net::SocketAddr;
 
+use harness::{
+    HttpClient, anonymous_heartbeat, expect_problem, resume_point_path, start_in_process, wait_until,
+    with_timeout,
+};
 use playmark_core::playback::{Policy, TokenKeys};
 use playmark_http::{
     listener::{self, Connections},
@@ -15,11 +19,6 @@ use tokio::{
     net::{TcpListener, TcpStream},
     sync::oneshot,
     task::JoinHandle,
-};
-
-use crate::{
-    harness::{HttpClient, anonymous_heartbeat, expect_problem, resume_point_path, start_in_process},
-    wait::{wait_until, with_timeout},
 };
 
 /// A node and its server in the test's process.

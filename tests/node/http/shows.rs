@@ -1,9 +1,8 @@
 //! What viewers of shows do: marks, the next episode, short titles, and a show's page.
 
+use harness::{HttpClient, Node, expect_invalid, title_path};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-
-use crate::harness::{HttpClient, Node, expect_invalid, title_path};
 
 const MINUTE: u64 = 60_000;
 

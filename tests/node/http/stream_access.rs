@@ -2,6 +2,9 @@
 
 use std::fs;
 
+use harness::{
+    EventStream, HttpClient, Issuer, ServeCommand, ada_claims, expect_problem, wait_until, with_timeout,
+};
 use playmark_http::server::limits::LimitOptions;
 use playmark_util::clock::Clock;
 use reqwest::{Response, StatusCode, header};
@@ -9,10 +12,6 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::auth::KeyFile;
-use crate::{
-    harness::{EventStream, HttpClient, Issuer, ServeCommand, ada_claims, expect_problem},
-    wait::{wait_until, with_timeout},
-};
 
 /// Tolerance of a node for the expiry of tokens.
 const LEEWAY_S: u64 = 30;

@@ -2,16 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use harness::{
+    Authority, HttpClient, Node, TokenSigner, anonymous_heartbeat, claims, expect_invalid, expect_problem,
+    parse_problem, session_heartbeat, title_path,
+};
 use playmark_core::crdt::VersionVector;
 use playmark_node::ChangeCursor;
 use playmark_util::clock::Clock;
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
-
-use crate::harness::{
-    Authority, HttpClient, Node, TokenSigner, anonymous_heartbeat, claims, expect_invalid, expect_problem,
-    parse_problem, session_heartbeat, title_path,
-};
 
 const FILM: &str = "metropolis";
 const HOUR_MS: u64 = 3_600_000;

@@ -1,9 +1,8 @@
 //! Ids with slashes, spaces and non-Latin scripts, in bodies and paths.
 
+use harness::{Node, expect_invalid, expect_problem, resume_point_path, title_json};
 use reqwest::StatusCode;
 use serde_json::Value;
-
-use crate::harness::{Node, expect_invalid, expect_problem, resume_point_path, title_json};
 
 async fn store_position(node: &Node, profile: &str, content: &str, position_ms: u64) {
     let mut heartbeat = title_json(profile, content);

@@ -1,7 +1,11 @@
 //! TLS without a proxy in front of the node.
 
-use std::{fs, net::SocketAddr, path::Path, process::Stdio, sync::Arc};
+use std::{fs, net::SocketAddr, path::Path, sync::Arc};
 
+use harness::{
+    Certificate, Node, RawConnection, ServeCommand, anonymous_heartbeat, playmark, raw_request,
+    split_response, trust, wait_for, with_timeout,
+};
 use http_body_util::{BodyExt, Full};
 use hyper::{
     Request,
@@ -12,19 +16,10 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls_pki_types::ServerName;
 use tempfile::TempDir;
 use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
+    io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    process::Command,
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
-
-use crate::{
-    harness::{
-        Certificate, Node, RawConnection, ServeCommand, anonymous_heartbeat, playmark, raw_request,
-        split_response, trust,
-    },
-    wait::{wait_for, with_timeout},
-};
 
 async fn start(home: &Path) -> (Certificate, Node) {
     let certificate = Certificate::create(home);
@@ -174,15 +169,11 @@ async fn node_serves_others_while_a_client_cancels_requests_without_end() {
 async fn operators_reach_a_node_whose_certificate_has_another_name() {
     let home = TempDir::new().expect("a directory can be made");
     let certificate = Certificate::create(home.path());
-    let mut command = Command::new(env!("CARGO_BIN_EXE_playmark"));
-    command.args(["serve", "--http-listen", "127.0.0.1:0", "--data-dir"]).arg(home.path().join("data"));
-    command.arg("--http-certificate").arg(&certificate.chain).arg("--http-key").arg(&certificate.key);
-    command.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
-    let mut node = command.spawn().expect("it can be started");
-    let mut lines = BufReader::new(node.stdout.take().expect("it is piped")).lines();
-    let line = with_timeout(lines.next_line()).await.expect("it is text").expect("it prints its addresses");
-    let address = line.strip_prefix("admin listens on ").expect("this one comes first");
-    let output = playmark(["status", "--http", address]).await;
+    let serve = ServeCommand::new(home.path())
+        .with_flag("--http-certificate", &certificate.chain)
+        .with_flag("--http-key", &certificate.key);
+    let node = serve.start_for_players().await;
+    let output = node.run_command(&["status"]).await;
     assert!(output.expect_success().contains("node.local.local"));
 }
 

@@ -1,16 +1,13 @@
 //! Token renewal for players whose clock has drifted or stopped.
 
+use harness::{
+    Node, TokenSigner, anonymous_heartbeat, claims, expect_problem, parse_problem, session_heartbeat,
+    wait_for,
+};
 use playmark_core::playback::{CLOCK_TOLERANCE_MS, Claims, RENEW_BEHIND_MS};
 use playmark_util::clock::Clock;
 use reqwest::{Response, StatusCode};
 use serde_json::{Map, Value, json};
-
-use crate::{
-    harness::{
-        Node, TokenSigner, anonymous_heartbeat, claims, expect_problem, parse_problem, session_heartbeat,
-    },
-    wait::wait_for,
-};
 
 /// The result of a single heartbeat.
 async fn only_result(response: Response) -> Value {

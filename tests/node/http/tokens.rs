@@ -1,5 +1,6 @@
 //! Session tokens that are forged, of another cluster, expired or read-only.
 
+use harness::{Node, TokenSigner, claims, days_ms, expect_invalid, expect_problem, session_heartbeat};
 use playmark_core::{
     crdt::WallTime,
     playback::{Claims, Rights},
@@ -7,8 +8,6 @@ use playmark_core::{
 use playmark_util::clock::Clock;
 use reqwest::{StatusCode, header};
 use serde_json::{Value, json};
-
-use crate::harness::{Node, TokenSigner, claims, days_ms, expect_invalid, expect_problem, session_heartbeat};
 
 /// A heartbeat with this token.
 fn heartbeat_with_token(token: &str, elapsed_ms: u64) -> Value {

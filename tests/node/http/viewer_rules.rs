@@ -1,9 +1,8 @@
 //! What real players send, and what viewers expect then.
 
+use harness::{HttpClient, Node, title_path};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-
-use crate::harness::{HttpClient, Node, title_path};
 
 fn report(members: &Value) -> Value {
     let mut report = json!({"profile": "ada", "content": "metropolis"});

@@ -1,18 +1,14 @@
 //! Malformed and slow requests, and clients that disconnect before the response.
 
+use harness::{
+    Node, RawConnection, anonymous_heartbeat, parse_problem, raw_request, session_heartbeat, split_response,
+    wait_for, with_timeout,
+};
 use playmark_http::listener::{HEAD_BYTES_MAX, HEADERS_MAX};
 use serde_json::Value;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-};
-
-use crate::{
-    harness::{
-        Node, RawConnection, anonymous_heartbeat, parse_problem, raw_request, session_heartbeat,
-        split_response,
-    },
-    wait::{wait_for, with_timeout},
 };
 
 const POST: &str = "POST /v1/heartbeats";

@@ -2,10 +2,9 @@
 
 use std::{fs, net::UdpSocket};
 
+use harness::{Authority, HttpClient, ServeCommand, anonymous_heartbeat};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use tempfile::TempDir;
-
-use crate::harness::{Authority, HttpClient, ServeCommand, anonymous_heartbeat};
 
 #[tokio::test]
 async fn address_files_exist_only_while_the_node_listens() {

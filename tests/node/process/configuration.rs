@@ -2,15 +2,11 @@
 
 use std::{fs, process::Stdio};
 
+use harness::{ServeCommand, binary, days_ms, playmark_in, send_signal, wait_for, with_timeout};
 use playmark_transport::certs::{make_ca, make_node};
 use playmark_util::clock::Clock;
 use tempfile::TempDir;
 use tokio::process::Command;
-
-use crate::{
-    harness::{ServeCommand, days_ms, playmark_in, send_signal},
-    wait::{wait_for, with_timeout},
-};
 
 /// Invalid peers. Names can be numbers.
 const PEERS: &str = r#"[replication]
@@ -107,7 +103,7 @@ async fn configuration_error_names_the_key_and_the_fix() {
 async fn check_reads_a_pipe_once() {
     let script = r#"echo "disk_reserve_mb = -1" | "$0" check --config /dev/stdin"#;
     let mut command = Command::new("sh");
-    command.args(["-c", script, env!("CARGO_BIN_EXE_playmark")]);
+    command.args(["-c", script, binary()]);
     let output = with_timeout(command.output()).await.expect("it can be started");
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(2) && errors.contains("disk_reserve_mb"), "{errors}");
@@ -181,7 +177,7 @@ async fn json_log_starts_with_the_version_and_the_file() {
     let home = TempDir::new().expect("a directory can be made");
     let lines = "[http]\nlisten = \"127.0.0.1:0\"\ndrain_s = 0\n[log]\nformat = \"json\"\n";
     fs::write(home.path().join("playmark.toml"), lines).expect("a file can be written");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_playmark"));
+    let mut command = Command::new(binary());
     command.args(["serve", "--config", "playmark.toml"]).current_dir(home.path()).kill_on_drop(true);
     let node = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it can be started");
     wait_for(async || fs::read(home.path().join("playmark-data/http.addr")).ok()).await;

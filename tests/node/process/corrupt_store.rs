@@ -2,13 +2,9 @@
 
 use std::{collections::BTreeSet, env, fs, path::Path, process::Command};
 
+use harness::{Node, ServeCommand, corrupt_log, corrupt_table, resume_point_path, wait_for};
 use serde_json::Value;
 use tempfile::TempDir;
-
-use crate::{
-    harness::{Node, ServeCommand, corrupt_log, corrupt_table, resume_point_path},
-    wait::wait_for,
-};
 
 const VIEWERS: usize = 300;
 

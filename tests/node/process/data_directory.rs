@@ -2,14 +2,11 @@
 
 use std::{fs, path::Path};
 
+use harness::{Node, ServeCommand, playmark_in, session_heartbeat, with_timeout};
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-use crate::{
-    harness::{Node, ServeCommand, playmark_in, session_heartbeat},
-    store::disk::Disk,
-    wait::with_timeout,
-};
+use crate::store::disk::Disk;
 
 /// Number of times that a start asks for the status of a file before it opens the store, and a few more.
 const STATUS_CALLS: u64 = 8;

@@ -2,14 +2,12 @@
 
 use std::{fs, path::Path};
 
+use harness::{
+    HttpClient, Issuer, ServeCommand, ada_claims, session_heartbeat, title_json, wait_for, wait_until,
+};
 use reqwest::StatusCode;
 use serde_json::Value;
 use tempfile::TempDir;
-
-use crate::{
-    harness::{HttpClient, Issuer, ServeCommand, ada_claims, session_heartbeat, title_json},
-    wait::{wait_for, wait_until},
-};
 
 const SECRETS: [&str; 2] = [
     "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff",

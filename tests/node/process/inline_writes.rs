@@ -1,5 +1,6 @@
 //! Concurrent writers with and without fsync. No write may get stuck in the queue.
 
+use harness::{start_in_process, wait_until, with_timeout};
 use playmark_core::{
     crdt::{Stamp, TitleId, WallTime},
     playback::{SessionId, Write, slot},
@@ -8,11 +9,6 @@ use playmark_node::{DurabilityLevel, Handle};
 use playmark_rocks::{RocksOptions, RocksStore};
 use tempfile::TempDir;
 use tokio::task::JoinSet;
-
-use crate::{
-    harness::start_in_process,
-    wait::{wait_until, with_timeout},
-};
 
 const WRITERS: u8 = 48;
 const WRITES: u64 = 150;

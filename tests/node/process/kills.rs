@@ -1,13 +1,9 @@
 //! Nodes that are killed while many clients send heartbeats.
 
+use harness::{LoadGenerator, Node, ServeCommand, with_timeout};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tempfile::TempDir;
 use tokio::process::Child;
-
-use crate::{
-    harness::{LoadGenerator, Node, ServeCommand},
-    wait::with_timeout,
-};
 
 /// Number of times that the node is killed.
 const ROUNDS: u32 = 8;

@@ -2,13 +2,9 @@
 
 use std::{fs, process::Stdio};
 
+use harness::{HttpClient, ServeCommand, binary, send_signal, wait_for, with_timeout};
 use tempfile::TempDir;
 use tokio::process::Command;
-
-use crate::{
-    harness::{HttpClient, ServeCommand, send_signal},
-    wait::{wait_for, with_timeout},
-};
 
 /// Number of requests whose log lines fill a pipe several times.
 const REQUESTS: usize = 1_000;
@@ -54,7 +50,7 @@ async fn commands_that_cannot_print_end_with_a_documented_code() {
         ("check --config missing.toml", 2),
     ] {
         let full = || Stdio::from(fs::File::create("/dev/full").expect("Linux has it"));
-        let mut command = Command::new(env!("CARGO_BIN_EXE_playmark"));
+        let mut command = Command::new(binary());
         command.args(arguments.split(' ')).current_dir(home.path()).stdout(full()).stderr(full());
         let status = with_timeout(command.status()).await.expect("it can be started");
         assert_eq!(status.code(), Some(code), "{arguments}");

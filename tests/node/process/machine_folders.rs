@@ -3,10 +3,9 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
+use harness::{CommandOutput, playmark_in};
 use tempfile::TempDir;
 use toml::Table;
-
-use crate::harness::{CommandOutput, playmark_in};
 
 const DESCRIPTION: &str = r#"
 cluster = "tv"

@@ -1,12 +1,8 @@
 //! Memory has limits in bytes. `tests/deploy/memory/run` tries them all together, in a cgroup.
 
+use harness::{Node, RawConnection, anonymous_heartbeat, wait_until};
 use playmark_http::listener::BODY_BYTES_MAX;
 use serde_json::{Value, json};
-
-use crate::{
-    harness::{Node, RawConnection, anonymous_heartbeat},
-    wait::wait_until,
-};
 
 #[tokio::test]
 async fn large_bodies_in_transit_are_limited_and_do_not_keep_small_ones_out() {

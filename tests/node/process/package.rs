@@ -2,10 +2,9 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
+use harness::with_timeout;
 use tempfile::TempDir;
 use tokio::process::Command;
-
-use crate::wait::with_timeout;
 
 const POSTINST: &str = include_str!("../../../cluster/deploy/packages/debian/postinst");
 

@@ -2,9 +2,8 @@
 
 use std::fs;
 
+use harness::{HttpClient, Node, ServeCommand, playmark};
 use tempfile::TempDir;
-
-use crate::harness::{HttpClient, Node, ServeCommand, playmark};
 
 #[tokio::test]
 async fn requests_are_logged_with_their_id_while_the_filter_says_so() {

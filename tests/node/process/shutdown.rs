@@ -1,6 +1,6 @@
 //! Graceful shutdown under load.
 
-use crate::harness::{LoadGenerator, Node};
+use harness::{LoadGenerator, Node};
 
 const VIEWERS: usize = 8;
 

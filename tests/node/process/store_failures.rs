@@ -2,9 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use harness::{LoadGenerator, ServeCommand};
 use tempfile::TempDir;
-
-use crate::harness::{LoadGenerator, ServeCommand};
 
 const VIEWERS: usize = 8;
 

@@ -2,13 +2,12 @@
 
 use std::{path::Path, process::Stdio};
 
+use harness::{binary, send_signal, with_timeout};
 use tempfile::TempDir;
 use tokio::{
     net::{TcpStream, UnixDatagram},
     process::Command,
 };
-
-use crate::{harness::send_signal, wait::with_timeout};
 
 const UNIT: &str = include_str!("../../../cluster/deploy/packages/playmark.service");
 
@@ -17,7 +16,7 @@ fn command(configuration: &Path) -> Command {
     let line = UNIT.lines().find_map(|line| line.strip_prefix("ExecStart=")).expect("it starts something");
     let mut args = line.split(' ');
     assert_eq!(args.next(), Some("/usr/local/bin/playmark"));
-    let mut command = Command::new(env!("CARGO_BIN_EXE_playmark"));
+    let mut command = Command::new(binary());
     command.args(args.map(|arg| if arg.starts_with('/') { configuration.as_os_str() } else { arg.as_ref() }));
     command
 }

@@ -1,15 +1,13 @@
 //! Write queue limits: writes that wait for a peer keep their places in the queue.
 
+use harness::{
+    Authority, HttpClient, Node, anonymous_heartbeat, parse_problem, wait_for, wait_until, with_timeout,
+};
 use playmark_core::playback::HEARTBEATS_MAX;
 use playmark_node::INBOX_WRITES_MAX;
 use reqwest::StatusCode;
 use serde_json::json;
 use tokio::task::JoinSet;
-
-use crate::{
-    harness::{Authority, HttpClient, Node, anonymous_heartbeat, parse_problem},
-    wait::{wait_for, wait_until, with_timeout},
-};
 
 /// Each heartbeat of a batch takes two places: its write and its completion.
 const BATCH_WRITES: usize = 2 * HEARTBEATS_MAX;

@@ -2,13 +2,12 @@
 
 use std::path::Path;
 
+use harness::{ThreeRegions, wait_until};
 use playmark_core::{
     crdt::TitleId,
     store::{Batch, CommitMode, Read, Store},
 };
 use playmark_rocks::{RocksOptions, RocksStore};
-
-use crate::{harness::ThreeRegions, wait::wait_until};
 
 /// Deletes a title's rows, but not its index entries, from the store of a stopped node.
 pub(super) fn delete_rows(store: &Path, content: &str) {

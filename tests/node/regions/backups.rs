@@ -6,17 +6,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use harness::{
+    Authority, CommandOutput, Node, ServeCommand, anonymous_heartbeat, binary, copy_directory, playmark,
+    playmark_in, session_heartbeat, wait_for, wait_until, with_timeout,
+};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::Command;
-
-use crate::{
-    harness::{
-        Authority, CommandOutput, Node, ServeCommand, anonymous_heartbeat, copy_directory, playmark,
-        playmark_in, session_heartbeat,
-    },
-    wait::{wait_for, wait_until, with_timeout},
-};
 
 /// Makes a backup, and returns its path.
 async fn create_backup(node: &Node) -> PathBuf {
@@ -200,7 +196,7 @@ async fn restore_without_space_for_a_file_names_that_file() {
     let backup = create_backup(&node).await;
     // A limit for the size of files fails writes as a full disk does.
     let mut limited = Command::new("sh");
-    limited.args(["-c", r#"trap "" XFSZ; ulimit -f 1; exec "$0" "$@""#, env!("CARGO_BIN_EXE_playmark")]);
+    limited.args(["-c", r#"trap "" XFSZ; ulimit -f 1; exec "$0" "$@""#, binary()]);
     limited.args(["restore", "--from"]).arg(backup).arg("--data-dir").arg(other_home.path().join("data"));
     let output = with_timeout(limited.output()).await.expect("it can be started");
     let error = String::from_utf8(output.stderr).expect("it is text");

@@ -2,20 +2,16 @@
 
 use std::{net::SocketAddr, time::Duration};
 
+use harness::{
+    Authority, Node, ServeCommand, anonymous_heartbeat, established_links, expect_problem,
+    single_node_options, wait_until, with_timeout,
+};
 use playmark_node::{Readiness, Replication};
 use playmark_transport::{Advertise, PeerAddress};
 use playmark_util::clock::Clock;
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::net::UdpSocket;
-
-use crate::{
-    harness::{
-        Authority, Node, ServeCommand, anonymous_heartbeat, established_links, expect_problem,
-        single_node_options,
-    },
-    wait::{wait_until, with_timeout},
-};
 
 /// An address that does not respond while the socket exists.
 async fn unreachable_address() -> (UdpSocket, SocketAddr) {

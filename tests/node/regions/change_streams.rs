@@ -1,6 +1,6 @@
 //! Event streams and change feeds that continue in another region after a failure.
 
-use crate::harness::{EventStream, ThreeRegions, resume_point_after, session_heartbeat};
+use harness::{EventStream, ThreeRegions, resume_point_after, session_heartbeat};
 
 #[tokio::test]
 async fn event_stream_continues_in_another_region_after_a_failure() {

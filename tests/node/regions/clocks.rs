@@ -2,13 +2,11 @@
 
 use std::fs;
 
+use harness::{
+    Authority, Node, ServeCommand, ThreeRegions, anonymous_heartbeat, expect_problem, wait_for, wait_until,
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use crate::{
-    harness::{Authority, Node, ServeCommand, ThreeRegions, anonymous_heartbeat, expect_problem},
-    wait::{wait_for, wait_until},
-};
 
 const HOUR_MS: i64 = 3_600_000;
 

@@ -1,9 +1,6 @@
 //! Corrupt files: a node restores the lost data from its peers.
 
-use crate::{
-    harness::{ThreeRegions, corrupt_log, corrupt_table},
-    wait::wait_for,
-};
+use harness::{ThreeRegions, corrupt_log, corrupt_table, wait_for};
 
 #[tokio::test]
 async fn writes_lost_to_a_corrupt_log_are_recovered_from_peers() {

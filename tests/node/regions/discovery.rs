@@ -1,15 +1,12 @@
 //! Discovery: nodes know one seed address or their saved members, and find all others.
 
+use harness::{
+    Authority, HttpClient, Node, ServeCommand, anonymous_heartbeat, copy_directory, established_links,
+    wait_for, wait_until,
+};
 use playmark_http::admin::PeerStatusView;
 use playmark_node::SOLO_TIMEOUT;
 use tokio::time::Instant;
-
-use crate::{
-    harness::{
-        Authority, HttpClient, Node, ServeCommand, anonymous_heartbeat, copy_directory, established_links,
-    },
-    wait::{wait_for, wait_until},
-};
 
 /// Three nodes. Two of them were started with the address of the first.
 struct DiscoveredCluster {

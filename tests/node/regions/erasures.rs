@@ -1,15 +1,15 @@
 //! An erasure is complete once every region has synced it to disk.
 
+use harness::{
+    Authority, HttpClient, Node, ThreeRegions, resume_point_after, session_heartbeat, title_path, wait_for,
+    wait_until,
+};
 use playmark_core::playback::CLOCKS_APART_MS_MAX;
 use playmark_util::clock::Clock;
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
-use crate::{
-    harness::{Authority, HttpClient, Node, ThreeRegions, resume_point_after, session_heartbeat, title_path},
-    transport::relay::Relay,
-    wait::{wait_for, wait_until},
-};
+use crate::transport::relay::Relay;
 
 async fn get_erasure(node: &HttpClient, dot: &str) -> Option<Value> {
     let response = node.get(&format!("/v1/erasures/{dot}")).await;

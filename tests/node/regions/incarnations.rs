@@ -2,14 +2,13 @@
 
 use std::path::Path;
 
+use harness::{Authority, wait_until};
 use playmark_core::{
     crdt::{Origin, Version, WallTime, encode},
     replica::wire::FRAME_BYTES_MAX,
     store::{Batch, CommitMode, Store},
 };
 use playmark_rocks::{RocksOptions, RocksStore};
-
-use crate::{harness::Authority, wait::wait_until};
 
 /// More origins than fit into a frame.
 const INCARNATIONS: u64 = 3_000;

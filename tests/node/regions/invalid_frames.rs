@@ -2,14 +2,10 @@
 
 use std::time::Duration;
 
+use harness::{Authority, wait_for, wait_until, with_timeout};
 use playmark_core::crdt::{Origin, ReplicaId};
 use playmark_transport::{LinkEvent, Priority, SendError, Transport, TransportOptions};
 use tokio::{sync::mpsc, task::yield_now};
-
-use crate::{
-    harness::Authority,
-    wait::{wait_for, wait_until, with_timeout},
-};
 
 /// Number of protocol violations to wait for.
 const VIOLATIONS: u64 = 5;

@@ -2,12 +2,8 @@
 
 use std::fs;
 
+use harness::{Authority, ServeCommand, title_path, wait_for, wait_until};
 use reqwest::StatusCode;
-
-use crate::{
-    harness::{Authority, ServeCommand, title_path},
-    wait::{wait_for, wait_until},
-};
 
 const DAY_MS: u64 = 86_400_000;
 

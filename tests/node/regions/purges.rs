@@ -11,15 +11,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use harness::{
+    Authority, Node, ServeCommand, copy_directory, percent_encode, playmark, resume_point_path, wait_for,
+    wait_until,
+};
 use playmark_node::PURGE_INTERVAL;
 use rand::{Rng, distr::Alphanumeric};
 use serde_json::json;
 use tempfile::TempDir;
-
-use crate::{
-    harness::{Authority, Node, ServeCommand, copy_directory, percent_encode, playmark, resume_point_path},
-    wait::{wait_for, wait_until},
-};
 
 const PIECE_BYTES: usize = 12;
 

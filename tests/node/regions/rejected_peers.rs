@@ -1,31 +1,26 @@
 //! Peers that the cluster must reject, without effect on its members.
 
+use harness::{Authority, ThreeRegions, established_links, expect_problem, resume_point_after, wait_for};
 use tokio::net::UdpSocket;
 
-use crate::{
-    harness::{Authority, ThreeRegions, established_links, expect_problem, resume_point_after},
-    transport::raw_client::RawClient,
-    wait::wait_for,
-};
+use crate::transport::raw_client::RawClient;
 
-impl ThreeRegions {
-    /// Checks that the three nodes still replicate to each other, and have no other peers.
-    async fn assert_unaffected(&self, content: &str) {
-        for (region, node) in self.nodes() {
-            let content = format!("{content} in {region}");
-            let dot = node.store_position(&content, 61_000).await;
-            for (other, reader) in self.nodes() {
-                let point = resume_point_after(reader, &content, &dot).await;
-                assert_eq!(point["position_ms"], 61_000, "{content} as read in {other}");
-            }
-            let status = node.status_view().await;
-            assert_eq!(
-                (established_links(&status), status.protocol_violations_total),
-                (2, 0),
-                "{region}: {:?}",
-                status.peers
-            );
+/// Checks that the three nodes still replicate to each other, and have no other peers.
+async fn assert_unaffected(cluster: &ThreeRegions, content: &str) {
+    for (region, node) in cluster.nodes() {
+        let content = format!("{content} in {region}");
+        let dot = node.store_position(&content, 61_000).await;
+        for (other, reader) in cluster.nodes() {
+            let point = resume_point_after(reader, &content, &dot).await;
+            assert_eq!(point["position_ms"], 61_000, "{content} as read in {other}");
         }
+        let status = node.status_view().await;
+        assert_eq!(
+            (established_links(&status), status.protocol_violations_total),
+            (2, 0),
+            "{region}: {:?}",
+            status.peers
+        );
     }
 }
 
@@ -42,7 +37,7 @@ async fn node_with_a_certificate_of_another_ca_is_rejected() {
     })
     .await;
     assert!(error.contains("UnknownIssuer"), "{error}");
-    cluster.assert_unaffected("with a foreign node").await;
+    assert_unaffected(&cluster, "with a foreign node").await;
     let origin = foreign_node.status_view().await.origin;
     for (region, node) in cluster.nodes() {
         let status = node.status_view().await;
@@ -106,11 +101,11 @@ async fn client_without_a_certificate_is_rejected() {
     // The client has completed its side of the handshake when the server rejects it.
     let rejection = match RawClient::bind().connect_without_certificate(cluster.eu_address, &name, &ca).await
     {
-        Ok(connection) => crate::wait::with_timeout(connection.closed()).await,
+        Ok(connection) => harness::with_timeout(connection.closed()).await,
         Err(error) => error,
     };
     assert!(rejection.to_string().contains("certificate"), "{rejection}");
-    cluster.assert_unaffected("with a client without a certificate").await;
+    assert_unaffected(&cluster, "with a client without a certificate").await;
 }
 
 #[tokio::test]
@@ -122,5 +117,5 @@ async fn datagrams_that_are_not_quic_are_ignored() {
             (0..length).map(|index| u8::try_from(index * 31 % 251).expect("below 251")).collect();
         socket.send_to(&noise, cluster.eu_address).await.expect("the loopback takes it");
     }
-    cluster.assert_unaffected("with noise").await;
+    assert_unaffected(&cluster, "with noise").await;
 }

@@ -1,9 +1,8 @@
 //! Writes of one region are readable in the others.
 
+use harness::{ThreeRegions, resume_point_after, session_heartbeat};
 use reqwest::StatusCode;
 use serde_json::json;
-
-use crate::harness::{ThreeRegions, resume_point_after, session_heartbeat};
 
 #[tokio::test]
 async fn session_continues_at_any_node_and_a_retry_elsewhere_is_idempotent() {

@@ -1,9 +1,9 @@
 //! `playmark verify`: comparing the stores of nodes.
 
+use harness::{CommandOutput, Node, ServeCommand, ThreeRegions, copy_directory, playmark};
 use tempfile::TempDir;
 
 use super::anti_entropy::delete_rows;
-use crate::harness::{CommandOutput, Node, ServeCommand, ThreeRegions, copy_directory, playmark};
 
 /// Runs `playmark verify`.
 async fn verify(nodes: &[&Node]) -> CommandOutput {

@@ -2,10 +2,11 @@
 
 use std::{fs, path::Path, thread};
 
+use harness::wait_until;
 use playmark_core::store::{Batch, CommitMode, Store};
 use playmark_rocks::{RocksOptions, RocksStore};
 
-use crate::{store::workload, wait::wait_until};
+use crate::store::workload;
 
 /// A flush that had begun took the checkpoint's request for its own. The last write buffer then waited for
 /// a second one, which a quiet node never fills.

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use harness::{wait_for, wait_until};
 use playmark_core::{
     crdt::{Dot, Key, Slot, TitleId, Version},
     store::{Batch, CommitMode, Store},
@@ -9,10 +10,7 @@ use playmark_core::{
 use playmark_rocks::{RocksOptions, RocksStore};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 
-use crate::{
-    store::workload::{files, register},
-    wait::{wait_for, wait_until},
-};
+use crate::store::workload::{files, register};
 
 /// The purge fills only a few write buffers, too few to trigger compaction by the number of files.
 const OPTIONS: RocksOptions = RocksOptions {

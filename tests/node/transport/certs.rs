@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use harness::playmark;
 use playmark_transport::{
     NodeName, TlsPaths, TransportOptions,
     certs::{CertsError, make_ca, make_node, make_secret},
@@ -14,7 +15,6 @@ use playmark_transport::{
 use playmark_util::clock::Clock;
 
 use super::fixtures::{Authority, Node, create_directory};
-use crate::harness::playmark;
 
 fn mode(path: &Path) -> u32 {
     fs::metadata(path).expect("a file").permissions().mode() & 0o777

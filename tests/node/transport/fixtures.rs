@@ -6,6 +6,7 @@ use std::{
     sync::atomic::{AtomicU32, Ordering},
 };
 
+use harness::{TEST_TIMEOUT, wait_for, with_timeout};
 use playmark_core::crdt::{Origin, ReplicaId, WallTime};
 use playmark_transport::{
     CloseReason, Link, LinkEvent, LinkId, NodeName, PeerAddress, PeerHello, PeerState, PeerStatus, TlsPaths,
@@ -16,7 +17,6 @@ use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tokio::sync::mpsc;
 
 use super::relay::Relay;
-use crate::wait::{TEST_TIMEOUT, wait_for, with_timeout};
 
 pub(crate) const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 

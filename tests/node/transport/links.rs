@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
+use harness::{TEST_TIMEOUT, wait_for, wait_until, with_timeout};
 use playmark_core::crdt::Version;
 use playmark_transport::{
     CloseReason, FRAME_BYTES_MAX, Link, LinkEvent, PeerAddress, PeerState, Priority, QUEUE_FRAMES_MAX,
@@ -12,7 +13,6 @@ use super::{
     fixtures::{Authority, Node, link_to, noise, pair},
     relay::Relay,
 };
-use crate::wait::{TEST_TIMEOUT, wait_for, wait_until, with_timeout};
 
 #[tokio::test]
 async fn frames_of_each_priority_arrive_in_order_in_both_directions() {

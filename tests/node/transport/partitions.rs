@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use harness::with_timeout;
 use playmark_transport::{Priority, TransportOptions};
 
 use super::{
     fixtures::{Authority, Node},
     relay::Relay,
 };
-use crate::wait::with_timeout;
 
 /// Short timeouts, for tests that wait for them.
 fn with_short_timeouts(mut options: TransportOptions) -> TransportOptions {

@@ -2,13 +2,13 @@
 
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
+use harness::{trust, with_timeout};
 use playmark_core::crdt::{Origin, ReplicaId, encode};
 use playmark_transport::{ALPN, NodeName, TlsPaths};
 use quinn::crypto::rustls::QuicClientConfig;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
 
 use super::fixtures::LOOPBACK;
-use crate::{harness::trust, wait::with_timeout};
 
 /// A QUIC client that can send arbitrary bytes.
 pub(crate) struct RawClient {

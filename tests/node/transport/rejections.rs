@@ -2,6 +2,7 @@
 
 use std::{fs, time::Duration};
 
+use harness::{wait_for, with_timeout};
 use playmark_core::crdt::{Version, WallTime};
 use playmark_transport::{
     CloseReason, HANDSHAKES_MAX, LinkEvent, PeerState, ProtocolViolation, Transport, TransportError,
@@ -14,7 +15,6 @@ use super::{
     fixtures::{Authority, Node, create_directory, pair},
     raw_client::{RawClient, encode_hello, encode_hello_after, send_frame, send_hello, wait_closed},
 };
-use crate::wait::{wait_for, with_timeout};
 
 #[tokio::test]
 async fn certificate_of_another_ca_is_rejected_and_reported_by_both_sides() {

@@ -5,9 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use harness::Browser;
 use serde_json::{Value, json};
 
-use crate::{chromium::Browser, tool::Tool};
+use crate::tool::Tool;
 
 /// A running `cluster up`, and a browser with its console.
 pub(crate) struct ConsoleTest {
@@ -109,23 +110,15 @@ impl ConsoleTest {
     }
 }
 
-impl Browser {
-    /// Sets the size of the page, without the browser's own bars.
-    pub(crate) async fn set_viewport(&self, width: u32, height: u32) {
-        let metrics = json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
-        self.send_devtools_command("Emulation.setDeviceMetricsOverride", metrics).await;
-    }
-
-    /// Accessibility violations that are serious or critical.
-    pub(crate) async fn accessibility_violations(&self) -> Value {
-        let path = std::env::var("AXE_JS").expect("AXE_JS names axe.min.js; tests/run fetches it");
-        let axe = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
-        let script = format!(
-            "{axe}; const done = arguments[arguments.length - 1]; \
+/// Accessibility violations that are serious or critical.
+pub(crate) async fn accessibility_violations(browser: &Browser) -> Value {
+    let path = std::env::var("AXE_JS").expect("AXE_JS names axe.min.js; tests/run fetches it");
+    let axe = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
+    let script = format!(
+        "{axe}; const done = arguments[arguments.length - 1]; \
              axe.run(document).then(({{ violations }}) => done(violations \
                .filter((it) => ['serious', 'critical'].includes(it.impact)) \
                .map((it) => [it.id, it.help, it.nodes.map((node) => node.html.slice(0, 200))])), (error) => done(String(error)));"
-        );
-        self.run(&script).await
-    }
+    );
+    browser.run(&script).await
 }
