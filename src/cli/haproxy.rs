@@ -1,4 +1,4 @@
-//! `playmark haproxy`: prints a configuration of HAProxy for the nodes of a region.
+//! `playmark generate haproxy`: prints a configuration of HAProxy for the nodes of a region.
 
 use std::{
     fmt::Write,

@@ -69,20 +69,15 @@ enum Command {
         #[arg(long)]
         config: PathBuf,
     },
-    /// Write a complete folder for each machine of a cluster, from a description of its regions.
-    Machines(MachinesFlags),
+    /// Generate the configuration of machines or of HAProxy, or a reference.
+    #[command(subcommand)]
+    Generate(GenerateCommand),
     /// Create the certificates of a cluster.
     #[command(subcommand)]
     Certs(CertsCommand),
     /// Create API keys for gateways and scripts.
     #[command(subcommand)]
     Keys(KeysCommand),
-    /// Print the API description, the same as docs/reference/openapi.json.
-    Openapi,
-    /// Print the error types of the API, as Markdown.
-    Problems,
-    /// Print the reference of all configuration keys, as Markdown.
-    Reference,
     /// Show the status of a node. Fails if the node rejects requests.
     Status {
         /// Print all of it as JSON, with the members of `GET /v1/admin/status`.
@@ -93,8 +88,6 @@ enum Command {
     },
     /// Print the status, metrics and configuration of a node, without secrets.
     SupportBundle(SupportFlags),
-    /// Print a configuration of HAProxy for the nodes of a region.
-    Haproxy(HaproxyFlags),
     /// Back up a running node into its `backup.dir`.
     Backup(OneNode),
     /// Create a data directory from a backup, for a node that is not running.
@@ -154,6 +147,20 @@ enum Command {
         #[command(flatten)]
         credentials: Credentials,
     },
+}
+
+#[derive(Subcommand, Debug)]
+enum GenerateCommand {
+    /// Write a complete folder for each machine of a cluster, from a description of its regions.
+    Machines(MachinesFlags),
+    /// Print a configuration of HAProxy for the nodes of a region.
+    Haproxy(HaproxyFlags),
+    /// Print the API description, the same as docs/reference/openapi.json.
+    Openapi,
+    /// Print the error types of the API, as Markdown.
+    Problems,
+    /// Print the reference of all configuration keys, as Markdown.
+    Reference,
 }
 
 #[derive(Subcommand, Debug)]
@@ -254,15 +261,11 @@ fn main() -> ExitCode {
     let result = match Cli::parse().command {
         Command::Serve(flags) => serve::run(&flags),
         Command::Check { config } => check::run(&config),
-        Command::Machines(flags) => machines::run(&flags),
+        Command::Generate(command) => generate(command),
         Command::Certs(command) => certs::run(command),
         Command::Keys(command) => keys::run(command),
-        Command::Openapi => print(playmark_http::routes::openapi_json()).map_err(Failure::Runtime),
-        Command::Problems => print(playmark_http::problems::markdown()).map_err(Failure::Runtime),
-        Command::Reference => print(playmark::config::reference()).map_err(Failure::Runtime),
         Command::Status { json, node } => status::run(&node, if json { Format::Json } else { Format::Text }),
         Command::SupportBundle(flags) => support::run(&flags),
-        Command::Haproxy(flags) => haproxy::run(flags),
         Command::Backup(node) => backup::create(&node),
         Command::Restore { from, data_dir, last_copy, force } => {
             let mode = if last_copy { RestoreMode::LastCopy } else { RestoreMode::JoinPeers };
@@ -281,6 +284,16 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(Failure::Usage(error)) => report_error(&error, 2),
         Err(Failure::Runtime(error)) => report_error(&error, 1),
+    }
+}
+
+fn generate(command: GenerateCommand) -> Result<(), Failure> {
+    match command {
+        GenerateCommand::Machines(flags) => machines::run(&flags),
+        GenerateCommand::Haproxy(flags) => haproxy::run(flags),
+        GenerateCommand::Openapi => print(playmark_http::routes::openapi_json()).map_err(Failure::Runtime),
+        GenerateCommand::Problems => print(playmark_http::problems::markdown()).map_err(Failure::Runtime),
+        GenerateCommand::Reference => print(playmark::config::reference()).map_err(Failure::Runtime),
     }
 }
 

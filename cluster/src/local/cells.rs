@@ -1,6 +1,6 @@
 //! The parts that only a topology with cells has: a file of cells and an HAProxy for each region.
 //!
-//! `playmark haproxy --cells` writes the configuration, as it does for an operator.
+//! `playmark generate haproxy --cells` writes the configuration, as it does for an operator.
 
 use std::{
     fs::{self, File},
@@ -68,7 +68,8 @@ impl Balancer {
         let cells_file = self.cells_file();
         let cells = cells_file.to_str().context("the state directory's path is not UTF-8")?;
         let bind = self.address.to_string();
-        let configuration = run_playmark(playmark, &["haproxy", "--bind", &bind, "--cells", cells]).await?;
+        let configuration =
+            run_playmark(playmark, &["generate", "haproxy", "--bind", &bind, "--cells", cells]).await?;
         let file = self.dir.join("haproxy.cfg");
         fs::write(&file, configuration).with_context(|| file.display().to_string())?;
         let log = File::create(self.log_file())?;

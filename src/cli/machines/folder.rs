@@ -111,8 +111,9 @@ impl Folder<'_> {
         let here = self.node_configuration(&self.path.join("playmark"))?;
         Config::from_toml(&here.to_string()).context("[node]")?;
         let installed = self.node_configuration(Path::new(INSTALLED))?;
-        let text =
-            format!("# Written by `playmark machines`. Change the description instead.\n\n{installed}");
+        let text = format!(
+            "# Written by `playmark generate machines`. Change the description instead.\n\n{installed}"
+        );
         self.write_file("playmark/playmark.toml", text)
     }
 

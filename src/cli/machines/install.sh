@@ -2,7 +2,7 @@
 # Installs the files of this folder on a machine with Debian, and restarts their services. Run it as root, on one
 # machine at a time. It skips Prometheus if that is not installed.
 #
-# Written by `playmark machines`.
+# Written by `playmark generate machines`.
 set -eu
 cd "$(dirname "$0")"
 
@@ -16,7 +16,7 @@ is_installed() { cmp -s "$1" "/etc/$1"; }
 # With another CA and other secrets, the node would lose its peers, and reject all keys and session tokens.
 if [ -e /etc/playmark/ca.crt ] && ! is_installed playmark/ca.crt; then
   echo "this folder has another CA than /etc/playmark/ca.crt, so nothing was installed." >&2
-  echo "Run 'playmark machines' again, with the --out that has the cluster's folder 'authority'." >&2
+  echo "Run 'playmark generate machines' again, with the --out that has the cluster's folder 'authority'." >&2
   echo "To replace the CA on purpose, delete /etc/playmark/ca.crt first." >&2
   exit 2
 fi

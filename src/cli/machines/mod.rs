@@ -1,4 +1,4 @@
-//! `playmark machines`: writes a complete folder for each machine of a cluster.
+//! `playmark generate machines`: writes a complete folder for each machine of a cluster.
 //!
 //! The output has one folder with state, `authority`: the CA, the token secret and the keys. The command
 //! creates its files once. It derives the folders of the machines from these and the description, and writes

@@ -1,4 +1,4 @@
-# Written by `playmark machines`.
+# Written by `playmark generate machines`.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -144,15 +144,16 @@ fn free_address() -> SocketAddr {
     listener.local_addr().expect("it is bound")
 }
 
-/// A proxy for these nodes, configured by `playmark haproxy`, and a client for it.
+/// A proxy for these nodes, configured by `playmark generate haproxy`, and a client for it.
 async fn start_haproxy(home: &Path, nodes: &[&str]) -> (Child, HttpClient) {
     start_haproxy_with(home, nodes.iter().map(|node| format!("--node={node}")).collect()).await
 }
 
-/// The same with any flags of `playmark haproxy`.
+/// The same with any flags of `playmark generate haproxy`.
 pub(crate) async fn start_haproxy_with(home: &Path, flags: Vec<String>) -> (Child, HttpClient) {
     let address = free_address();
-    let mut args = vec!["haproxy".to_owned(), "--bind".to_owned(), address.to_string()];
+    let mut args =
+        vec!["generate".to_owned(), "haproxy".to_owned(), "--bind".to_owned(), address.to_string()];
     args.extend(flags);
     let file = home.join("haproxy.cfg");
     fs::write(&file, playmark(args).await.expect_success()).expect("a file can be written");

@@ -1,4 +1,4 @@
-//! `playmark haproxy --cells` with HAProxy.
+//! `playmark generate haproxy --cells` with HAProxy.
 //!
 //! The response of a real node does not show whether another one has forwarded it. So the servers here
 //! only answer with their names. `cluster/tests/programs/cells.rs` has real nodes.
@@ -99,7 +99,7 @@ async fn haproxy_accepts_the_configuration_for_all_forms_of_addresses() {
     let shared = "http://127.0.0.1".to_owned();
     let file = write_cells(home.path(), &["http://[fd00::1]:7080".to_owned(), shared.clone()], &[shared]);
     for nodes in [["--node", "[fd00::1]:7080"], ["--cells", &file]] {
-        let arguments = ["haproxy", nodes[0], nodes[1], "--fallback", "[fd00::2]:7080"];
+        let arguments = ["generate", "haproxy", nodes[0], nodes[1], "--fallback", "[fd00::2]:7080"];
         let configuration = home.path().join("haproxy.cfg");
         fs::write(&configuration, playmark(arguments).await.expect_success()).expect("a file can be written");
         let output = Command::new("haproxy").arg("-c").arg("-f").arg(&configuration).output().await;

@@ -10,7 +10,7 @@ use serde_json::{Map, Value, json};
 #[tokio::test]
 async fn node_serves_the_openapi_document_that_the_command_prints() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    let printed = playmark(["openapi"]).await.expect_success();
+    let printed = playmark(["generate", "openapi"]).await.expect_success();
     let response = node.get("/openapi.json").await;
     assert_eq!(response.headers()["content-type"], "application/json");
     let tag = response.headers()["etag"].to_str().expect("it is ASCII").to_owned();

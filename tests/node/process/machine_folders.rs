@@ -1,4 +1,4 @@
-//! `playmark machines` and `playmark keys new`: the files that they write. `tests/deploy/tutorial` runs a cluster
+//! `playmark generate machines` and `playmark keys new`: the files that they write. `tests/deploy/tutorial` runs a cluster
 //! from such folders.
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path};
@@ -131,7 +131,7 @@ async fn key_file_is_private_and_never_overwritten() {
 
 async fn write_folders(home: &Path, description: &str) -> CommandOutput {
     fs::write(home.join("cluster.toml"), description).expect("it is ours");
-    playmark_in(home, ["machines", "cluster.toml", "--out", "out"]).await
+    playmark_in(home, ["generate", "machines", "cluster.toml", "--out", "out"]).await
 }
 
 fn read(home: &Path, file: &str) -> String {
