@@ -2,6 +2,7 @@
 
 use std::{
     fmt, fs,
+    net::SocketAddr,
     path::{Path, PathBuf},
     slice,
     str::FromStr,
@@ -88,6 +89,8 @@ pub(super) struct OneNode {
 pub(super) struct Client {
     address: Address,
     key: Option<String>,
+    /// Replaces the address in the header `Host`.
+    host: Option<&'static str>,
     agent: Agent,
 }
 
@@ -117,7 +120,12 @@ impl Credentials {
         let agent = config.build().new_agent();
         let mut clients = Vec::new();
         for address in http {
-            clients.push(Client { address: address.clone(), key: key.clone(), agent: agent.clone() });
+            clients.push(Client {
+                address: address.clone(),
+                key: key.clone(),
+                host: None,
+                agent: agent.clone(),
+            });
         }
         Ok(clients)
     }
@@ -135,8 +143,21 @@ fn read_key(path: &Path) -> anyhow::Result<String> {
 impl Client {
     /// Creates a client for an address that is not from the command line.
     pub(super) fn new(address: &str, key_file: &Path, ca: Option<&Path>) -> anyhow::Result<Self> {
+        Self::connect(
+            address,
+            Credentials { key_file: Some(key_file.to_owned()), ca: ca.map(Path::to_owned) },
+        )
+    }
+
+    /// Creates a client for the address of a pod. That changes, so `http.allowed_hosts` cannot list it. The client
+    /// names the host `localhost`, which is always allowed.
+    pub(super) fn for_pod(address: SocketAddr, key_file: Option<&Path>) -> anyhow::Result<Self> {
+        let credentials = Credentials { key_file: key_file.map(Path::to_owned), ca: None };
+        Ok(Self { host: Some("localhost"), ..Self::connect(&address.to_string(), credentials)? })
+    }
+
+    fn connect(address: &str, credentials: Credentials) -> anyhow::Result<Self> {
         let http = address.parse().map_err(|error| anyhow!("{address}: {error}"))?;
-        let credentials = Credentials { key_file: Some(key_file.to_owned()), ca: ca.map(Path::to_owned) };
         let node = OneNode { http, credentials };
         node.connect().map_err(|(Failure::Usage(error) | Failure::Runtime(error))| error)
     }
@@ -188,7 +209,10 @@ impl Client {
         format!("{}{}", self.address.0, path.trim_start_matches('/'))
     }
 
-    fn authorize<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
+    fn authorize<B>(&self, mut request: RequestBuilder<B>) -> RequestBuilder<B> {
+        if let Some(host) = self.host {
+            request = request.header(header::HOST, host);
+        }
         match &self.key {
             Some(key) => request.header(header::AUTHORIZATION, format!("Bearer {key}")),
             None => request,

@@ -18,6 +18,7 @@ mod kubernetes;
 mod machines;
 mod migration;
 mod output;
+mod probe;
 mod progress;
 mod purge;
 mod reshard;
@@ -44,6 +45,7 @@ use haproxy::HaproxyFlags;
 use machines::MachinesFlags;
 use migration::{CompareFlags, ImportFlags};
 use output::{print, print_line, print_note};
+use probe::ProbeCommand;
 use reshard::ReshardFlags;
 use status::Format;
 use support::SupportFlags;
@@ -88,6 +90,9 @@ enum Command {
     },
     /// Print the status, metrics and configuration of a node, without secrets.
     SupportBundle(SupportFlags),
+    /// Run a check of the Helm chart.
+    #[command(subcommand)]
+    Probe(ProbeCommand),
     /// Back up a running node into its `backup.dir`.
     Backup(OneNode),
     /// Create a data directory from a backup, for a node that is not running.
@@ -266,6 +271,7 @@ fn main() -> ExitCode {
         Command::Keys(command) => keys::run(command),
         Command::Status { json, node } => status::run(&node, if json { Format::Json } else { Format::Text }),
         Command::SupportBundle(flags) => support::run(&flags),
+        Command::Probe(command) => probe::run(command),
         Command::Backup(node) => backup::create(&node),
         Command::Restore { from, data_dir, last_copy, force } => {
             let mode = if last_copy { RestoreMode::LastCopy } else { RestoreMode::JoinPeers };

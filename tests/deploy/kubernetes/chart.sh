@@ -24,14 +24,6 @@ lacks() {
   output=$("${@:2}") && ! grep -E -- "$1" <<<"$output" >&2
 }
 
-# check_with CELLS CALL…: runs a check of the chart's hook, as if a node had answered with these cells.
-check_with() (
-  answer="{\"cells\":[$1]}"
-  . "$chart/check-cells.sh"
-  list_cells() { echo "$answer"; }
-  "${@:2}" && echo accepted
-)
-
 expect_objects_of_cells() {
   local split='playmark=0-4095 a=0-2047 b=2048-4095' retired='playmark=0-4095,"retired":true a=0-2047 b=2048-4095'
   local values=(
@@ -74,7 +66,7 @@ expect_objects_of_cells() {
 }
 
 expect_errors_of_cells() {
-  local list reason a='{"name":"a","state":"serving","nodes_with_other_file":[]}'
+  local list reason
   for list in 'b=2048-4095 a=0-2047' 'a=0-2047 b=2048-4095 ab=0-4095' 'a=0-2047 a1=0-0 a2=1-2047 b=2048-4095'; do
     expect with_cells "$list" >/dev/null
   done
@@ -96,12 +88,6 @@ a=0-2047,"retired":true b=2048-4095 ab=0-4095|ab is the only cell of shard 0
 END
   expect has 'set certificates.secret of a' with_cells a=0-4095 --set certificates.secret=nodes
   expect has 'would start a second cluster' with_cells 'a=0-4095,"replication":{"join":["us:7090"]}' --set existingSecret=
-
-  # A real cluster gives no certain moment at which a node still has the old file.
-  expect is accepted check_with "$a" expect_unlisted host old
-  for list in '{"name":"old"}' '{"name":"b","nodes_with_other_file":["us-1"]}' '{"name":"b","error":"no answer"}'; do
-    expect has 'may still list the cell old' check_with "$a,$list" expect_unlisted host old
-  done
 }
 
 test_chart() {

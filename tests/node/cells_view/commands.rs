@@ -31,6 +31,25 @@ async fn status_lists_the_cells_and_succeeds_although_one_has_failed() {
 }
 
 #[tokio::test]
+async fn probe_permits_the_removal_of_a_cell_only_if_no_node_needs_it() {
+    let mut service = Service::start(TWO_CELLS).await;
+    let address = service.cell("a").nodes[0].admin_address;
+    let probe = async |flag: &str| playmark(["probe", "cells", &format!("{flag}={address}")]).await;
+    probe("--serving=b").await.expect_success();
+    probe("--unlisted=old").await.expect_success();
+    let error = probe("--unlisted=b").await.expect_failure(1);
+    assert!(error.contains("nothing was changed: some nodes may still list the cell b"), "{error}");
+
+    service.cell_mut("b").nodes.remove(0).kill().await;
+    let error = probe("--serving=b").await.expect_failure(1);
+    assert!(error.contains("the cell b is not serving"), "{error}");
+    probe("--unlisted=old").await.expect_failure(1);
+    playmark(["probe", "ready", "--node", &address.to_string(), "--peers", "localhost:1"])
+        .await
+        .expect_success();
+}
+
+#[tokio::test]
 async fn node_without_its_file_fails_the_status_and_raises_an_alarm() {
     let mut service = Service::start(TWO_CELLS).await;
     let cell = service.cell_mut("a");

@@ -67,7 +67,7 @@ data:
     {{- end }}
   {{- end }}
 
-  {{- /* Only nodes know the states of cells. These are calls of the functions in check-cells.sh. */}}
+  {{- /* Only nodes know the states of cells. These are flags of `playmark probe cells`. */}}
   {{- $checks := list }}
   {{- $position := 0 }}
   {{- range $installed }}
@@ -79,7 +79,7 @@ data:
       {{- end }}
       {{- $position = add1 $position }}
     {{- else if .retired }}
-      {{- $checks = append $checks (printf "expect_unlisted %s-peers %s" (first $others).set .name) }}
+      {{- $checks = append $checks (printf "--unlisted=%s=%s-peers:7081" .name (first $others).set) }}
     {{- else if eq .name (include "playmark.overlappingCells" (list $installed .) | fromJsonArray | first).name }}
       {{- fail (printf "cells: nodes still send requests to %s: run `playmark reshard`, then set `retired: true`, and remove it in a later upgrade" .name) }}
     {{- end }}
@@ -88,7 +88,7 @@ data:
       {{- $leaving := .name }}
       {{- range $others }}
         {{- if ne .name $leaving }}
-          {{- $checks = append $checks (printf "expect_serving %s-peers %s" .set .name) }}
+          {{- $checks = append $checks (printf "--serving=%s=%s-peers:7081" .name .set) }}
         {{- end }}
       {{- end }}
     {{- end }}
@@ -123,12 +123,16 @@ spec:
     - name: check
       image: {{ include "playmark.image" . | quote }}
       imagePullPolicy: {{ .Values.image.pullPolicy }}
-      command: [bash, -c, {{ print (.Files.Get "check-cells.sh") (uniq $checks | join "\n") | toJson }}]
-      env:
-        - { name: KEY, valueFrom: { secretKeyRef: { name: {{ include "playmark.secret" . }}, key: operator.key } } }
+      command: [playmark, probe, cells, --key-file, /etc/playmark/operator.key]
+      args: {{ uniq $checks | toJson }}
+      volumeMounts:
+        - { name: key, mountPath: /etc/playmark, readOnly: true }
       resources:
-        requests: { cpu: 10m, memory: 32Mi }
-        limits: { memory: 32Mi }
+        requests: { cpu: 10m, memory: 64Mi }
+        limits: { memory: 64Mi }
       {{- include "playmark.containerSecurity" . | nindent 6 }}
+  volumes:
+    - name: key
+      secret: { secretName: {{ include "playmark.secret" . }}, items: [{ key: operator.key, path: operator.key }] }
   {{- end }}
 {{- end }}

@@ -103,7 +103,7 @@ spec:
             failureThreshold: 3600
           readinessProbe:
             exec:
-              command: [bash, /etc/playmark/config/ready.sh, {{ $name }}-peers]
+              command: [playmark, probe, ready, --peers, "{{ $name }}-peers:7080"]
             periodSeconds: 3
             timeoutSeconds: 10
           livenessProbe:
