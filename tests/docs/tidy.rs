@@ -401,9 +401,13 @@ fn rust_files(folder: impl AsRef<Path>) -> Vec<PathBuf> {
     files_in(folder.as_ref(), "rs")
 }
 
-/// The README, the map of the tests, and the pages in `docs`.
+/// The README, the map of the tests, and the pages in `docs` and `src/clients`.
 fn pages() -> Vec<PathBuf> {
-    [vec!["README.md".into(), "tests/README.md".into()], files_in(Path::new("docs"), "md")].concat()
+    let mut pages = vec!["README.md".into(), "tests/README.md".into()];
+    for folder in ["docs", "src/clients"] {
+        pages.extend(files_in(Path::new(folder), "md"));
+    }
+    pages
 }
 
 /// All files in a folder and its subfolders with this extension.
