@@ -328,7 +328,7 @@ fn heading_anchors(page: &Path) -> BTreeSet<String> {
 #[test]
 fn tests_that_pages_name_exist() {
     let mut sources = String::new();
-    for file in ["cluster", "src", "tests"].into_iter().flat_map(rust_files) {
+    for file in ["cluster", "simulations", "src", "tests"].into_iter().flat_map(rust_files) {
         sources.push_str(&read(file));
     }
     for page in ["docs/evidence/failures.md", "docs/evidence/guarantees.md", "docs/design/storage.md"] {
