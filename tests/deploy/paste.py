@@ -1,6 +1,4 @@
-"""paste.py PAGE [FIRST [LAST]]: runs the `sh` blocks of a page unchanged, as a reader pastes them.
-
-FIRST and LAST are parts of headings: it begins at FIRST, and ends before LAST.
+"""paste.py PAGE: runs blocks of a page unchanged, as a reader pastes them. Its input is the output of `page-blocks`.
 
 A block runs once, and must succeed. If it ends with comments, these are parts of its output, with
 `…` for any text. Such a block is repeated until it prints them, as the page tells its reader.
@@ -36,16 +34,9 @@ def paste(block):
         time.sleep(0.5)
 
 
-def position(text, heading):
-    return re.search(f"^## .*{re.escape(heading)}", text, re.MULTILINE).start()
-
-
-page, *headings = sys.argv[1:]
-text = open(page, encoding="utf-8").read()
-bounds = [position(text, heading) for heading in headings]
-start, end = bounds + [0, len(text)][len(bounds) :]
-blocks = re.findall(r"^```sh\n(.*?)^```", text[start:end], re.MULTILINE | re.DOTALL)
+[page] = sys.argv[1:]
+blocks = sys.stdin.read()
 if not blocks:
-    sys.exit(f"{page} has no commands there")
-for block in blocks:
+    sys.exit(f"no commands of {page}")
+for block in blocks.split("\0"):
     paste(block)

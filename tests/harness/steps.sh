@@ -27,6 +27,20 @@ prepare_tests() {
 # Builds the node's binary. Without a test, cargo would select other features.
 build_node() { cargo build --locked "${node_packages[@]}" --bin playmark --test tidy; }
 
+# Builds the node and the programs of the harness, `with-node` and `page-blocks`. Adds those two to PATH.
+prepare_harness() {
+  local links
+  prepare_tests
+  cargo build --locked "${node_packages[@]}" -p harness -p pages --bin playmark --bin with-node --bin page-blocks --test tidy
+  # Not the folder `debug` itself, whose `playmark` would hide the one that a test installs.
+  links=$(realpath "$CARGO_TARGET_DIR")/harness
+  mkdir -p "$links"
+  ln -sf ../debug/{with-node,page-blocks} "$links"
+  PATH=$links:$PATH
+  # Scripts change their folder.
+  PLAYMARK_BIN=$(realpath "$PLAYMARK_BIN")
+}
+
 # test_in_real_time ARGUMENT…: `cargo test` for tests whose threads can race. Under tests/run, which collects a
 # report, `real-time` tells flaky tests from failed ones.
 test_in_real_time() {

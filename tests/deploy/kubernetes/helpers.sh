@@ -45,10 +45,7 @@ expect() { "$@" || fail "$scenario: failed: $*"; }
 # paste_block TEXT [OLD NEW]: runs the block of docs/operations/kubernetes.md that contains TEXT, with NEW for OLD.
 paste_block() {
   local block
-  block=$(awk -v text="$1" '
-    /^ *```/ { if (index(block, text)) printf "%s", block; block = ""; is_shell = /```sh/; next }
-    is_shell { block = block $0 "\n" }' "$playmark_root/docs/operations/kubernetes.md")
-  [ -n "$block" ] || fail "no block of the page has $1"
+  block=$(page-blocks "$playmark_root/docs/operations/kubernetes.md" --with "$1") || fail "no block of the page has $1"
   [ $# = 1 ] || block=${block/"$2"/"$3"}
   eval "$block" >/dev/null
 }

@@ -31,30 +31,27 @@ class Node:
         threading.Thread(target=self.sample, daemon=True).start()
 
     def start(self):
-        address = self.home / "data/http.addr"
-        address.unlink(missing_ok=True)
+        # The node reads its limit when it starts, so `with-node` is in the cgroup, too.
         enter = ["sh", "-c", 'echo $$ >"$0/cgroup.procs" && exec "$@"', CGROUP]
-        serve = [BINARY, "serve", "--data-dir", self.home / "data", "--http-listen", "127.0.0.1:0"]
-        environment = {**os.environ, "PLAYMARK_ADMIN__LISTEN": "127.0.0.1:0"}
+        command = [*enter, "with-node", "--data-dir", self.home / "data"]
         with open(self.home / "log", "a") as log:
-            self.process = subprocess.Popen(enter + serve, stdout=log, stderr=log, env=environment)
-        while not address.exists():
-            self.check()
-            time.sleep(0.05)
-        self.port = int(address.read_text().split(":")[1])
-        self.admin = (self.home / "data/admin.addr").read_text().strip()
+            self.process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
+        line = self.process.stdout.readline() or sys.exit((self.home / "log").read_text())
+        address, self.admin, self.pid = line.split()
+        self.port = int(address.split(":")[1])
 
     def stop(self):
-        self.process.kill()
+        """Closes the input of `with-node`, which then kills the node and prints the end of its log."""
+        self.process.stdin.close()
         self.process.wait()
 
     def check(self):
-        assert self.process.poll() is None, f"the node has ended with {self.process.returncode}"
+        assert self.process.poll() is None, "the node has ended"
 
     def sample(self):
         while True:
             try:
-                status = pathlib.Path(f"/proc/{self.process.pid}/status").read_text()
+                status = pathlib.Path(f"/proc/{self.pid}/status").read_text()
                 self.peak_kb = max(self.peak_kb, int(status.split("RssAnon:")[1].split()[0]))
             except (OSError, IndexError):
                 pass  # It is being restarted.
@@ -222,6 +219,7 @@ with tempfile.TemporaryDirectory() as directory:
                 print(f"{node.peak_kb // 1024:4} MB {time.monotonic() - began:5.0f} s  {name}")
             node.check()
     except BaseException:
+        node.stop()
         print((node.home / "log").read_text()[-2000:])
         raise
     finally:

@@ -19,7 +19,7 @@
 //! The second form is for a script that starts and ends nodes while it runs. It prints `HTTP ADMIN PID` in one
 //! line, and kills the node when its input closes. So no node survives a script that is killed.
 //!
-//! It also fails if the node ends by itself. Unless a command has succeeded, it prints the end of the log.
+//! It also fails if the node ends first. Unless a command has succeeded, it prints the end of the log.
 
 use std::{env, io, process::ExitCode, thread};
 

@@ -71,7 +71,7 @@ def before_call(context, case, kwargs):
 def token(kwargs, known={}):
     """Returns the token of a session, which is opened on the first call."""
     if not known:
-        address = os.environ["PLAYMARK_HTTP"]
+        address = os.environ["NODE_HTTP"]
         headers = {"Content-Type": "application/json", "Authorization": "Bearer " + os.environ["PLAYMARK_KEY"]}
         request = urllib.request.Request(f"http://{address}/v1/sessions", json.dumps(TITLE).encode(), headers)
         with urllib.request.urlopen(request, timeout=10) as response:

@@ -4,6 +4,7 @@ Viewers act all the time. On the way, a cell freezes and the cursor of a cell ex
 row that the example deletes from PostgreSQL, so a table that was emptied and filled again does not pass.
 """
 import json
+import os
 import secrets
 import signal
 import socket
@@ -14,7 +15,7 @@ from urllib.parse import quote
 import psycopg
 
 from copiers import PROFILES, act, exported, request, restart_ended, start_copiers, wait_until_equal
-from servers import PLAYMARK, TIMEOUT_S, Node, Process, create_key, folder, wait_for
+from servers import PLAYMARK, TIMEOUT_S, Node, Process, create_key, folder, wait_for, write_cells
 
 SHARDS = {"demo": "0-4095", "a": "0-2047", "b": "2048-4095", "ab": "0-4095"}
 ACTIONS = 100
@@ -46,9 +47,7 @@ def reserve_port():
 
 def list_cells(*names):
     """Replaces the file of cells, and waits until the running nodes of these cells have it."""
-    entry = '[[cells]]\nname = "{}"\nshards = "{}"\nurls = ["http://127.0.0.1:{}"]\n'
-    (folder / "cells.new").write_text("".join(entry.format(name, SHARDS[name], ports[name]) for name in names))
-    (folder / "cells.new").replace(folder / "cells.toml")
+    write_cells({name: (SHARDS[name], ports[name]) for name in names})
     for node in [nodes[name] for name in names if name in nodes]:
         node.wait_for(lambda: listed_by(node) == names)
 
@@ -141,12 +140,12 @@ print("split: the copies are equal, and no idle row was deleted")
 in_a = [profile for profile in PROFILES if cell_of(profile) == "a"]
 idle_in_a = {profile for profile in IDLE if cell_of(profile) == "a"}
 retries = {copier: count_retries(copier) for copier in copiers}
-nodes["b"].process.send_signal(signal.SIGSTOP)
+os.kill(nodes["b"].pid, signal.SIGSTOP)
 # First while the reads of `b` hang, then while they fail.
 play_and_compare(nodes["a"], in_a, in_a)
 wait_for("failed reads", lambda: restart_ended(copiers) or all(count_retries(copier) > retries[copier] for copier in copiers))
 play_and_compare(nodes["a"], in_a, in_a)
-nodes["b"].process.send_signal(signal.SIGCONT)
+os.kill(nodes["b"].pid, signal.SIGCONT)
 wait_until_equal(nodes["a"], copiers, EVERYONE)
 print("frozen cell: the copies have followed the other one")
 

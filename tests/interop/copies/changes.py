@@ -3,8 +3,6 @@
 Viewers watch, mark and delete titles, and erase and close profiles. Meanwhile the copying processes and the
 node are killed at random moments. In the end the copies must be equal to the node's own exports.
 """
-import http.client
-
 from copiers import act, exported, restart_ended, rng, start_copiers, wait_until_equal
 from servers import Node, create_key
 
@@ -15,10 +13,7 @@ copy_key = create_key("copy", "events", "read")
 node = Node(key_file=create_key("service", "play", "read", "write"))
 copiers = start_copiers(node.url, copy_key)
 for number in range(ACTIONS):
-    try:
-        act(node)
-    except (OSError, http.client.HTTPException):  # The node restarts.
-        node.wait_for(node.is_ready)
+    act(node)
     if rng.random() < KILLS / ACTIONS:
         victim = rng.choice([*copiers, node])
         victim.kill()

@@ -2,7 +2,6 @@
 import atexit
 import json
 import os
-import re
 import shutil
 import signal
 import socket
@@ -12,6 +11,7 @@ import tempfile
 import time
 import urllib.request
 from pathlib import Path
+from subprocess import PIPE
 
 DOCS = Path(__file__).parents[3] / "docs"
 PLAYMARK = os.environ["PLAYMARK_BIN"]
@@ -86,17 +86,29 @@ def create_key(name, *scopes):
 class Node(Process):
     """A node with an empty store. With `key_file`, it requires the keys of `create_key`."""
 
-    def __init__(self, *flags, key_file=None, port=None):
-        self.address = f"127.0.0.1:{port or free_port()}"
-        self.admin_address = f"127.0.0.1:{free_port()}"
-        self.url = f"http://{self.address}"
+    def __init__(self, *flags, key_file=None, port=0):
+        self.address = f"127.0.0.1:{port}"
         self.headers = {"Content-Type": "application/json"}
         if key_file:
             self.headers["Authorization"] = f"Bearer {key_file.read_text().strip()}"
             flags = [*flags, "--auth-keys-file", folder / "keys.toml"]
-        addresses = ["--http-listen", self.address, "--admin-listen", self.admin_address]
-        super().__init__(PLAYMARK, "serve", *addresses, "--data-dir", folder / f"node-{id(self)}", *flags)
+        super().__init__("with-node", "--data-dir", folder / f"node-{id(self)}", *flags)
+
+    def start(self):
+        """Waits until the node is ready. After a restart, it has the same address for players."""
+        command = [*self.command, "--http-listen", self.address]
+        with self.log.open("a") as log:
+            self.process = subprocess.Popen(command, stdin=PIPE, stdout=PIPE, stderr=log, cwd=folder, text=True)
+        line = self.process.stdout.readline() or sys.exit(f"{command} has ended:\n{self.log.read_text()}")
+        self.address, self.admin_address, pid = line.split()
+        self.pid = int(pid)
+        self.url = f"http://{self.address}"
         self.wait_for(self.is_ready)
+
+    def kill(self, _how=None):
+        """Closes the input of `with-node`, which then kills the node."""
+        self.process.stdin.close()
+        self.process.wait()
 
     def request(self, method, path, body=None):
         data = None if body is None else json.dumps(body).encode()
@@ -113,6 +125,13 @@ class Node(Process):
         except OSError:
             return False
         return True
+
+
+def write_cells(cells):
+    """Replaces cells.toml atomically. `cells` has the shards and the port of each name."""
+    entry = '[[cells]]\nname = "{}"\nshards = "{}"\nurls = ["http://127.0.0.1:{}"]\n'
+    (folder / "cells.new").write_text("".join(entry.format(name, *cell) for name, cell in cells.items()))
+    (folder / "cells.new").replace(folder / "cells.toml")
 
 
 def start_postgresql():
@@ -133,7 +152,7 @@ def start_postgresql():
 
 def blocks(page):
     """The `sh` blocks of a page of the documentation."""
-    return re.findall(r"^```sh\n(.*?)^```", (DOCS / page).read_text(), re.DOTALL | re.MULTILINE)
+    return subprocess.check_output(["page-blocks", DOCS / page], text=True).split("\0")
 
 
 def paste(commands, replacements, prelude=""):
@@ -143,7 +162,7 @@ def paste(commands, replacements, prelude=""):
     script = f'playmark() {{ "$PLAYMARK_BIN" "$@"; }}\n{prelude}\n{commands}'
     shell = subprocess.run(
         ["bash", "-euo", "pipefail", "-c", script], cwd=folder, text=True, timeout=TIMEOUT_S,
-        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+        stdin=subprocess.DEVNULL, stdout=PIPE, stderr=subprocess.STDOUT,
     )
     if shell.returncode != 0:
         sys.exit(f"these commands failed:\n{commands}\n{shell.stdout}")

@@ -169,7 +169,6 @@ def go_back(node):
     key_file = create_key("copy", "events", "read")
     node.command += ["--auth-keys-file", str(folder / "keys.toml")]
     node.start()
-    node.wait_for(node.is_ready)
     example = DOCS / "examples/changes_to_postgres.py"
     copier = Process(sys.executable, example, node.url, "postgresql:///video", "--key-file", key_file)
     with psycopg.connect("dbname=video", autocommit=True) as database:

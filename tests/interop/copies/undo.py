@@ -7,7 +7,7 @@ import re
 import secrets
 import sys
 
-from servers import Node, blocks, create_key, folder, free_port, paste
+from servers import Node, blocks, create_key, folder, free_port, paste, write_cells
 
 create_key("admin", "admin")
 service_key = create_key("service", "play", "read", "write")
@@ -15,8 +15,7 @@ service_key = create_key("service", "play", "read", "write")
 
 def start_cells():
     ports = {"a": free_port(), "b": free_port()}
-    entry = '[[cells]]\nname = "{}"\nshards = "{}"\nurls = ["http://127.0.0.1:{}"]\n'
-    (folder / "cells.toml").write_text(entry.format("a", "0-2047", ports["a"]) + entry.format("b", "2048-4095", ports["b"]))
+    write_cells({"a": ("0-2047", ports["a"]), "b": ("2048-4095", ports["b"])})
     (folder / "secret").write_text(secrets.token_hex())
     flags = ["--backup-dir", folder / "backups", "--cells-file", "cells.toml", "--tokens-secret-file", "secret"]
     cells = {name: Node(*flags, "--cluster", name, key_file=service_key, port=port) for name, port in ports.items()}

@@ -15,8 +15,6 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { SERVICE_SECRET, createProvider, logIn, requestToken } from "./provider.mjs";
 
-const [binary] = process.argv.slice(2);
-
 const PLAYMARK = "https://playmark.example";
 const SHOP = "https://shop.example";
 
@@ -66,7 +64,6 @@ await expect(403, "PUT", account, ada.access_token);
 await expect(410, "GET", resumePoint, ada.access_token);
 
 console.log("a viewer and a service used the tokens of oidc-provider");
-await node.stop();
 process.exit(0);
 
 // Starts the provider on a free port, and returns its URL.
@@ -78,23 +75,17 @@ async function startProvider() {
   return url;
 }
 
-// Starts a node on free ports, and returns the URLs of its addresses.
+// Starts a node, which ends with this script, and returns the URLs of its addresses.
 async function startNode(configuration) {
   const home = mkdtempSync(join(tmpdir(), "playmark-openid-"));
+  process.on("exit", () => rmSync(home, { recursive: true }));
   writeFileSync(join(home, "playmark.toml"), configuration);
-  const flags = ["--config", "playmark.toml", "--http-listen", "127.0.0.1:0", "--log-filter", "warn"];
-  const child = spawn(binary, ["serve", ...flags], { cwd: home, stdio: ["ignore", "pipe", "inherit"] });
-  process.on("exit", () => {
-    child.kill("SIGKILL");
-    rmSync(home, { recursive: true, force: true });
-  });
-  const node = { stop: () => child.kill("SIGKILL") && once(child, "exit") };
-  for await (const line of createInterface(child.stdout)) {
-    const [name, address] = line.split(" listens on ");
-    node[name] = `http://${address}`;
-    if (node.http) return node;
-  }
-  assert.fail("the node did not start");
+  const flags = ["--config", join(home, "playmark.toml"), "--log-filter", "warn"];
+  const child = spawn("with-node", flags, { stdio: ["pipe", "pipe", "inherit"] });
+  child.on("exit", () => assert.fail("the node has ended"));
+  const [line] = await once(createInterface(child.stdout), "line");
+  const [http, admin] = line.split(" ");
+  return { http: `http://${http}`, admin: `http://${admin}` };
 }
 
 // Sends a request to the node, checks the status, and returns the body if it is JSON.
