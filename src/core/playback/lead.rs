@@ -15,6 +15,10 @@ const LEAD_MS_MIN: u64 = CLOCK_TOLERANCE_MS + CLOCKS_APART_MS_MAX;
 /// Maximum lead. New sessions are dated after it, so it must not follow a wrong clock.
 const LEAD_MS_MAX: u32 = 60_000;
 
+/// The counter of a tombstone with a lead is this number plus the lead. The tombstone of a full profile has the stamp
+/// of a report, whose counter is a `seq`. No player counts this far.
+const LEAD_COUNTER_BASE: u32 = 4_000_000_000;
+
 /// Time after its last report for which a session counts as running.
 const RUNNING_MS: u64 = 24 * 3_600_000;
 
@@ -32,8 +36,38 @@ pub fn find_lead_ms(title: &TitleState, now: WallTime) -> u32 {
     u32::try_from(LEAD_MS_MIN + ahead_ms).unwrap_or(u32::MAX).min(LEAD_MS_MAX)
 }
 
+/// Returns the counter for the stamp of a command with this lead.
+pub(super) fn encode_lead(lead_ms: u32) -> u32 {
+    if lead_ms == 0 { 0 } else { LEAD_COUNTER_BASE + lead_ms.min(LEAD_MS_MAX) }
+}
+
 /// Returns the date of an erasure without its lead.
 pub fn requested_at(tombstone: Stamp) -> WallTime {
-    // The tombstone of a full profile has the stamp of a report, and so any counter.
-    WallTime::from_ms(tombstone.time.as_ms().saturating_sub(tombstone.counter.min(LEAD_MS_MAX).into()))
+    let lead_ms = tombstone.counter.checked_sub(LEAD_COUNTER_BASE).filter(|lead_ms| *lead_ms <= LEAD_MS_MAX);
+    WallTime::from_ms(tombstone.time.as_ms().saturating_sub(lead_ms.unwrap_or_default().into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        crdt::{Origin, ProfileId},
+        playback::{CommandContext, erase_oldest},
+    };
+
+    #[test]
+    fn only_the_tombstone_of_a_request_has_a_lead() {
+        let now = WallTime::from_ms(100_000);
+        let title = &ProfileId::parse("ada").expect("an id").profile_entry();
+        let state = &TitleState::default();
+        for lead_ms in [0, 9_000, LEAD_MS_MAX] {
+            let context = CommandContext { title, state, origin: Origin::from_random(1), now, lead_ms };
+            assert_eq!(requested_at(context.erase_profile().stamp), now, "{lead_ms}");
+        }
+        for seq in [0, 9_000, 70_000, u32::MAX] {
+            let report = Stamp { time: now, counter: seq, writer: [1; 16] };
+            let tombstone = erase_oldest(&title.profile, vec![report], 0).expect("it is beyond the quota");
+            assert_eq!(requested_at(tombstone.stamp), now, "{seq}");
+        }
+    }
 }

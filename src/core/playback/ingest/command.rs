@@ -10,6 +10,7 @@ use crate::{
         Deletion, DeletionScope, Device, Policy, Sample, Series, SessionId, Settings, TitleState, Watched,
         Write,
         ingest::accept::{write_end, write_position},
+        lead::encode_lead,
         policy::{bookmark_event, find_end},
         slot,
     },
@@ -156,7 +157,7 @@ impl CommandContext<'_> {
 
     fn stamp(&self) -> Stamp {
         let time = self.state.next_time(self.now.plus_ms(self.lead_ms.into()));
-        Stamp { time, counter: self.lead_ms, writer: *self.origin.as_bytes() }
+        Stamp { time, counter: encode_lead(self.lead_ms), writer: *self.origin.as_bytes() }
     }
 }
 
