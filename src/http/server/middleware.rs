@@ -25,7 +25,7 @@ use crate::{
     server::{
         app::App,
         budget,
-        cells::{BodyHash, FORWARDED, Forwarding, PROOF, Relayed, check_whole_service, prove},
+        cells::{BodyHash, FORWARDED, Forwarding, PROOF, PROOF_PATH, Relayed, check_whole_service, prove},
         cors::{self, Origins},
         guard::{Listener, Route, check_node},
         request_log::LoggedRequest,
@@ -147,6 +147,8 @@ pub(crate) async fn handle_request<F: Future<Output = Response>>(
     if is_stale && response.status() < StatusCode::BAD_REQUEST && !is_relayed {
         response.headers_mut().insert(STALE, HeaderValue::from_static("true"));
     }
+    // The request for which another cell has connected comes next.
+    let proves_connection = proof.is_some() && pattern == Some(PROOF_PATH);
     if let Some(proof) = proof {
         response.headers_mut().insert(PROOF, proof);
         response.extensions_mut().insert(ToNode);
@@ -158,7 +160,7 @@ pub(crate) async fn handle_request<F: Future<Output = Response>>(
         // Only the router removes the body, and rejected requests do not reach it. HTTP/2 would send it.
         *response.body_mut() = Body::empty();
     }
-    if app.connections.is_draining() {
+    if app.connections.is_draining() && !proves_connection {
         // The client connects to another node. hyper removes this header from HTTP/2 responses.
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }

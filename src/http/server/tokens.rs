@@ -13,7 +13,7 @@ use playmark_core::{
 use playmark_util::file_watch::Reloaded;
 
 /// Signs and verifies session tokens.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Tokens(Reloaded<TokenKeys>);
 
 impl Tokens {

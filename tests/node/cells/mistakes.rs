@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    net::SocketAddr,
     path::Path,
     sync::{
         Arc,
@@ -17,7 +18,11 @@ use harness::{
 };
 use reqwest::StatusCode;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream},
+    sync::watch,
+};
 
 use super::{TWO_CELLS, heartbeat, position};
 use crate::transport::relay::Relay;
@@ -68,7 +73,7 @@ async fn stranger_at_the_address_of_a_cell_gets_no_request_and_loses_none() {
     let url = |node: &HttpClient| format!("http://{}", node.address);
     let [a, b] = ["a", "b"].map(|name| service.cell(name));
     let list = |urls: &[String]| cell_entry("a", "0-2047", &[url(a)]) + &cell_entry("b", "2048-4095", urls);
-    let strangers = [url(&other_service), web_server];
+    let strangers = [url(&other_service), format!("http://{web_server}")];
 
     a.reload(&service.file(), &list(&[&strangers[..], &[url(b)]].concat()), "file reloaded").await;
     for profile in b.profiles().take(40) {
@@ -85,6 +90,27 @@ async fn stranger_at_the_address_of_a_cell_gets_no_request_and_loses_none() {
     assert!(!has_seen_viewer.load(Relaxed));
     other_service.assert_no_writes("requests for another service").await;
     a.wait_until_logged(&["has no cells_file"]).await;
+}
+
+#[tokio::test]
+async fn stranger_that_takes_an_address_between_two_health_checks_gets_no_request() {
+    let service = Service::start(TWO_CELLS).await;
+    let [a, b] = ["a", "b"].map(|name| service.cell(name));
+    let (owner, current_owner) = watch::channel(b.address);
+    let address = serve_address(current_owner).await;
+    let list = cell_entry("a", "0-2047", &[format!("http://{}", a.address)])
+        + &cell_entry("b", "2048-4095", &[format!("http://{address}")]);
+    a.reload(&service.file(), &list, "file reloaded").await;
+    a.wait_until_logged(&["address of another cell is ready", &address.to_string()]).await;
+
+    // The health checks still pass on their connection. These reads wait, so they need new ones.
+    let has_seen_viewer = Arc::new(AtomicBool::new(false));
+    owner.send_replace(serve_anything(Arc::clone(&has_seen_viewer)).await);
+    let never = format!("{}?after={}:1", resume_point_path(&b.profile(), "film"), "7".repeat(32));
+    let reads: FuturesUnordered<_> = (0..8).map(|_| a.get(&never)).collect();
+    reads.count().await;
+    a.wait_until_logged(&["no proof that it is this cell", &address.to_string()]).await;
+    assert!(!has_seen_viewer.load(Relaxed));
 }
 
 #[tokio::test]
@@ -136,16 +162,31 @@ async fn waiting_reads_of_some_viewers_leave_places_for_others() {
     assert_eq!(position(a, &profiles[1]).await, None);
 }
 
-/// Starts a web server that answers 200 to everything, and returns its URL.
-async fn serve_anything(has_seen_viewer: Arc<AtomicBool>) -> String {
+/// Starts a web server that answers 200 to everything, and returns its address.
+async fn serve_anything(has_seen_viewer: Arc<AtomicBool>) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
-    let url = format!("http://{}", listener.local_addr().expect("it is bound"));
+    let address = listener.local_addr().expect("it is bound");
     let router = Router::new().fallback(move |request: Request| {
-        has_seen_viewer.fetch_or(request.uri().path() != "/readyz", Relaxed);
+        has_seen_viewer.fetch_or(!matches!(request.uri().path(), "/readyz" | "/healthz"), Relaxed);
         async { "{}" }
     });
     tokio::spawn(axum::serve(listener, router).into_future());
-    url
+    address
+}
+
+/// Returns an address whose new connections lead to its current owner.
+async fn serve_address(owner: watch::Receiver<SocketAddr>) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
+    let address = listener.local_addr().expect("it is bound");
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            let owner = *owner.borrow();
+            tokio::spawn(async move {
+                copy_bidirectional(&mut client, &mut TcpStream::connect(owner).await?).await
+            });
+        }
+    });
+    address
 }
 
 fn file_sizes(directory: &Path) -> Vec<(String, u64)> {

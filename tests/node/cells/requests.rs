@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
     net::{TcpListener, TcpStream},
+    task::JoinSet,
 };
 
 use super::{TWO_CELLS, heartbeat, position, stored_profiles};
@@ -159,6 +160,23 @@ async fn reader_of_all_changes_learns_the_cells_from_its_errors() {
 }
 
 #[tokio::test]
+async fn node_that_drains_still_serves_new_connections_of_other_cells() {
+    let mut service = Service::start(TWO_CELLS).await;
+    let cell = service.cell_mut("b");
+    cell.nodes.remove(0).stop().await;
+    cell.nodes.push(cell.commands[0].clone().with_flag("--http-drain-s", "3600").start_for_players().await);
+    cell.wait_until_ready().await;
+    service.distribute_file().await;
+    let [a, b] = ["a", "b"].map(|name| service.cell(name));
+    b.signal("TERM").await;
+    b.wait_until_logged(&["node drains"]).await;
+    // Each response ends its connection.
+    for profile in b.profiles().take(5) {
+        a.store_heartbeat(&heartbeat(&profile, 70_000)).await;
+    }
+}
+
+#[tokio::test]
 async fn client_cannot_act_as_a_node() {
     let service = Service::start(TWO_CELLS).await;
     let node = service.cell("a");
@@ -203,23 +221,39 @@ async fn signature_of_a_step_is_valid_for_no_other() {
     }
 }
 
-/// Returns the header of the first signed step. Passes health checks on to a node, which proves its cell.
+/// Returns the header of the first signed step. Passes everything on to a node, which proves its cell.
 async fn overhear_signature(listener: &TcpListener, node: SocketAddr) -> String {
+    let mut connections = JoinSet::new();
     loop {
-        let (mut stream, _) = listener.accept().await.expect("loopback does not fail");
-        let mut head = String::new();
-        let mut reader = BufReader::new(&mut stream);
-        while !head.ends_with("\r\n\r\n") && reader.read_line(&mut head).await.is_ok_and(|bytes| bytes > 0) {}
-        let Some(header) = head.lines().find_map(|line| line.strip_prefix("playmark-forwarded: ")) else {
-            continue;
-        };
-        if !head.starts_with("GET /readyz") {
-            return header.to_owned();
+        tokio::select! {
+            accepted = listener.accept() => {
+                connections.spawn(overhear_connection(accepted.expect("loopback does not fail").0, node));
+            }
+            Some(Ok(Some(header))) = connections.join_next() => return header,
         }
-        let mut upstream = TcpStream::connect(node).await.expect("the node listens");
-        let head = head.replace("\r\n\r\n", "\r\nconnection: close\r\n\r\n");
-        upstream.write_all(head.as_bytes()).await.expect("the node reads");
-        // The sender may have given up.
-        let _ = tokio::io::copy(&mut upstream, &mut stream).await;
+    }
+}
+
+/// The same for one connection. `None` if it ends without a step.
+async fn overhear_connection(mut client: TcpStream, node: SocketAddr) -> Option<String> {
+    let mut upstream = TcpStream::connect(node).await.expect("the node listens");
+    let (requests, mut to_client) = client.split();
+    let (mut responses, mut to_node) = upstream.split();
+    let overhear = async {
+        let mut lines = BufReader::new(requests).lines();
+        let mut is_step = false;
+        // The requests before a step are health checks, which have no body.
+        while let Some(line) = lines.next_line().await.ok()? {
+            is_step |= line.starts_with("POST ");
+            if is_step && let Some(header) = line.strip_prefix("playmark-forwarded: ") {
+                return Some(header.to_owned());
+            }
+            to_node.write_all(format!("{line}\r\n").as_bytes()).await.ok()?;
+        }
+        None
+    };
+    tokio::select! {
+        header = overhear => header,
+        _ = tokio::io::copy(&mut responses, &mut to_client) => None,
     }
 }

@@ -4,7 +4,7 @@
 //! and an address that does not answer its health check gets no requests.
 //!
 //! Clouds give the addresses of dead machines to others. So an address gets requests only after it has proven its
-//! cell in a health check, and each response must prove it again.
+//! cell in a health check. Each connection and each response must prove it again.
 
 use std::{error::Error, fmt, io, path::PathBuf, sync::Arc, time::Duration};
 
@@ -23,10 +23,10 @@ use playmark_core::{cells::Hop, crdt::WallTime};
 use playmark_node::Handle;
 use playmark_util::pem;
 use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::ServerName};
-use thread_local::ThreadLocal;
 use tokio::time::{sleep, timeout};
 
 use super::{
+    connector::{ProvingConnector, SILENCE_TIMEOUT, Unproven},
     directory::{Address, AddressHealth, RemoteCell},
     signature::{FORWARDED, Forwarding, PROOF, is_proof},
 };
@@ -38,9 +38,6 @@ pub const FORWARDS_MAX: usize = 1_024;
 /// Maximum time for the response of a cell. Shorter than the timeout of the client's request, so that the
 /// client gets the results of the other cells.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(12);
-
-/// Maximum time for the response to a health check.
-const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum time for a connection. It allows for one lost packet, and leaves time for other addresses.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -86,19 +83,12 @@ pub(crate) struct Outgoing {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Relayed;
 
-/// A response lacks the proof that it comes from the cell for which its request was meant.
-#[derive(Debug, thiserror::Error)]
-#[error("no proof that it is this cell: {0}")]
-struct Unproven(String);
+/// The connections of one thread to one address.
+pub(super) type Pool = Client<ProvingConnector, Full<Bytes>>;
 
-type Connector = HttpsConnector<HttpConnector>;
-
-/// The connections to other cells.
+/// The client for other cells.
 pub(super) struct CellClient {
-    connector: Connector,
-    /// A connection runs on the thread that has opened it. With a shared pool, most requests would wake a second
-    /// thread twice.
-    pools: ThreadLocal<Client<Connector, Full<Bytes>>>,
+    transport: HttpsConnector<HttpConnector>,
 }
 
 impl CellClient {
@@ -124,7 +114,7 @@ impl CellClient {
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        Ok(Self { connector: builder.enable_http1().wrap_connector(tcp), pools: ThreadLocal::new() })
+        Ok(Self { transport: builder.enable_http1().wrap_connector(tcp) })
     }
 
     /// Sends a request to a cell. If a connection fails, it tries the next address, as a client would.
@@ -158,8 +148,8 @@ impl CellClient {
                     Err(error) => error,
                 };
                 tracing::debug!(cell = name, url = %address.url, error = %innermost(&*error), "cannot forward request");
-                if error.is::<Unproven>() {
-                    record_health(name, address, AddressHealth::Stranger, &error.to_string());
+                if let Some(unproven) = innermost(&*error).downcast_ref::<Unproven>() {
+                    record_health(name, address, AddressHealth::Stranger, &unproven.to_string());
                 }
                 // After the first attempt that may have arrived, the outcome stays unknown.
                 if !error.downcast_ref().is_some_and(legacy::Error::is_connect) {
@@ -198,7 +188,8 @@ impl CellClient {
         *request.uri_mut() = with_path(&address.url, path.clone());
         *request.headers_mut() = headers.clone();
         request.headers_mut().insert(FORWARDED, signature.clone());
-        let (mut head, body) = self.pool().request(request).await?.into_parts();
+        let (mut head, body) =
+            self.pool(address, forwarding.cell, tokens).request(request).await?.into_parts();
         for name in OWN_HEADERS {
             head.headers.remove(name);
         }
@@ -236,7 +227,9 @@ impl CellClient {
         let (health, reason) = match timeout(SILENCE_TIMEOUT, check).await {
             Ok(Ok(response)) if response.status().is_success() => (AddressHealth::Ready, String::new()),
             Ok(Ok(response)) => (AddressHealth::NotReady, describe_error(response).await),
-            Ok(Err(error)) if error.is::<Unproven>() => (AddressHealth::Stranger, error.to_string()),
+            Ok(Err(error)) if innermost(&*error).is::<Unproven>() => {
+                (AddressHealth::Stranger, innermost(&*error).to_string())
+            }
             Ok(Err(error)) if is_timeout(&*error) => {
                 (AddressHealth::Silent, "no answer to the connection".into())
             }
@@ -247,13 +240,15 @@ impl CellClient {
         health
     }
 
-    fn pool(&self) -> &Client<Connector, Full<Bytes>> {
-        self.pools.get_or(|| {
+    /// This thread's connections to an address of a cell.
+    fn pool<'a>(&self, address: &'a Address, cell: &str, tokens: &Tokens) -> &'a Pool {
+        address.pools.get_or(|| {
+            let transport = self.transport.clone();
             Client::builder(TokioExecutor::new())
                 .pool_timer(TokioTimer::new())
                 .pool_idle_timeout(IDLE_TIMEOUT)
                 .pool_max_idle_per_host(IDLE_MAX)
-                .build(self.connector.clone())
+                .build(ProvingConnector { transport, cell: cell.into(), tokens: tokens.clone() })
         })
     }
 }

@@ -9,9 +9,10 @@ use axum::http::Uri;
 use playmark_core::cells::{CellMark, CellRouter, Contradiction, Layout};
 use playmark_node::{Counter, Handle};
 use rand::seq::SliceRandom;
+use thread_local::ThreadLocal;
 use tokio::sync::Semaphore;
 
-use super::{CellsFile, FORWARDS_MAX};
+use super::{CellsFile, FORWARDS_MAX, client::Pool};
 
 /// The cells with their addresses.
 #[derive(Debug)]
@@ -40,6 +41,9 @@ pub(crate) struct RemoteCell {
 pub(super) struct Address {
     pub(super) url: Uri,
     health: AtomicU8,
+    /// A connection runs on the thread that has opened it. With a shared pool, most requests would wake a second
+    /// thread twice.
+    pub(super) pools: ThreadLocal<Pool>,
 }
 
 /// The result of the last health check. Requests prefer the first.
@@ -142,7 +146,7 @@ impl RemoteCell {
 
 impl Address {
     pub(super) fn new(url: Uri) -> Self {
-        Self { url, health: (AddressHealth::Unchecked as u8).into() }
+        Self { url, health: (AddressHealth::Unchecked as u8).into(), pools: ThreadLocal::new() }
     }
 
     pub(super) fn health(&self) -> AddressHealth {

@@ -4,6 +4,7 @@
 //! none of this.
 
 mod client;
+mod connector;
 mod directory;
 mod file;
 mod signature;
@@ -12,6 +13,7 @@ pub use client::{CellTls, FORWARDS_MAX};
 pub use file::{CellEntry, CellsFile};
 
 pub(crate) use client::{Outgoing, Relayed, describe_error};
+pub(crate) use connector::PROOF_PATH;
 pub(crate) use directory::Directory;
 pub(crate) use signature::{BodyHash, FORWARDED, Forwarding, PROOF, prove};
 
