@@ -306,3 +306,37 @@ fn copy_synced(mut original: File, path: &Path) -> io::Result<String> {
     copy.sync_all()?;
     hash_file(path)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `old` was split into `a`, restored from an earlier backup, and then split into `b`.
+    #[test]
+    fn restore_follows_only_the_latest_mark_of_a_cell() {
+        let mut marks =
+            [mark("old", 10, &["a"]), mark("a", 20, &[]), mark("old", 30, &["b"]), mark("b", 40, &[])];
+        // The logs of several nodes are read in any order.
+        for _ in 0..marks.len() {
+            let mut lineage = Lineage::default();
+            for mark in &marks {
+                lineage.add(mark.clone());
+            }
+            assert_eq!(lineage.complete_up_to("old"), Ok(WallTime::from_ms(40)), "{marks:?}");
+            assert_eq!(lineage.relatives("old"), BTreeSet::from(["old", "a", "b"]), "all logs still apply");
+
+            lineage.add(mark("old", 50, &[]));
+            assert_eq!(lineage.complete_up_to("old"), Ok(WallTime::from_ms(50)), "it serves again");
+            marks.rotate_left(1);
+        }
+    }
+
+    fn mark(cluster: &str, complete_ms: u64, successors: &[&str]) -> LogMark {
+        LogMark {
+            cluster: cluster.to_owned(),
+            complete_ms: WallTime::from_ms(complete_ms),
+            predecessors: Vec::new(),
+            successors: successors.iter().map(ToString::to_string).collect(),
+        }
+    }
+}

@@ -114,6 +114,32 @@ async fn stranger_that_takes_an_address_between_two_health_checks_gets_no_reques
 }
 
 #[tokio::test]
+async fn split_refuses_a_new_cell_that_has_served_without_the_old_one() {
+    let mut service = Service::start("demo=0-4095").await;
+    service.cell("demo").store_heartbeat(&heartbeat("ada", 70_000)).await;
+    service.add_cells(TWO_CELLS).await;
+
+    // The first start of `a` is repeated with a file that lacks the old cell.
+    let urls = [format!("http://{}", service.cell("b").address)];
+    let file = service.home().join("new-cells.toml");
+    let list = cell_entry("a", "0-2047", &urls) + &cell_entry("b", "2048-4095", &urls);
+    fs::write(&file, list).expect("a file can be written");
+    let data = service.home().join("other-disk");
+    let cell = service.cell_mut("a");
+    cell.nodes.remove(0).stop().await;
+    let serve = cell.commands[0].clone().replace_flag("--data-dir", data);
+    cell.nodes.push(serve.replace_flag("--cells-file", file).start_for_players().await);
+    let early = heartbeat(&cell.profile(), 80_000);
+    wait_until(async || cell.post_heartbeat(&early).await.status().is_success()).await;
+    service.distribute_file().await;
+
+    let old = service.cell("demo");
+    let error = old.run_command(&["reshard", "--from", "demo"]).await.expect_failure(2);
+    assert!(error.contains("a already serves by itself"), "{error}");
+    assert_eq!(position(old, "ada").await, Some(70_000));
+}
+
+#[tokio::test]
 async fn split_names_a_removed_node_and_loses_nothing_if_that_returns() {
     let mut service = Service::start("demo=0-4095").await;
     let link = Relay::bind().await;
