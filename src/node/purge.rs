@@ -21,7 +21,7 @@ use std::{ops::ControlFlow, path::PathBuf, sync::Arc, time::Duration};
 use anyhow::{Context, Result, ensure};
 use playmark_core::{
     crdt::{Dot, ProfileId, SHARDS, Span, TitleId, VersionVector, WallTime},
-    playback::{OpeningOrder, ProfileState, Write, close_generation, slot::TOMBSTONE},
+    playback::{ProfileState, Write, close_generation, is_overtaken, slot::TOMBSTONE},
     store::{CachedReader, Read, StoreError},
 };
 use playmark_rocks::{Rewrite, RewriteProgress, RocksReader};
@@ -117,7 +117,7 @@ async fn scan_profiles(node: &Handle) -> Result<ProfileFilter> {
     loop {
         let page = run_paced(node, move |store| read_profiles(store.tables(), after.as_ref())).await?;
         for profile in page.profiles {
-            if OpeningOrder::read(node, &profile)? == OpeningOrder::Before {
+            if is_overtaken(node, &profile)? {
                 write(node, vec![close_generation(&profile)]).await?;
             }
             let state = node.profile_state(&profile)?;

@@ -13,6 +13,7 @@
 //!
 //! `docs/design/rules.md` states the rules with worked examples.
 
+mod closing;
 mod completion;
 mod deletion;
 mod event;
@@ -34,11 +35,12 @@ mod token;
 mod watched;
 
 pub use crate::crdt::{SERIES_BYTES_MAX, Series};
+pub use closing::{CloseRequest, Closing, Opening, ReadRegister, is_overtaken};
 pub use completion::Completion;
 pub use deletion::{Deletion, DeletionScope, Deletions};
 pub use event::Event;
 pub use full_profile::erase_oldest;
-pub use generation::{Closing, Generation, OpeningOrder, ReadRegister, closing_writes, opening_write};
+pub use generation::Generation;
 pub use ingest::{
     Accepted, Bookmark, CommandContext, CommandKind, HEARTBEATS_MAX, Heartbeat, HeartbeatReply, ImportRow,
     Imported, OfflineCommand, OfflineSession, POSITION_MIN_MS, Progress, RawHeartbeat, RawRow, RejectReason,

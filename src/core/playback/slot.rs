@@ -27,8 +27,9 @@ pub const DELETIONS_MAX: usize = 128;
 /// 5 dismissed     zeros        empty            the command's
 /// 6 tombstone     zeros        empty            the command's
 /// 6 tombstone     its hash     DeletionScope    the command's
+/// 6 tombstone     its id       CloseRequest     the command's
 /// 7 settings      zeros        Settings         the command's
-/// 7 settings      ones         Closing          the opening's
+/// 7 settings      ones         Opening          none, so the value decides
 /// 8 state         session      PlayerState      date, seq, session
 /// 9 next          zeros        a content id     date, seq, session, or the command's
 /// 10 clip         session      Sample           date, seq, session

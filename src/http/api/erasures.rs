@@ -11,11 +11,10 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use playmark_core::{
-    crdt::{Dot, ProfileId, ReplicaId, Span, TitleId, Version},
+    crdt::{Dot, ProfileId, ReplicaId, Span, TitleId, Version, WallTime},
     playback::{
-        CLOCK_TOLERANCE_MS, CLOCKS_APART_MS_MAX, Closing, CommandContext, DeletionScope, Generation,
-        OpeningOrder, ProfileState, TIME_MS_MAX, TitleState, Write, closing_writes, find_lead_ms, members,
-        slot::TOMBSTONE,
+        CLOCK_TOLERANCE_MS, CLOCKS_APART_MS_MAX, CloseRequest, Closing, CommandContext, DeletionScope,
+        Generation, ProfileState, TIME_MS_MAX, TitleState, Write, find_lead_ms, members, slot::TOMBSTONE,
     },
 };
 use playmark_node::{DurabilityLevel, NodeName, ReplicationStatus};
@@ -254,10 +253,15 @@ pub(crate) async fn close_profile(
     path: Result<Path<String>, PathRejection>,
     durability: DurabilityLevel,
 ) -> Result<Response, Problem> {
+    let profile = parse_profile(&path?)?;
+    let date = app.node.confirmed_time().await;
     // A repeated request closes the same generation, with a later date.
     let (Generation::Open(generation) | Generation::Closed(generation)) =
-        Generation::latest(&app.node, parse_profile(&path?)?)?;
-    let writes = closing_writes(&generation, Closing::read(&app.node, &generation)?, app.node.now().wall);
+        Generation::latest(&app.node, profile)?;
+    let mut writes = Closing::read(&app.node, &generation)?.write_next(&generation, date);
+    let entry = CloseRequest::entry(&generation);
+    let requests = app.node.title(&entry)?;
+    writes.push(CloseRequest::write(&command_context(&app, &entry, &requests), date));
     write_tombstones(&app, &generation, &writes, durability).await
 }
 
@@ -342,28 +346,31 @@ pub(crate) async fn get_erasure(
     }
     let mut complete = !is_cell_changing(&app) && replicas.iter().all(|replica| replica.confirmed);
     let mut detail = None;
-    if let Some((profile, closing)) = find_closing(&app, dot)? {
+    if let Some((profile, request)) = find_close_request(&app, dot)? {
         // A peer may have opened the profile meanwhile, and confirms before its own writes are here.
-        complete &= node.has_writes_before(dot, closing.time.plus_ms(CLOCKS_APART_MS_MAX)).await?;
+        let end =
+            request.date.map_or(WallTime::from_ms(TIME_MS_MAX), |date| date.plus_ms(CLOCKS_APART_MS_MAX));
+        complete &= node.has_writes_before(dot, end).await?;
         if let Generation::Open(generation) = Generation::latest(node, profile)?
-            && OpeningOrder::read(node, &generation)? == OpeningOrder::Unknown
+            && !request.precedes(node, &generation)?
         {
             complete = false;
             detail = Some(
-                "another node has opened the profile at about the same time, and it is still open; close it again \
-                 unless that is for a new owner",
+                "another node has opened the profile, and the clocks cannot tell whether that came first; it is \
+                 still open, so close it again unless that is for a new owner",
             );
         }
     }
     Ok(Json(ErasureProgress { erasure: dot.to_string(), complete, detail, replicas }))
 }
 
-/// If a write has closed a profile, returns that and its latest closing.
-fn find_closing(app: &App, dot: Dot) -> Result<Option<(ProfileId, Closing)>, Problem> {
+/// If a write is a request to close a profile, returns the profile's first generation and the request.
+fn find_close_request(app: &App, dot: Dot) -> Result<Option<(ProfileId, CloseRequest)>, Problem> {
     let after = Version::from_u64(dot.version.as_u64().saturating_sub(1));
     let entries = app.node.changes(Span { origin: dot.origin, after, up_to: dot.version }, 1)?;
-    let Some((_, key)) = entries.into_iter().find(|(_, key)| *key == Closing::key(&key.title.profile)) else {
+    let Some((_, key)) = entries.into_iter().find(|(_, key)| CloseRequest::has_key(key)) else {
         return Ok(None);
     };
-    Ok(Closing::read(&app.node, &key.title.profile)?.map(|closing| (key.title.profile, closing)))
+    let request = app.node.register(&key)?.as_ref().map(CloseRequest::decode);
+    Ok(request.map(|request| (key.title.profile.generation(1), request)))
 }

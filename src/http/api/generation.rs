@@ -2,7 +2,7 @@
 
 use playmark_core::{
     crdt::ProfileId,
-    playback::{Generation, OpeningOrder},
+    playback::{Generation, is_overtaken},
 };
 
 use crate::{problems::Problem, server::App};
@@ -23,10 +23,7 @@ pub(super) fn find_open_generation(app: &App, profile: ProfileId) -> Result<Prof
 /// # Errors
 /// [`Problem::ERASED`] if a closing has overtaken it, or a failure of the store.
 pub(super) fn check_not_overtaken(app: &App, generation: &ProfileId) -> Result<(), Problem> {
-    match OpeningOrder::read(&app.node, generation)? {
-        OpeningOrder::Before => Err(closed()),
-        OpeningOrder::Unknown | OpeningOrder::After => Ok(()),
-    }
+    if is_overtaken(&app.node, generation)? { Err(closed()) } else { Ok(()) }
 }
 
 fn closed() -> Problem {

@@ -8,7 +8,7 @@ use axum::{
 };
 use playmark_core::{
     crdt::ProfileId,
-    playback::{Closing, Generation, Settings, close_generation, opening_write},
+    playback::{CloseRequest, Closing, Generation, Opening, Settings, close_generation},
 };
 use playmark_node::DurabilityLevel;
 use serde::Serialize;
@@ -95,7 +95,9 @@ pub(crate) async fn open_profile(
     path: Result<Path<String>, PathRejection>,
     durability: DurabilityLevel,
 ) -> Result<Response, Problem> {
-    let closed = match Generation::latest(&app.node, parse_profile(&path?)?)? {
+    let profile = parse_profile(&path?)?;
+    let date = app.node.confirmed_time().await;
+    let closed = match Generation::latest(&app.node, profile)? {
         Generation::Open(generation) => {
             // The request that has opened it may still wait for its sync.
             let headers = write_headers(None, app.node.sync().await?.durability);
@@ -107,12 +109,14 @@ pub(crate) async fn open_profile(
     let entry = generation.profile_entry();
     let current = app.node.title(&entry)?;
     let context = command_context(&app, &entry, &current);
+    let requests = app.node.title(&CloseRequest::entry(&generation))?;
+    let opening = Opening::new(date, Closing::read(&app.node, &generation)?, &requests);
     let writes = vec![
         // If a closing has only overtaken it, it has no such tombstone yet.
         close_generation(&closed),
         // A shared device may still have the previous owner's samples, and ask for their tokens now.
         context.erase_profile(),
-        opening_write(&generation, Closing::read(&app.node, &generation)?, context.now),
+        opening.to_write(&generation),
         context.change_settings(&Settings::default()),
     ];
     let (dot, achieved) = execute(&app, writes, durability).await?;

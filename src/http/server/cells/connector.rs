@@ -20,7 +20,7 @@ use hyper::client::conn::http1;
 use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
 use playmark_core::cells::Hop;
-use playmark_node::Clock;
+use playmark_util::clock::Clock;
 use tokio::{net::TcpStream, time::timeout};
 use tower_service::Service;
 
