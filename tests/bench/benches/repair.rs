@@ -12,21 +12,16 @@
 
 use std::{
     env, fs,
-    process::Stdio,
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use cluster::{
     convergence::{self, VersionVector},
     local::{self, Directions, LocalCluster},
     topology::Topology,
 };
-use tokio::{
-    io::{AsyncBufReadExt, BufReader},
-    process::Command,
-    time::sleep,
-};
+use tokio::{process::Command, time::sleep};
 
 use bench::titles::{TITLES, write};
 
@@ -108,19 +103,12 @@ async fn measure(cluster: &LocalCluster, others: u64, loss: Loss) -> Result<Dura
 
 /// Makes a hole. Without its members and without replication, the node has no reason to doubt its origin.
 async fn write_under_old_origin(cluster: &LocalCluster) -> Result<()> {
-    let data = cluster.dir().join("nodes/us-1/data");
-    fs::remove_file(data.join("members"))?;
-    let mut serve = Command::new(local::binary()?);
-    serve.args(["serve", "--http-listen", "127.0.0.1:0", "--data-dir"]).arg(data);
-    let mut node = serve.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn()?;
-    let mut lines = BufReader::new(node.stdout.take().context("it is piped")?).lines();
-    while let Some(line) = lines.next_line().await? {
-        if let Some(address) = line.strip_prefix("http listens on ") {
-            cluster.api().heartbeats(&format!("http://{address}"), HEARTBEAT.to_owned()).await?;
-            break;
-        }
-    }
-    Ok(node.kill().await?)
+    let home = cluster.dir().join("nodes/us-1");
+    fs::remove_file(home.join("data/members"))?;
+    let node = harness::Node::start_in(&home).await;
+    cluster.api().heartbeats(&format!("http://{}", node.address), HEARTBEAT.to_owned()).await?;
+    node.kill().await;
+    Ok(())
 }
 
 async fn has_title(cluster: &LocalCluster, url: &str, title: u64) -> Result<bool> {

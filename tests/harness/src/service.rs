@@ -162,16 +162,9 @@ impl Service {
 
     /// Writes the file with the current addresses, and waits until all nodes use it.
     pub async fn distribute_file(&self) {
-        const EVENT: &str = "file reloaded";
         self.write_file();
-        // After the write, so that no reload of an earlier version counts. The signal causes another one.
         for node in self.cells.iter().flat_map(|cell| &cell.nodes) {
-            let reloads = || {
-                node.log().lines().filter(|line| line.contains(EVENT) && line.contains("cells.toml")).count()
-            };
-            let before = reloads();
-            node.signal("HUP").await;
-            wait_until(async || reloads() > before).await;
+            node.reload_cells().await;
         }
     }
 
@@ -188,6 +181,18 @@ impl Service {
         let unfinished = self.file().with_extension("new");
         fs::write(&unfinished, text).expect("a file can be written");
         fs::rename(unfinished, self.file()).expect("a file can be replaced");
+    }
+}
+
+impl Node {
+    /// Waits until the node has read its file of cells again, whose name ends with `cells.toml`.
+    pub async fn reload_cells(&self) {
+        let is_reload = |line: &&str| line.contains("file reloaded") && line.contains("cells.toml");
+        let reloads = || self.log().lines().filter(is_reload).count();
+        // Counted after the write, so that no reload of an earlier version counts. The signal causes another one.
+        let before = reloads();
+        self.signal("HUP").await;
+        wait_until(async || reloads() > before).await;
     }
 }
 

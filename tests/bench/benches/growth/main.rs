@@ -7,6 +7,7 @@
 
 mod capacity;
 // All figures of speed come from one workload.
+#[expect(dead_code, reason = "the comparison uses the rest")]
 #[path = "../../rivals/src/client.rs"]
 mod client;
 mod freeze;

@@ -49,7 +49,7 @@ pub(crate) async fn measure(&Flags { registers, .. }: &Flags) -> Result<String> 
     let service = Service::start(cells, 1).await?;
     fill(&service, registers).await?;
 
-    let mut command = service.command()?;
+    let mut command = service.command();
     command.args(["reshard", "--from", &service.cells[0].name, "--http", &service.nodes[0].admin_address]);
     let started_at = Instant::now();
     let mut process = command.stdout(Stdio::piped()).spawn()?;

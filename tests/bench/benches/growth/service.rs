@@ -1,24 +1,16 @@
 //! Starts the nodes of a service, each in a process of its own.
 
-use std::{
-    fmt::Write,
-    fs::{self, File},
-    net::Ipv4Addr,
-    path::Path,
-    process::{self, Child, Command, Stdio},
-    sync::atomic::{AtomicU8, Ordering::Relaxed},
-    time::Duration,
-};
+use std::{fs, path::PathBuf, process::Command, time::Duration};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
+use harness::{Authority, NO_URL, ServeCommand, binary, cell_entry};
 use playmark_core::{
     cells::ShardRange,
     crdt::{ProfileId, SHARDS},
 };
 use rustix::process::{Pid, Signal, kill_process};
-use tempfile::TempDir;
 
-use crate::{client::wait_until_ready, workload::PAGE_ORIGIN};
+use crate::workload::PAGE_ORIGIN;
 
 /// Each cell has nodes in all of them.
 pub(crate) const REGIONS: [&str; 3] = ["eu", "us", "ap"];
@@ -26,13 +18,17 @@ pub(crate) const REGIONS: [&str; 3] = ["eu", "us", "ap"];
 /// The memory of a node in docs/operations/planning.md.
 const MEMORY_MB: u32 = 2_048;
 
+/// Starts a program that ends with this one, even if that is killed, and has a low priority. The load generator
+/// has one thread among a hundred. If it had to wait for a core, it would miss its rate.
+const WRAPPER: [&str; 7] = ["setpriv", "--pdeathsig", "KILL", "--", "nice", "-n", "10"];
+
 /// One cluster, or several cells. Dropping it kills the nodes.
 pub(crate) struct Service {
     /// In the order of the file of cells.
     pub(crate) cells: Vec<Cell>,
     pub(crate) nodes: Vec<Node>,
-    /// Dropped last, because the nodes write into it.
-    home: TempDir,
+    /// Dropped last, because the nodes write into its directory.
+    authority: Authority,
 }
 
 /// An entry of the file of cells.
@@ -48,7 +44,7 @@ pub(crate) struct Node {
     pub(crate) address: String,
     /// `admin.listen`.
     pub(crate) admin_address: String,
-    process: Child,
+    process: harness::Node,
 }
 
 /// A cell in a region.
@@ -57,13 +53,6 @@ pub(crate) struct Place {
     /// An index of [`Service::cells`].
     pub(crate) cell: usize,
     pub(crate) region: &'static str,
-}
-
-/// A node that has not started yet.
-struct Planned {
-    place: Place,
-    name: String,
-    ip: Ipv4Addr,
 }
 
 /// Divides all shards evenly among `count` cells: a power of two.
@@ -81,75 +70,78 @@ pub(crate) fn equal_cells(count: u16) -> Vec<Cell> {
 impl Service {
     /// Starts empty cells, and waits until all nodes are ready. A single cell gets no `cells_file`.
     pub(crate) async fn start(cells: Vec<Cell>, nodes_per_region: usize) -> Result<Self> {
-        let mut planned = Vec::new();
-        for cell in 0..cells.len() {
-            for region in REGIONS {
-                for number in 1..=nodes_per_region {
-                    let name = format!("{region}-{number}");
-                    planned.push(Planned { place: Place { cell, region }, name, ip: next_ip() });
-                }
-            }
+        let mut service = Self { cells, nodes: Vec::new(), authority: Authority::create().await };
+        for cell in 0..service.cells.len() {
+            // A cell must exist before others can replace it.
+            let listed = if service.is_replaced(cell) { cell + 1 } else { service.cells.len() };
+            service.distribute_files(listed).await?;
+            service.start_cell(cell, nodes_per_region).await;
         }
-        let mut service = Self { cells, nodes: Vec::new(), home: TempDir::new()? };
-        service.run(&["certs", "ca", "--cluster", "growth", "--out", "ca"])?;
-        for node in &planned {
-            let node = service.start_node(node, &planned)?;
-            // A node that finds no peer at first would only try again later.
-            let is_ready = wait_until_ready(&node.address).await;
-            service.nodes.push(node);
-            is_ready.with_context(|| service.log())?;
-        }
-        for (node, Planned { place, name, .. }) in service.nodes.iter().zip(&planned) {
-            if service.is_replaced(place.cell) {
-                let dir = service.home.path().join(format!("{}-{name}", service.cells[place.cell].name));
-                fs::write(dir.join("cells.toml"), cells_file(&service.cells, place.region, &planned)?)?;
-                node.signal(Signal::HUP)?;
-            }
+        service.distribute_files(service.cells.len()).await?;
+        for node in &service.nodes {
+            node.process.wait_until_ready().await;
         }
         Ok(service)
     }
 
-    fn start_node(&self, Planned { place, name, ip }: &Planned, all: &[Planned]) -> Result<Node> {
-        let cluster = &self.cells[place.cell].name;
-        let region = place.region;
-        let dir = format!("{cluster}-{name}");
-        let identity = ["--name", name, "--region", region, "--cluster", cluster];
-        self.run(&[&["certs", "node", "--ca", "ca", "--out", &dir], &identity[..]].concat())?;
-        let dir = self.home.path().join(dir);
-        let first = all.iter().find(|other| other.place.cell == place.cell).expect("it is one of them").ip;
-        let mut config = format!(
-            r#"
-            memory_mb = {MEMORY_MB}
-            init_cluster = {is_first}
-            http.listen = "{ip}:7080"
-            http.cors_origins = ["{PAGE_ORIGIN}"]
-            admin.listen = "{ip}:7081"
-            replication.listen = "{ip}:7090"
-            replication.join = ["{first}:7090"]
-            replication.ca = "../ca/ca.crt"
-            replication.certificate = "{name}.crt"
-            replication.key = "{name}.key"
-            tokens.secret_file = "../ca/cluster.secret"
-            "#,
-            is_first = *ip == first
-        );
-        if self.cells.len() > 1 {
-            // A cell must exist before others can replace it.
-            let listed = if self.is_replaced(place.cell) { &self.cells[..=place.cell] } else { &self.cells };
-            fs::write(dir.join("cells.toml"), cells_file(listed, region, all)?)?;
-            config.push_str("cells_file = \"cells.toml\"\n");
+    async fn start_cell(&mut self, cell: usize, nodes_per_region: usize) {
+        let mut first = None;
+        for region in REGIONS {
+            for number in 1..=nodes_per_region {
+                let place = Place { cell, region };
+                let serve = self.prepare_node(place, &format!("{region}-{number}")).await;
+                let serve = match &first {
+                    None => serve.with_switch("--init-cluster"),
+                    Some(address) => serve.with_flag("--replication-join", address),
+                };
+                let process = serve.start_for_players().await;
+                first.get_or_insert_with(|| serve.replication_address().to_string());
+                let address = process.address.to_string();
+                let admin_address = process.admin_address.to_string();
+                self.nodes.push(Node { place, address, admin_address, process });
+            }
         }
-        fs::write(dir.join("playmark.toml"), config)?;
-        let log = File::options().create(true).append(true).open(self.home.path().join("log"))?;
-        let mut command = playmark(&dir)?;
-        command.args(["serve", "--config", "playmark.toml"]).args(identity).stdout(Stdio::null()).stderr(log);
-        let process = command.spawn().context("cannot start setpriv")?;
-        Ok(Node {
-            place: *place,
-            address: format!("{ip}:7080"),
-            admin_address: format!("{ip}:7081"),
-            process,
-        })
+    }
+
+    async fn prepare_node(&self, place: Place, name: &str) -> ServeCommand {
+        let member = self.authority.prepare_member(name, place.region, &self.cells[place.cell].name).await;
+        let lines = format!("memory_mb = {MEMORY_MB}\nhttp.cors_origins = [\"{PAGE_ORIGIN}\"]\n");
+        let serve = member.with_lines(&lines).run_under(&WRAPPER);
+        if self.cells.len() == 1 {
+            return serve;
+        }
+        serve.with_flag("--cells-file", self.cells_file(place.region))
+    }
+
+    /// Lists the first `count` cells in the file of each region, and waits until the running nodes use it.
+    async fn distribute_files(&self, count: usize) -> Result<()> {
+        if self.cells.len() == 1 {
+            return Ok(());
+        }
+        for region in REGIONS {
+            let mut text = String::new();
+            for (cell, Cell { name, shards }) in self.cells[..count].iter().enumerate() {
+                let nodes = self.nodes_of(cell).filter(|node| node.place.region == region);
+                let mut urls: Vec<_> = nodes.map(|node| format!("http://{}", node.address)).collect();
+                if urls.is_empty() {
+                    urls.push(NO_URL.to_owned());
+                }
+                text += &cell_entry(name, &shards.to_string(), &urls);
+            }
+            // Atomically, because nodes may read it at any time.
+            let unfinished = self.cells_file(region).with_extension("new");
+            fs::write(&unfinished, text)?;
+            fs::rename(unfinished, self.cells_file(region))?;
+        }
+        for node in &self.nodes {
+            node.process.reload_cells().await;
+        }
+        Ok(())
+    }
+
+    /// The file of cells for the nodes of a region.
+    fn cells_file(&self, region: &str) -> PathBuf {
+        self.authority.dir().join(format!("{region}.cells.toml"))
     }
 
     /// Whether later cells have shards of the one with this index.
@@ -158,14 +150,11 @@ impl Service {
     }
 
     /// A command of `playmark`, in the folder of this service.
-    pub(crate) fn command(&self) -> Result<Command> {
-        playmark(self.home.path())
-    }
-
-    fn run(&self, arguments: &[&str]) -> Result<()> {
-        let output = self.command()?.args(arguments).output().context("cannot start setpriv")?;
-        ensure!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
-        Ok(())
+    pub(crate) fn command(&self) -> Command {
+        let [program, args @ ..] = WRAPPER;
+        let mut command = Command::new(program);
+        command.args(args).arg(binary()).current_dir(self.authority.dir());
+        command
     }
 
     /// The index of the cell that gets the requests for a profile.
@@ -178,61 +167,17 @@ impl Service {
     pub(crate) fn nodes_of(&self, cell: usize) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(move |node| node.place.cell == cell)
     }
-
-    /// What all nodes have logged.
-    fn log(&self) -> String {
-        fs::read_to_string(self.home.path().join("log")).unwrap_or_default()
-    }
 }
 
 impl Node {
     /// CPU time of its threads, in user and kernel mode.
     pub(crate) fn cpu_time(&self) -> Duration {
-        bench::cpu_time::cpu_time(self.process.id())
+        bench::cpu_time::cpu_time(self.process.pid())
     }
 
     /// Sends a signal to its process.
     pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
-        Ok(kill_process(Pid::from_child(&self.process), signal)?)
+        let pid = Pid::from_raw(self.process.pid().try_into()?).context("no process has the id 0")?;
+        Ok(kill_process(pid, signal)?)
     }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // It may have ended already. Its requests would have failed.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
-}
-
-/// The file of cells for the nodes of a region.
-fn cells_file(cells: &[Cell], region: &'static str, all: &[Planned]) -> Result<String> {
-    let mut file = String::new();
-    for (cell, Cell { name, shards }) in cells.iter().enumerate() {
-        let nodes = all.iter().filter(|node| node.place == Place { cell, region });
-        let urls: Vec<_> = nodes.map(|node| format!("http://{}:7080", node.ip)).collect();
-        writeln!(file, "[[cells]]\nname = \"{name}\"\nshards = \"{shards}\"\nurls = {urls:?}")?;
-    }
-    Ok(file)
-}
-
-/// A command that ends with this program, even if that is killed.
-fn playmark(dir: &Path) -> Result<Command> {
-    let binary = cluster::local::binary()?;
-    let mut command = Command::new("setpriv");
-    command.args(["--pdeathsig", "KILL", "--"]).current_dir(dir);
-    // The load generator has one thread among a hundred. If it had to wait for a core, it would miss its rate.
-    command.args(["nice", "-n", "10"]);
-    command.arg(binary.canonicalize().with_context(|| binary.display().to_string())?);
-    Ok(command)
-}
-
-/// An address on loopback that no other node has, also in another run of this program.
-///
-/// The file of cells names addresses before their nodes start. A free port could be taken meanwhile.
-fn next_ip() -> Ipv4Addr {
-    // It wraps around long after the first nodes have ended.
-    static COUNT: AtomicU8 = AtomicU8::new(0);
-    let [_, _, high, low] = process::id().to_be_bytes();
-    Ipv4Addr::new(127, 64 + high % 128, low, COUNT.fetch_add(1, Relaxed))
 }
