@@ -1,13 +1,14 @@
-//! All routes: the router that serves them, and the `OpenAPI` document that describes them.
+//! All routes: what each is, the router that serves them, and the `OpenAPI` document that describes them.
 //!
 //! One list creates both, so they cannot diverge. This is the only file that knows all endpoints.
+//! To follow a request through a node, begin at `Routes::respond`.
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::LazyLock};
 
 use axum::{
     Router,
     extract::{Request, State},
-    http::{HeaderMap, Method},
+    http::{HeaderMap, HeaderValue, Method, StatusCode},
     response::{IntoResponse, Response},
     routing::MethodRouter,
 };
@@ -23,19 +24,118 @@ use utoipa_axum::{
 use crate::{
     admin::{self, console, health, metrics, overview, problems, shards},
     api::{
-        cells::{LocalHandler, RoutedBy, Routing},
+        cells::{self, Admitted, LocalHandler},
         changes, commands, erasures, events, export, heartbeats, import, lists, requests, resume_points,
         settings, sync,
     },
+    auth::{Access, RequestAuth, Scope},
     listener::Respond,
     problems::Problem,
     sdk,
     server::{
         App, Listener, etag,
-        middleware::{self, Arrival, Checked},
+        guard::{Arrival, check_node},
+        middleware::{self, Exchange, STALE},
         openapi::{self, params::IfNoneMatchHeader},
+        policy::{Policy, Purpose, ToCell},
     },
 };
+
+/// The routes in the order of the document. Each says what it does with viewers' data, who may use it at which
+/// address, and how it finds its cell.
+#[rustfmt::skip]
+fn routes() -> Vec<Route> {
+    use Access::{AllProfiles, Console, HealthCheck, InHandler, Operator, OperatorOrCell, Profile, Public};
+    use Scope::{Admin, Events, Metrics, Play, Read, Write};
+    use ToCell::{ByBody, ByDot, ByHeartbeat, ByName, ByPath, ByPathOrCopy, ByQuery, ByRow, Never};
+    vec![
+        Route::write(routes!(resume_points::open_session), InHandler, ByBody),
+        Route::write(routes!(heartbeats::send_heartbeats), InHandler, ByHeartbeat),
+        Route::write(routes!(sync::sync), InHandler, ByBody),
+        // The handler checks the profile of each row.
+        Route::write(routes!(import::import_rows), Access::Scope(&[Write]), ByRow),
+        Route::read(routes!(resume_points::get_resume_point), Profile(&[Play, Read]), ByPath),
+        Route::write(routes!(commands::set_resume_point), Profile(&[Write]), ByPath),
+        Route::read(routes!(resume_points::batch_get_resume_points), Profile(&[Play, Read]), ByPath),
+        Route::read(routes!(lists::list_continue_watching), Profile(&[Read]), ByPath),
+        Route::read(routes!(lists::list_history), Profile(&[Read]), ByPath),
+        Route::write(routes!(erasures::erase_history), Profile(&[Write]), ByPath),
+        Route::read(routes!(lists::get_series), Profile(&[Read]), ByPath),
+        Route::write(routes!(erasures::erase_series), Profile(&[Write]), ByPath),
+        Route::read(routes!(lists::list_watched), Profile(&[Read]), ByPath),
+        Route::write(routes!(commands::mark_watched), Profile(&[Write]), ByPath),
+        Route::write(routes!(commands::dismiss), Profile(&[Write]), ByPath),
+        Route::write(routes!(erasures::erase_title), Profile(&[Write]), ByPath),
+        Route::read(routes!(settings::get_settings), Profile(&[Read]), ByPath),
+        Route::write(routes!(settings::update_settings), Profile(&[Write]), ByPath),
+        Route::read(routes!(export::export_profile), Profile(&[Read]), ByPathOrCopy),
+        Route::write(routes!(erasures::erase_profile), Profile(&[Write]), ByPath),
+        // Every app has `write`, to mark titles as watched. An account is the service's business.
+        Route::write(routes!(settings::open_profile), AllProfiles(&[Write]), ByPath),
+        Route::write(routes!(erasures::close_profile), AllProfiles(&[Write]), ByPath),
+        // Only the client that erased knows the dot, and it reveals nothing about a profile.
+        Route::read(routes!(erasures::get_erasure), Access::Scope(&[Write]), ByDot),
+        Route::read(routes!(events::follow_profile), Profile(&[Events]), ByPath),
+        Route::read(routes!(changes::list_changes), AllProfiles(&[Events]), ByQuery),
+        Route::operate(routes!(health::get_status), Operator(&[Admin]), Never),
+        Route::operate(routes!(metrics::get_metrics), Operator(&[Metrics, Admin]), Never),
+        Route::operate(routes!(health::healthz), HealthCheck, Never),
+        Route::operate(routes!(health::readyz), HealthCheck, Never),
+        Route::operate(routes!(health::readyz_reads), HealthCheck, Never),
+        Route::operate(routes!(get_open_api), Public, Never),
+        Route::operate(routes!(overview::get_overview), Operator(&[Admin]), Never),
+        Route::operate(routes!(overview::follow_overview), Operator(&[Admin]), Never),
+        Route::operate(routes!(overview::get_metrics_history), Operator(&[Admin]), Never),
+        Route::operate(routes!(admin::backups::create_backup), Operator(&[Admin]), Never),
+        Route::operate(routes!(admin::backups::get_backup), Operator(&[Admin]), Never),
+        Route::operate(routes!(admin::commands::purge), Operator(&[Admin]), Never),
+        Route::operate(routes!(admin::commands::init_cluster), Operator(&[Admin]), Never),
+        Route::operate(routes!(admin::commands::remove_node), Operator(&[Admin]), Never),
+        Route::operate(routes!(admin::cells::list_cells), Operator(&[Admin]), Never),
+        Route::operate(routes!(admin::cells::run_cell_step), OperatorOrCell(&[Admin]), ByName),
+        Route::operate(routes!(shards::get_shard_digests), Operator(&[Admin]), Never),
+        Route::operate(routes!(shards::get_shard), Operator(&[Admin]), Never),
+        Route::operate(routes!(console::get_root), Console, Never),
+        Route::operate(routes!(console::get_console), Console, Never),
+        Route::operate(routes!(console::get_console_file), Console, Never),
+        Route::operate(routes!(problems::get_problem), Public, Never),
+        Route::operate(routes!(sdk::get_module), Public, Never),
+        Route::operate(routes!(sdk::get_versioned_module), Public, Never),
+        Route::operate(routes!(sdk::get_module_types), Public, Never),
+    ]
+}
+
+/// One method of one pattern.
+struct Route {
+    method: Method,
+    pattern: String,
+    policy: Policy,
+    /// The handler with its documentation.
+    handler: UtoipaMethodRouter<App>,
+}
+
+impl Route {
+    fn read(handler: UtoipaMethodRouter<App>, access: Access, to_cell: ToCell) -> Self {
+        Self::new(handler, Policy { purpose: Purpose::Read, access, to_cell })
+    }
+
+    fn write(handler: UtoipaMethodRouter<App>, access: Access, to_cell: ToCell) -> Self {
+        Self::new(handler, Policy { purpose: Purpose::Write, access, to_cell })
+    }
+
+    fn operate(handler: UtoipaMethodRouter<App>, access: Access, to_cell: ToCell) -> Self {
+        Self::new(handler, Policy { purpose: Purpose::Operate, access, to_cell })
+    }
+
+    fn new(mut handler: UtoipaMethodRouter<App>, policy: Policy) -> Self {
+        let mut found = Vec::new();
+        for (pattern, item) in &mut handler.1.paths {
+            found.extend(openapi::operations(item).map(|(method, _)| (method, pattern.clone())));
+        }
+        let [(method, pattern)] = found.try_into().expect("a route has one handler");
+        Self { method, pattern, policy, handler }
+    }
+}
 
 /// The routes of one address of a node.
 ///
@@ -47,12 +147,25 @@ pub struct Routes {
     endpoints: matchit::Router<Endpoint>,
 }
 
-/// The handlers of one pattern.
+/// The routes of one pattern.
 #[derive(Debug)]
 struct Endpoint {
     pattern: String,
+    /// At least one.
+    policies: Vec<(Method, Policy)>,
     /// It has only this pattern. So a request cannot be checked for one route, and then reach another.
     router: Router,
+}
+
+impl Endpoint {
+    fn policy(&self, method: &Method) -> Policy {
+        // The handler of GET also answers HEAD.
+        let method = if method == Method::HEAD { &Method::GET } else { method };
+        match self.policies.iter().find(|(other, _)| other == method) {
+            Some((_, policy)) => *policy,
+            None => Policy::without_handler(self.policies[0].1.access),
+        }
+    }
 }
 
 /// What the path of a request names. The parameters are decoded.
@@ -69,67 +182,101 @@ impl Routes {
     /// # Panics
     /// Never: the patterns are valid and differ.
     pub fn new(app: App, listener: Listener) -> Self {
-        let mut handlers = BTreeMap::<String, MethodRouter<App>>::new();
-        for (_, paths, methods) in routes() {
-            for pattern in paths.paths.into_keys() {
-                let others = handlers.remove(&pattern).unwrap_or_default();
-                handlers.insert(pattern, others.merge(methods.clone()));
-            }
+        let mut by_pattern = BTreeMap::<String, (Vec<_>, MethodRouter<App>)>::new();
+        for Route { method, pattern, policy, handler: (_, _, handler) } in routes() {
+            let (mut policies, handlers) = by_pattern.remove(&pattern).unwrap_or_default();
+            policies.push((method, policy));
+            by_pattern.insert(pattern, (policies, handlers.merge(handler)));
         }
         let mut endpoints = matchit::Router::new();
-        for (pattern, methods) in handlers {
-            let methods = methods.fallback(async || Problem::METHOD_NOT_ALLOWED);
-            let router = Router::new().route(&pattern, methods).with_state(app.clone());
-            endpoints.insert(pattern.clone(), Endpoint { pattern, router }).expect("the patterns differ");
+        for (pattern, (policies, handlers)) in by_pattern {
+            let handlers = handlers.fallback(async || Problem::METHOD_NOT_ALLOWED);
+            let router = Router::new().route(&pattern, handlers).with_state(app.clone());
+            let endpoint = Endpoint { pattern: pattern.clone(), policies, router };
+            endpoints.insert(pattern, endpoint).expect("the patterns differ");
         }
         Self { app, listener, endpoints }
     }
 
-    /// Answers a request here, or brings it to the cells of its profiles.
-    async fn dispatch(&self, target: &Target<'_>, request: Request, checked: Checked) -> Response {
-        let Target { endpoint, profile, cell } = target;
-        let Some(endpoint) = endpoint else { return Problem::NOT_FOUND.into_response() };
+    fn find(&self, path: &str) -> Target<'_> {
+        let Ok(found) = self.endpoints.at(path) else { return Target::default() };
+        let decode =
+            |name| Some(percent_decode_str(found.params.get(name)?).decode_utf8().ok()?.into_owned());
+        Target { endpoint: Some(found.value), profile: decode("profile"), cell: decode("cell") }
+    }
+
+    /// Answers an admitted request here, or brings it to the cells of its profiles.
+    async fn dispatch(
+        &self,
+        target: &Target<'_>,
+        exchange: &Exchange<'_>,
+        auth: &RequestAuth,
+        request: Request,
+    ) -> Response {
+        let Some(endpoint) = target.endpoint else { return Problem::NOT_FOUND.into_response() };
         let app = &self.app;
-        let handler = Handler { app, endpoint, checked: &checked };
-        if let Some(cells) = &app.cells
-            && let Some(routed_by) =
-                RoutedBy::find(request.method(), &endpoint.pattern, profile.as_deref(), cell.as_deref())
-        {
-            let routing = Routing {
-                app,
-                cells,
-                checked: &checked,
-                routed_by,
-                local: &handler,
-                has_forwarded: false.into(),
-            };
+        let handler = Handler { app, endpoint, purpose: exchange.arrival.policy.purpose, auth };
+        match cells::enter(Admitted { app, exchange, auth, cell: target.cell.as_deref(), local: &handler }) {
+            Ok(None) => handler.run(request).await,
             // In a box, so that the requests of a node without cells do not have its size.
-            return Box::pin(routing.respond(request)).await;
+            Ok(Some(routing)) => Box::pin(routing.respond(request)).await,
+            Err(problem) => problem.into_response(),
         }
-        handler.run(request).await
     }
 }
 
-/// The handler of one request.
+impl Respond for Routes {
+    async fn respond(&self, request: Request, peer: SocketAddr) -> Response {
+        let Self { app, listener, .. } = self;
+        if let Some(response) = middleware::answer_preflight(app, *listener, &request) {
+            return response;
+        }
+        let target = self.find(request.uri().path());
+        let (pattern, policy) = match target.endpoint {
+            Some(endpoint) => (Some(endpoint.pattern.as_str()), endpoint.policy(request.method())),
+            None => (None, Policy::without_handler(Access::Public)),
+        };
+        let arrival =
+            Arrival { listener: *listener, peer, pattern, policy, profile: target.profile.as_deref() };
+        let mut exchange = Exchange::begin(app, arrival, &request);
+        let response = match middleware::admit(app, &mut exchange, &request) {
+            Ok(auth) => {
+                let handler = |request| self.dispatch(&target, &exchange, &auth, request);
+                middleware::run(app, &exchange, &auth, request, handler).await
+            }
+            Err(problem) => problem.into_response(),
+        };
+        middleware::record(app, exchange, response).await
+    }
+}
+
+/// The handler of one request at this node.
 struct Handler<'a> {
     app: &'a App,
     endpoint: &'a Endpoint,
-    checked: &'a Checked,
+    purpose: Purpose,
+    auth: &'a RequestAuth,
 }
 
 impl Handler<'_> {
     async fn run(&self, mut request: Request) -> Response {
-        let Self { app, endpoint: Endpoint { pattern, router }, checked } = *self;
-        if let Err(problem) = checked.check_node(app, request.method()) {
+        let Self { app, endpoint: Endpoint { pattern, router, .. }, purpose, auth } = *self;
+        // Before the read: the node may catch up before it responds.
+        let is_stale = purpose == Purpose::Read && app.node.is_behind();
+        if let Err(problem) = check_node(&app.node, purpose, request.method()) {
             return problem.into_response();
         }
-        let auth = checked.auth.clone();
         // Nearly all requests are heartbeats. They need nothing of axum's router, which allocates a dozen times.
         if pattern == heartbeats::PATH && request.method() == Method::POST {
-            return heartbeats::send_heartbeats(State(app.clone()), auth, request).await.into_response();
+            return heartbeats::send_heartbeats(State(app.clone()), auth.clone(), request)
+                .await
+                .into_response();
         }
-        request.extensions_mut().insert(auth);
-        let Ok(response) = router.clone().call(request).await;
+        request.extensions_mut().insert(auth.clone());
+        let Ok(mut response) = router.clone().call(request).await;
+        if is_stale && response.status() < StatusCode::BAD_REQUEST {
+            response.headers_mut().insert(STALE, HeaderValue::from_static("true"));
+        }
         response
     }
 }
@@ -137,21 +284,6 @@ impl Handler<'_> {
 impl LocalHandler for Handler<'_> {
     fn call(&self, request: Request) -> BoxFuture<'_, Response> {
         Box::pin(self.run(request))
-    }
-}
-
-impl Respond for Routes {
-    async fn respond(&self, request: Request, peer: SocketAddr) -> Response {
-        let mut target = Target::default();
-        if let Ok(found) = self.endpoints.at(request.uri().path()) {
-            let decode =
-                |name| Some(percent_decode_str(found.params.get(name)?).decode_utf8().ok()?.into_owned());
-            target = Target { endpoint: Some(found.value), profile: decode("profile"), cell: decode("cell") };
-        }
-        let pattern = target.endpoint.map(|endpoint| endpoint.pattern.as_str());
-        let arrival = Arrival { listener: self.listener, peer, pattern, profile: target.profile.as_deref() };
-        let handler = |request, checked| self.dispatch(&target, request, checked);
-        middleware::handle_request(&self.app, arrival, request, handler).await
     }
 }
 
@@ -169,63 +301,16 @@ pub fn openapi_json() -> &'static str {
 
 fn document() -> OpenApi {
     let mut all = OpenApiRouter::with_openapi(openapi::base_document(requests::additional_schemas()));
-    for routes in routes() {
-        all = all.routes(routes);
+    let routes = routes();
+    for route in &routes {
+        all = all.routes(route.handler.clone());
     }
     let mut document = all.into_openapi();
-    openapi::complete(&mut document);
+    openapi::complete(&mut document, |method, pattern| {
+        let route = routes.iter().find(|route| route.method == method && route.pattern == pattern);
+        route.expect("the routes have made the document").policy
+    });
     document
-}
-
-/// The routes in the order of the document, each with its schemas.
-fn routes() -> Vec<UtoipaMethodRouter<App>> {
-    vec![
-        routes!(resume_points::open_session),
-        routes!(heartbeats::send_heartbeats),
-        routes!(sync::sync),
-        routes!(import::import_rows),
-        routes!(resume_points::get_resume_point, commands::set_resume_point),
-        routes!(resume_points::batch_get_resume_points),
-        routes!(lists::list_continue_watching),
-        routes!(lists::list_history, erasures::erase_history),
-        routes!(lists::get_series, erasures::erase_series),
-        routes!(lists::list_watched),
-        routes!(commands::mark_watched),
-        routes!(commands::dismiss),
-        routes!(erasures::erase_title),
-        routes!(settings::get_settings, settings::update_settings),
-        routes!(export::export_profile),
-        routes!(erasures::erase_profile),
-        routes!(settings::open_profile, erasures::close_profile),
-        routes!(erasures::get_erasure),
-        routes!(events::follow_profile),
-        routes!(changes::list_changes),
-        routes!(health::get_status),
-        routes!(metrics::get_metrics),
-        routes!(health::healthz),
-        routes!(health::readyz),
-        routes!(health::readyz_reads),
-        routes!(get_open_api),
-        routes!(overview::get_overview),
-        routes!(overview::follow_overview),
-        routes!(overview::get_metrics_history),
-        routes!(admin::backups::create_backup),
-        routes!(admin::backups::get_backup),
-        routes!(admin::commands::purge),
-        routes!(admin::commands::init_cluster),
-        routes!(admin::commands::remove_node),
-        routes!(admin::cells::list_cells),
-        routes!(admin::cells::run_cell_step),
-        routes!(shards::get_shard_digests),
-        routes!(shards::get_shard),
-        routes!(console::get_root),
-        routes!(console::get_console),
-        routes!(console::get_console_file),
-        routes!(problems::get_problem),
-        routes!(sdk::get_module),
-        routes!(sdk::get_versioned_module),
-        routes!(sdk::get_module_types),
-    ]
 }
 
 /// Serves this document.
@@ -264,6 +349,24 @@ mod tests {
         );
     }
 
+    /// A wrong line in the list would expose a profile, or store it in the wrong cell.
+    #[test]
+    fn every_route_has_the_purpose_the_access_and_the_cell_that_its_path_suggests() {
+        for Route { method, pattern, policy: Policy { purpose, access, to_cell }, .. } in routes() {
+            let route = format!("{method} {pattern}");
+            let is_admin = pattern.starts_with("/v1/admin/");
+            assert!(!is_admin || access.is_for_operators() && access.needs_credential(), "{route}");
+            let has_data = pattern.starts_with("/v1/") && !is_admin;
+            assert_eq!(purpose != Purpose::Operate, has_data, "{route}");
+            assert!(!has_data || access.needs_credential() && to_cell != ToCell::Never, "{route}");
+            let is_read = method == Method::GET || pattern.ends_with(":batchGet");
+            assert_eq!(purpose == Purpose::Read, has_data && is_read, "{route}");
+            let has_profile = pattern.contains("{profile}");
+            assert_eq!(matches!(to_cell, ToCell::ByPath | ToCell::ByPathOrCopy), has_profile, "{route}");
+            assert!(!has_profile || matches!(access, Access::Profile(_) | Access::AllProfiles(_)), "{route}");
+        }
+    }
+
     #[test]
     fn all_references_resolve() {
         let document = json();
@@ -278,7 +381,7 @@ mod tests {
     #[test]
     fn no_two_schemas_share_a_name() {
         let mut known = BTreeMap::new();
-        let of_routes = routes().into_iter().flat_map(|(schemas, ..)| schemas);
+        let of_routes = routes().into_iter().flat_map(|route| route.handler.0);
         for (name, schema) in requests::additional_schemas().into_iter().chain(of_routes) {
             let schema = serde_json::json!(schema);
             let first = known.entry(name.clone()).or_insert_with(|| schema.clone());

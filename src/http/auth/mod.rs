@@ -1,9 +1,8 @@
 //! Authentication and authorization of requests.
 //!
 //! Clients send a bearer token of the operator's issuer, or a static key, as
-//! `Authorization: Bearer`. The credential lists scopes and profiles. The table in `required_scope`
-//! lists what each route requires. Routes that are missing from it require the `admin` scope,
-//! and exist only at the address for operators.
+//! `Authorization: Bearer`. The credential lists scopes and profiles. The list of routes says
+//! which `Access` each requires.
 //!
 //! A player that is being closed can send only one request without headers. So a heartbeat can do
 //! without `Authorization`: its session token, signed by the cluster, authorizes it.
@@ -13,6 +12,7 @@
 //! Rejected: own logins and passwords, since operators with viewers have an issuer. Calling the
 //! issuer during a request. Letting the token choose the algorithm.
 
+mod access;
 mod claims;
 mod jwks;
 mod jwks_client;
@@ -21,7 +21,6 @@ mod keys;
 mod principal;
 mod recheck;
 mod request_auth;
-mod required_scope;
 mod signatures;
 mod verified;
 
@@ -30,9 +29,9 @@ pub use jwks_client::{JwksLocation, JwksUrl};
 pub use keys::NewKey;
 pub use principal::{Credential, Principal, Profiles, Scope, Subject};
 
+pub(crate) use access::Access;
 pub(super) use recheck::Recheck;
 pub(crate) use request_auth::RequestAuth;
-pub(super) use required_scope::{Purpose, RequiredScope};
 
 use std::{path::PathBuf, sync::Arc};
 

@@ -8,7 +8,7 @@ use axum::{
 };
 use playmark_core::{crdt::ProfileId, playback::Rights};
 
-use super::{ClaimOptions, Principal, Scope, Subject, required_scope::RequiredScope};
+use super::{ClaimOptions, Principal, Scope, Subject, access::Access};
 use crate::problems::Problem;
 
 /// The authentication result of a request, for its handler.
@@ -17,7 +17,7 @@ use crate::problems::Problem;
 #[derive(Clone, Debug)]
 pub(crate) struct RequestAuth {
     principal: Arc<Result<Principal, Problem>>,
-    required_scope: RequiredScope,
+    access: Access,
 }
 
 impl<S: Sync> FromRequestParts<S> for RequestAuth {
@@ -30,8 +30,8 @@ impl<S: Sync> FromRequestParts<S> for RequestAuth {
 
 impl RequestAuth {
     /// Combines the authentication result with the requirement of the route.
-    pub(crate) fn new(principal: Result<Principal, Problem>, required_scope: RequiredScope) -> Self {
-        Self { principal: Arc::new(principal), required_scope }
+    pub(crate) fn new(principal: Result<Principal, Problem>, access: Access) -> Self {
+        Self { principal: Arc::new(principal), access }
     }
 
     /// The caller, or why authentication failed.
@@ -61,12 +61,12 @@ impl RequestAuth {
 
     /// Checks the requirement of the route. `profile` is the one in the path.
     pub(crate) fn authorize(&self, profile: Option<&str>) -> Result<(), Problem> {
-        match self.required_scope {
-            RequiredScope::Public | RequiredScope::Console | RequiredScope::InHandler => Ok(()),
-            RequiredScope::Scope(required) | RequiredScope::Operator(required) => {
+        match self.access {
+            Access::Public | Access::HealthCheck | Access::Console | Access::InHandler => Ok(()),
+            Access::Scope(required) | Access::Operator(required) | Access::OperatorOrCell(required) => {
                 self.require_scope(required).map(|_| ())
             }
-            RequiredScope::AllProfiles(required) => {
+            Access::AllProfiles(required) => {
                 let principal = self.require_scope(required)?;
                 if principal.may_access_all() {
                     return Ok(());
@@ -75,7 +75,7 @@ impl RequestAuth {
                 let detail = format!("only a service may do this; the credential needs [\"*\"] in {place}");
                 Err(Problem::FORBIDDEN.because(detail))
             }
-            RequiredScope::Profile(required) => {
+            Access::Profile(required) => {
                 let principal = self.require_scope(required)?;
                 if *principal == Principal::Anonymous {
                     return Ok(());
@@ -146,11 +146,11 @@ mod tests {
 
     #[test]
     fn authorization_needs_the_scope_and_the_profile() {
-        use RequiredScope::{AllProfiles, InHandler, Profile, Public};
+        use Access::{AllProfiles, InHandler, Profile, Public};
         use Scope::{Admin, Events, Play, Read};
         let play_or_read = Profile(&[Play, Read]);
         let missing = Err(Problem::UNAUTHENTICATED);
-        for (principal, required_scope, profile, expected) in [
+        for (principal, access, profile, expected) in [
             (Ok(authenticated(Read, "ada")), play_or_read, Some("ada"), true),
             (Ok(authenticated(Events, "ada")), play_or_read, Some("ada"), false),
             (Ok(authenticated(Read, "ada")), play_or_read, Some("eve"), false),
@@ -159,13 +159,13 @@ mod tests {
             (Ok(authenticated(Read, "*")), play_or_read, None, false),
             (Ok(authenticated(Events, "ada")), AllProfiles(&[Events]), None, false),
             (Ok(authenticated(Events, "*")), AllProfiles(&[Events]), None, true),
-            (Ok(authenticated(Events, "*")), RequiredScope::Operator(&[Admin]), None, false),
+            (Ok(authenticated(Events, "*")), Access::Operator(&[Admin]), None, false),
             (missing.clone(), play_or_read, Some("ada"), false),
             (missing.clone(), InHandler, None, true),
             (missing.clone(), Public, None, true),
             (Ok(Principal::Anonymous), play_or_read, Some("anyone"), true),
         ] {
-            let request_auth = RequestAuth::new(principal, required_scope);
+            let request_auth = RequestAuth::new(principal, access);
             assert_eq!(request_auth.authorize(profile).is_ok(), expected, "{request_auth:?} {profile:?}");
         }
     }

@@ -15,16 +15,16 @@ use playmark_node::{Handle, ReadError, WriteError};
 use playmark_util::throttle::Throttle;
 
 use crate::{
-    auth::{Auth, AuthOptions, Principal, Purpose, Recheck, RequestAuth, RequiredScope},
+    auth::{Access, Auth, AuthOptions, Principal, Recheck, RequestAuth},
     listener::{
         client_network::{ClientNetwork, is_in_any},
         tls::Certificate,
     },
     problems::Problem,
     server::{
-        cells::STEPS_PATH,
         cors::Origins,
         limits::{LimitOptions, Limits},
+        policy::{Policy, Purpose},
     },
 };
 
@@ -94,6 +94,18 @@ pub enum Listener {
     Operators,
 }
 
+/// Where a request comes from, and what it asks for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Arrival<'a> {
+    pub(crate) listener: Listener,
+    pub(crate) peer: SocketAddr,
+    /// The pattern of its route, or `None` if none matches.
+    pub(crate) pattern: Option<&'a str>,
+    pub(crate) policy: Policy,
+    /// The profile in its path, decoded.
+    pub(crate) profile: Option<&'a str>,
+}
+
 /// Checks requests. The default accepts all of them.
 #[derive(Debug, Default)]
 pub struct RequestGuard {
@@ -141,25 +153,25 @@ impl RequestGuard {
     pub(super) fn check(
         &self,
         node: &Handle,
-        Route { listener, pattern, profile, required_scope, is_forwarded, .. }: Route<'_>,
-        peer: SocketAddr,
+        Arrival { listener, peer, pattern, profile, policy: Policy { access, .. } }: Arrival<'_>,
         client: Option<ClientNetwork>,
+        is_forwarded: bool,
         request: &Request,
     ) -> Result<RequestAuth, Problem> {
-        if !pattern.is_some_and(is_health_check) {
+        if access != Access::HealthCheck {
             self.limits.check_address(client).inspect_err(|_| self.warn_of_untrusted_proxy(peer, request))?;
         }
         // The node that has signed it has authorised the operator, or asks for itself.
-        if is_forwarded && pattern == Some(STEPS_PATH) {
-            return Ok(RequestAuth::new(Ok(Principal::Anonymous), required_scope));
+        if is_forwarded && matches!(access, Access::OperatorOrCell(_)) {
+            return Ok(RequestAuth::new(Ok(Principal::Anonymous), access));
         }
-        if required_scope.is_for_operators() && listener == Listener::Players {
+        if access.is_for_operators() && listener == Listener::Players {
             let detail = "this is the address for players; the console, metrics and administration are at \
                 admin.listen, by default the next port on loopback";
             return Err(Problem::NOT_FOUND.because(detail));
         }
         // The node that has forwarded a request has checked the name that the client used.
-        if required_scope.needs_credential() && !is_forwarded {
+        if access.needs_credential() && !is_forwarded {
             self.check_host_and_origin(listener, request)?;
         }
         let principal = match &self.auth {
@@ -169,7 +181,7 @@ impl RequestGuard {
         if let Ok(principal) = &principal {
             self.limits.check_principal(principal)?;
         }
-        let request_auth = RequestAuth::new(principal, required_scope);
+        let request_auth = RequestAuth::new(principal, access);
         if let Err(error) = request_auth.authorize(profile) {
             tracing::debug!(%error, pattern, "request rejected");
             return Err(error);
@@ -285,41 +297,8 @@ fn is_allowed_host(host: &str, allowed: &[String]) -> bool {
         || allowed.iter().any(|allowed| allowed.eq_ignore_ascii_case(&host))
 }
 
-/// The route of a request, and what it requires.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Route<'a> {
-    listener: Listener,
-    /// `None` if no route matches.
-    pattern: Option<&'a str>,
-    /// The profile in the path, decoded.
-    profile: Option<&'a str>,
-    required_scope: RequiredScope,
-    pub(super) purpose: Purpose,
-    /// Whether a node of another cell has signed the request.
-    pub(super) is_forwarded: bool,
-}
-
-impl<'a> Route<'a> {
-    pub(super) fn new(
-        listener: Listener,
-        method: &Method,
-        pattern: Option<&'a str>,
-        profile: Option<&'a str>,
-    ) -> Self {
-        let required_scope =
-            pattern.map_or(RequiredScope::Public, |pattern| RequiredScope::for_route(method, pattern));
-        let purpose = required_scope.purpose(method, pattern.unwrap_or_default());
-        Self { listener, pattern, profile, required_scope, purpose, is_forwarded: false }
-    }
-}
-
-/// Whether a path answers health checks. They have no rate limit: a gateway may send them.
-pub(super) fn is_health_check(pattern: &str) -> bool {
-    matches!(pattern, "/healthz" | "/readyz" | "/readyz/reads")
-}
-
 /// Returns an error if the node cannot handle a request itself. It can still forward those for other cells.
-pub(super) fn check_node(node: &Handle, purpose: Purpose, method: &Method) -> Result<(), Problem> {
+pub(crate) fn check_node(node: &Handle, purpose: Purpose, method: &Method) -> Result<(), Problem> {
     if purpose != Purpose::Operate {
         check_caught_up(node)?;
     }

@@ -15,6 +15,7 @@
 mod app;
 pub(crate) mod body;
 pub(crate) mod budget;
+pub(crate) mod caller;
 pub mod cells;
 pub mod cors;
 pub(crate) mod etag;
@@ -24,6 +25,7 @@ pub(crate) mod metrics;
 pub(crate) mod middleware;
 pub(crate) mod openapi;
 pub(crate) mod places;
+pub(crate) mod policy;
 mod request_log;
 pub(crate) mod streams;
 mod tokens;

@@ -18,6 +18,7 @@ use tracing::{Span, field::display};
 use crate::{
     auth::{RequestAuth, Subject},
     listener::client_network::ClientNetwork,
+    server::policy::{Policy, Purpose},
 };
 
 /// The header that load balancers use for the id of a request.
@@ -38,7 +39,7 @@ const SLOW_INTERVAL: Duration = Duration::from_secs(1);
 /// What the log says about a request.
 pub(super) struct LoggedRequest {
     pub(super) id: HeaderValue,
-    method: Method,
+    pub(super) method: Method,
     uri: Uri,
     client: Option<ClientNetwork>,
     auth: Option<RequestAuth>,
@@ -52,21 +53,24 @@ impl LoggedRequest {
         Self { id: request_id(request.headers()), method, uri, client, auth: None }
     }
 
-    /// Records who sent the request, and returns the span for its handler: every line that it logs has the
-    /// id.
-    pub(super) fn start(&mut self, auth: &RequestAuth) -> Span {
+    /// Records who has sent the request.
+    pub(super) fn set_caller(&mut self, auth: &RequestAuth) {
         self.auth = Some(auth.clone());
+    }
+
+    /// The span for the handler: every line that it logs has the id.
+    pub(super) fn span(&self) -> Span {
         tracing::error_span!("request", request_id = self.id())
     }
 
-    /// Logs the request, and returns its id for the response. Without `slow_log`, it may take
-    /// long.
+    /// Logs the request, and returns its id for the response.
     pub(super) fn finish(
         self,
         pattern: Option<&str>,
+        policy: Policy,
         status: StatusCode,
         duration: Duration,
-        slow_log: Option<&Throttle>,
+        slow_log: &Throttle,
     ) -> HeaderValue {
         let pattern = pattern.unwrap_or_default();
         let status = status.as_u16();
@@ -75,11 +79,12 @@ impl LoggedRequest {
         let path = self.uri.path();
         let client = self.client.map(display);
         tracing::debug!(target: "access", request_id = self.id(), method, path, status, ms, client, caller = self.caller());
-        let is_command = pattern.starts_with("/v1/admin/") && self.method != Method::GET;
+        let is_command = policy.access.is_for_operators() && !self.method.is_safe();
         if is_command || self.method == Method::DELETE {
             tracing::debug!(target: "audit", request_id = self.id(), method, path, status, client, caller = self.caller());
         }
-        if duration >= SLOW && slow_log.is_some_and(|log| log.is_due(SLOW_INTERVAL)) {
+        // The commands of operators may take long.
+        if duration >= SLOW && policy.purpose != Purpose::Operate && slow_log.is_due(SLOW_INTERVAL) {
             tracing::warn!(request_id = self.id(), method, route = pattern, status, ms, "slow request");
         }
         self.id

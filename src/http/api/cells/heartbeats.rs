@@ -16,7 +16,7 @@ use playmark_util::fairness::Slice;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json, value::RawValue};
 
-use super::{Part, Route, read_part};
+use super::{Delivery, Part, read_part};
 use crate::{
     api::{
         ingest::{self, HEARTBEAT_INTERVAL, HeartbeatTexts, IGNORED, ItemResult, SEQ},
@@ -41,16 +41,16 @@ struct Results {
     results: Vec<Box<RawValue>>,
 }
 
-pub(super) async fn route(route: &Route<'_>, request: Outgoing) -> Result<Response, Problem> {
+pub(super) async fn route(delivery: &Delivery<'_>, request: Outgoing) -> Result<Response, Problem> {
     let bytes = request.body.clone();
     let media_type = body::parse_media_type(&request.headers);
     let texts = match ingest::split_heartbeats(media_type, &bytes) {
         Ok(HeartbeatTexts::List(texts)) => texts,
         Ok(HeartbeatTexts::Object(heartbeat)) => match profile_of(&heartbeat) {
-            Some(profile) => return Ok(route.deliver(route.find(&profile)?, request).await),
-            None => return Ok(route.routing.call_local(&request).await),
+            Some(profile) => return Ok(delivery.deliver(delivery.find(&profile)?, request).await),
+            None => return Ok(delivery.routing.call_local(&request).await),
         },
-        Err(_) => return Ok(route.routing.call_local(&request).await),
+        Err(_) => return Ok(delivery.routing.call_local(&request).await),
     };
     // A retired cell splits a part again, so these are the places in the client's request.
     let mut places = ingest::parse_places(&request.headers).into_iter();
@@ -72,13 +72,13 @@ pub(super) async fn route(route: &Route<'_>, request: Outgoing) -> Result<Respon
         let item = Item { index, seq: places.next().unwrap_or(parsed), text };
         parsed += 1;
         match profile_of(&heartbeat) {
-            Some(profile) => route.assign(&mut parts, &profile, item)?,
+            Some(profile) => delivery.assign(&mut parts, &profile, item)?,
             None => without_profile.push(item),
         }
     }
     match parts.as_mut_slice() {
-        [] => return Ok(route.routing.call_local(&request).await),
-        [Part { destination, .. }] => return Ok(route.deliver(*destination, request).await),
+        [] => return Ok(delivery.routing.call_local(&request).await),
+        [Part { destination, .. }] => return Ok(delivery.deliver(*destination, request).await),
         [first, ..] => {
             // Any cell rejects them, with the same reason.
             first.items.append(&mut without_profile);
@@ -86,7 +86,7 @@ pub(super) async fn route(route: &Route<'_>, request: Outgoing) -> Result<Respon
     }
     parse_durability(&request.path.clone().into())?;
     let requests = parts.iter().map(|part| (part.destination, to_request(&request, &part.items))).collect();
-    let responses = route.deliver_all(requests).await;
+    let responses = delivery.deliver_all(requests).await;
     join(parts, responses, results).await
 }
 

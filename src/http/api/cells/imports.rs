@@ -8,7 +8,7 @@ use axum::{
 use playmark_core::playback::ImportRow;
 use playmark_util::fairness::Slice;
 
-use super::{Part, Route, read_part};
+use super::{Delivery, Part, read_part};
 use crate::{
     api::import_result::{IMPORT_ROWS_MAX, ImportResult, split_rows},
     problems::Problem,
@@ -21,12 +21,12 @@ use crate::{
 /// A row with its line in the request, from 1.
 type Row<'a> = (usize, &'a [u8]);
 
-pub(super) async fn route(route: &Route<'_>, request: Outgoing) -> Result<Response, Problem> {
+pub(super) async fn route(delivery: &Delivery<'_>, request: Outgoing) -> Result<Response, Problem> {
     let bytes = request.body.clone();
     let rows = split_rows(&bytes);
     if body::parse_media_type(&request.headers) != Some(MediaType::JsonLines) || rows.len() > IMPORT_ROWS_MAX
     {
-        return Ok(route.routing.call_local(&request).await);
+        return Ok(delivery.routing.call_local(&request).await);
     }
     let mut parts = Vec::new();
     let mut total = ImportResult::default();
@@ -34,20 +34,20 @@ pub(super) async fn route(route: &Route<'_>, request: Outgoing) -> Result<Respon
     for (line, text) in rows {
         slice.renew_if_over().await;
         match ImportRow::from_json(text) {
-            Ok(row) => route.assign(&mut parts, &row.title.profile, (line, text))?,
+            Ok(row) => delivery.assign(&mut parts, &row.title.profile, (line, text))?,
             Err(error) => total.reject(line, &error.into()),
         }
     }
     match parts.as_slice() {
-        [] => return Ok(route.routing.call_local(&request).await),
-        [Part { destination, .. }] => return Ok(route.deliver(*destination, request).await),
+        [] => return Ok(delivery.routing.call_local(&request).await),
+        [Part { destination, .. }] => return Ok(delivery.deliver(*destination, request).await),
         [..] => {}
     }
     let mut requests = Vec::new();
     for Part { destination, items } in &parts {
         requests.push((*destination, Outgoing { body: to_body(items).into(), ..request.clone() }));
     }
-    for response in route.deliver_all(requests).await {
+    for response in delivery.deliver_all(requests).await {
         match read_part::<ImportResult>(response).await {
             Ok((_, result)) => total.add(result),
             // A repeated import changes nothing, so the client can send all rows again.

@@ -1,4 +1,4 @@
-//! Brings each request to the cells of its profiles. Only nodes with `cells_file` run this.
+//! Brings each request to the cells of its profiles. [`enter`] is the one entrance.
 //!
 //! | the profile is in | the request |
 //! |---|---|
@@ -7,8 +7,12 @@
 //! | nothing, but an operator or a reader names a cell | goes to that cell |
 //! | nothing, and only one cell knows the answer | is asked of all |
 //!
-//! The handlers know nothing of this. Routing uses their parsers, so that both find the same profile. A request
-//! in which it finds none goes to the handler of this node, which says what is wrong with it.
+//! Routing uses the parsers of the handlers, so that both find the same profile. A request in which it finds none
+//! goes to the handler of this node, which says what is wrong with it.
+//!
+//! A request meets cells once more: the node checks its profile before a read or a commit, because the cell may
+//! have been retired meanwhile. Two handlers ask about cells too. An erasure is not complete while its cell
+//! changes, and a part of a batch carries the numbers that its heartbeats had in the whole.
 
 mod heartbeats;
 mod imports;
@@ -19,7 +23,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use axum::{
     body::{Body, Bytes},
     extract::{Query, Request},
-    http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header, uri::PathAndQuery},
+    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header, uri::PathAndQuery},
     response::{IntoResponse, Response},
 };
 use futures_util::{
@@ -39,23 +43,25 @@ use crate::{
         ingest::SEQ,
         params::{CellQuery, no_such_cell},
     },
+    auth::RequestAuth,
     problems::Problem,
     server::{
         App, body,
-        cells::{BodyHash, CELL, Cells, Directory, Forwarding, Outgoing, Relayed, STEPS_PATH},
+        caller::Caller,
+        cells::{BodyHash, CELL, Cells, Directory, Forwarding, Outgoing, Relayed, check_whole_service},
         guard::check_caught_up,
-        middleware::{Checked, REQUEST_ID},
+        middleware::{Exchange, REQUEST_ID},
         places::Viewer,
+        policy::{Purpose, ToCell},
     },
 };
 
 /// The headers of a request that handlers read. The node that has received it takes care of all others.
-const FORWARDED_HEADERS: [HeaderName; 5] = [
+const FORWARDED_HEADERS: [HeaderName; 4] = [
     header::AUTHORIZATION,
     header::CONTENT_TYPE,
     header::IF_NONE_MATCH,
     HeaderName::from_static("last-event-id"),
-    REQUEST_ID,
 ];
 
 /// The handler of a request's route at this node.
@@ -64,55 +70,45 @@ pub(crate) trait LocalHandler: Sync {
     fn call(&self, request: Request) -> BoxFuture<'_, Response>;
 }
 
-/// What decides the cell of a request.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum RoutedBy {
-    /// The profile in its path.
-    Path(ProfileId),
-    /// The member `profile` of its body.
-    Body,
-    /// The profile of each heartbeat.
-    Heartbeats,
-    /// The profile of each row.
-    Rows,
-    /// `?cell=`.
-    Query,
-    /// The cell in the path of an operator's request.
-    Name(String),
-    /// The cell that has the write.
-    Dot,
-}
-
-impl RoutedBy {
-    /// Classifies a request by its route, and the decoded parameter in it. `None` if no other cell can answer it.
-    pub(crate) fn find(
-        method: &Method,
-        pattern: &str,
-        profile: Option<&str>,
-        cell: Option<&str>,
-    ) -> Option<Self> {
-        match pattern {
-            "/v1/heartbeats" => Some(Self::Heartbeats),
-            "/v1/sessions" | "/v1/sync" => Some(Self::Body),
-            "/v1/import" => Some(Self::Rows),
-            // Another method is the first mistake of a request, whatever cell it names.
-            "/v1/changes" => matches!(*method, Method::GET | Method::HEAD).then_some(Self::Query),
-            "/v1/erasures/{dot}" => Some(Self::Dot),
-            STEPS_PATH => Some(Self::Name(cell?.to_owned())),
-            _ => ProfileId::parse_normalized(profile?).ok().map(Self::Path),
-        }
-    }
+/// A request at the entrance.
+pub(crate) struct Admitted<'a> {
+    pub(crate) app: &'a App,
+    pub(crate) exchange: &'a Exchange<'a>,
+    pub(crate) auth: &'a RequestAuth,
+    /// The cell in its path, decoded.
+    pub(crate) cell: Option<&'a str>,
+    pub(crate) local: &'a dyn LocalHandler,
 }
 
 /// One request of a client on its way.
 pub(crate) struct Routing<'a> {
-    pub(crate) app: &'a App,
-    pub(crate) cells: &'a Cells,
-    pub(crate) checked: &'a Checked,
-    pub(crate) routed_by: RoutedBy,
-    pub(crate) local: &'a dyn LocalHandler,
+    app: &'a App,
+    cells: &'a Cells,
+    exchange: &'a Exchange<'a>,
+    auth: &'a RequestAuth,
+    cell: Option<&'a str>,
+    local: &'a dyn LocalHandler,
     /// Whether the node has sent the request, or a part of it, to another cell.
-    pub(crate) has_forwarded: AtomicBool,
+    has_forwarded: AtomicBool,
+}
+
+/// Returns the routing of a request, or `None` if it goes straight to its handler.
+///
+/// # Errors
+/// The node has no `cells_file`, but its store has only a part of the service.
+pub(crate) fn enter(admitted: Admitted<'_>) -> Result<Option<Routing<'_>>, Problem> {
+    let Admitted { app, exchange, auth, cell, local } = admitted;
+    let policy = exchange.arrival.policy;
+    if let Some(cells) = &app.cells {
+        let routing = Routing { app, cells, exchange, auth, cell, local, has_forwarded: false.into() };
+        return Ok((policy.to_cell != ToCell::Never).then_some(routing));
+    }
+    // The store itself refuses the profiles of other cells.
+    let is_for_copy = policy.to_cell == ToCell::ByPathOrCopy && app.node.mark().state == CellState::Serving;
+    if policy.purpose != Purpose::Operate && !is_for_copy {
+        check_whole_service(&app.node)?;
+    }
+    Ok(None)
 }
 
 /// A part of a request, for one cell.
@@ -142,33 +138,43 @@ impl Routing<'_> {
         response
     }
 
+    fn to_cell(&self) -> ToCell {
+        self.exchange.arrival.policy.to_cell
+    }
+
+    fn caller(&self) -> &Caller {
+        &self.exchange.caller
+    }
+
     async fn receive(&self, request: Request) -> Result<Outgoing, Problem> {
         let (head, body) = request.into_parts();
-        let mut headers = HeaderMap::with_capacity(FORWARDED_HEADERS.len());
+        let mut headers = HeaderMap::with_capacity(FORWARDED_HEADERS.len() + 1);
+        // If the request is forwarded, both cells log the same id.
+        headers.insert(REQUEST_ID, self.exchange.id().clone());
         for (name, value) in &head.headers {
             // Only a node may say which heartbeats of a request these are.
-            let is_from_node = name == SEQ && self.checked.hop != Hop::Client;
+            let is_from_node = name == SEQ && self.caller().is_cell();
             if FORWARDED_HEADERS.contains(name) || is_from_node {
                 headers.append(name, value.clone());
             }
         }
-        let body = match self.routed_by {
-            RoutedBy::Name(_) => {
-                let step = body::read_step(body).await?;
-                if self.checked.hop != Hop::Client && self.checked.signed_body != Some(BodyHash::of(&step)) {
-                    return Err(Problem::FORBIDDEN.because("the signature is for another step"));
-                }
-                step
-            }
-            RoutedBy::Path(_)
-            | RoutedBy::Body
-            | RoutedBy::Heartbeats
-            | RoutedBy::Rows
-            | RoutedBy::Query
-            | RoutedBy::Dot => body::read_bytes(self.app, body).await?,
+        let body = if self.to_cell() == ToCell::ByName {
+            self.read_step(body).await?
+        } else {
+            body::read_bytes(self.app, body).await?
         };
         let path = head.uri.path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/"));
         Ok(Outgoing { method: head.method, path, headers, body })
+    }
+
+    async fn read_step(&self, body: Body) -> Result<Bytes, Problem> {
+        let step = body::read_step(body).await?;
+        if let Caller::Cell { signed_body, .. } = self.caller()
+            && *signed_body != Some(BodyHash::of(&step))
+        {
+            return Err(Problem::FORBIDDEN.because("the signature is for another step"));
+        }
+        Ok(step)
     }
 
     /// In a box, because a cell that is retired during a request routes it again.
@@ -187,25 +193,32 @@ impl Routing<'_> {
                 return Err(contradiction.into());
             }
         };
-        let route = Route { routing: self, directory: &directory, router };
-        match &self.routed_by {
-            RoutedBy::Path(profile) => route.deliver_for(profile, request).await,
-            RoutedBy::Body => match json::parse::<WithProfile>(&request.body) {
+        let delivery = Delivery { routing: self, directory: &directory, router };
+        match self.to_cell() {
+            ToCell::Never => Ok(self.call_local(&request).await),
+            ToCell::ByPath | ToCell::ByPathOrCopy => {
+                match ProfileId::parse_normalized(self.exchange.arrival.profile.unwrap_or_default()) {
+                    Ok(profile) => delivery.deliver_for(&profile, request).await,
+                    Err(_) => Ok(self.call_local(&request).await),
+                }
+            }
+            ToCell::ByBody => match json::parse::<WithProfile>(&request.body) {
                 Ok((WithProfile { profile: Profile(profile) }, _)) => {
-                    route.deliver_for(&profile, request).await
+                    delivery.deliver_for(&profile, request).await
                 }
                 Err(_) => Ok(self.call_local(&request).await),
             },
-            RoutedBy::Heartbeats => heartbeats::route(&route, request).await,
-            RoutedBy::Rows => imports::route(&route, request).await,
-            RoutedBy::Query => route.to_named(route.cell_of_reader(&request)?, &request).await,
-            RoutedBy::Name(name) => {
+            ToCell::ByHeartbeat => heartbeats::route(&delivery, request).await,
+            ToCell::ByRow => imports::route(&delivery, request).await,
+            ToCell::ByQuery => delivery.to_named(delivery.cell_of_reader(&request)?, &request).await,
+            ToCell::ByName => {
+                let name = self.cell.unwrap_or_default();
                 let cell = directory.layout.find(name);
                 let unknown =
                     || Problem::NOT_FOUND.because(format!("the cells_file of this node has no cell {name}"));
-                route.to_named(cell.ok_or_else(unknown)?, &request).await
+                delivery.to_named(cell.ok_or_else(unknown)?, &request).await
             }
-            RoutedBy::Dot => Ok(route.ask_all(&request).await),
+            ToCell::ByDot => Ok(delivery.ask_all(&request).await),
         }
     }
 
@@ -219,15 +232,15 @@ impl Routing<'_> {
 }
 
 /// The routing of a request with one version of the file and the mark.
-struct Route<'a> {
+struct Delivery<'a> {
     routing: &'a Routing<'a>,
     directory: &'a Directory,
     router: CellRouter<'a>,
 }
 
-impl<'a> Route<'a> {
+impl<'a> Delivery<'a> {
     fn find(&self, profile: &ProfileId) -> Result<Destination<'a>, Problem> {
-        self.router.route(home_shard(profile), self.routing.checked.hop).map_err(|reason| {
+        self.router.route(home_shard(profile), self.routing.caller().hop()).map_err(|reason| {
             let own = &self.router.own().name;
             Problem::UNAVAILABLE.because(format!(
                 "the cell {own} rejects the forwarded request, because {reason}; the nodes have different cells_file"
@@ -247,32 +260,29 @@ impl<'a> Route<'a> {
 
     /// Brings a request for one profile to its cell.
     async fn deliver_for(&self, profile: &ProfileId, request: Outgoing) -> Result<Response, Problem> {
-        let Routing { cells, checked, .. } = self.routing;
+        let Routing { app, cells, auth, .. } = self.routing;
         let destination = self.find(profile)?;
         let is_forwarded = matches!(destination, Destination::Cell(..));
-        let _place =
-            is_forwarded.then(|| cells.acquire_place(Viewer::new(&checked.auth, profile))).transpose()?;
-        Ok(self.deliver(destination, request).await)
+        let _place = is_forwarded.then(|| cells.acquire_place(Viewer::new(auth, profile))).transpose()?;
+        let response = self.deliver(destination, request).await;
+        if is_forwarded && streams::is_stream(&response) {
+            return Ok(streams::relay(app, auth, profile, response).into_response());
+        }
+        Ok(response)
     }
 
     /// Brings a request for profiles of one cell to that cell.
     async fn deliver(&self, destination: Destination<'_>, request: Outgoing) -> Response {
-        let Routing { app, checked, routed_by, .. } = self.routing;
         let Destination::Cell(cell, hop) = destination else {
             let response = self.answer_here(&request).await;
             // After the commit. If the mark came first, the copy to the successor may have ended without this
             // write. To store it twice is harmless, like a retry.
-            if app.node.mark().state == CellState::Retired {
+            if self.routing.app.node.mark().state == CellState::Retired {
                 return self.routing.route(request).await;
             }
             return response;
         };
-        match (self.forward(cell, hop, &request).await, routed_by) {
-            (Ok(response), RoutedBy::Path(profile)) if streams::is_stream(&response) => {
-                streams::relay(app, &checked.auth, profile, response).into_response()
-            }
-            (result, _) => result.into_response(),
-        }
+        self.forward(cell, hop, &request).await.into_response()
     }
 
     /// Delivers the parts of a request at the same time. Returns the responses in the same order.
@@ -288,18 +298,18 @@ impl<'a> Route<'a> {
     }
 
     async fn forward(&self, cell: &Cell, hop: Hop, request: &Outgoing) -> Result<Response, Problem> {
-        let Routing { app, cells, checked, routed_by, has_forwarded, .. } = self.routing;
+        let Routing { app, cells, has_forwarded, .. } = self.routing;
         has_forwarded.store(true, Relaxed);
-        let body = matches!(routed_by, RoutedBy::Name(_)).then(|| BodyHash::of(&request.body));
-        let forwarding =
-            Forwarding { cell: &cell.name, hop, time: app.node.now().wall, client: checked.client, body };
+        let body = (self.routing.to_cell() == ToCell::ByName).then(|| BodyHash::of(&request.body));
+        let client = self.routing.caller().network();
+        let forwarding = Forwarding { cell: &cell.name, hop, time: app.node.now().wall, client, body };
         cells.send(self.directory, &app.tokens, forwarding, request).await
     }
 
     /// Brings a request to a cell, whatever its state.
     async fn to_named(&self, cell: &Cell, request: &Outgoing) -> Result<Response, Problem> {
         // The signature has shown that a forwarded request is for this cell.
-        if cell == self.router.own() || self.routing.checked.hop != Hop::Client {
+        if cell == self.router.own() || self.routing.caller().is_cell() {
             return Ok(self.answer_here(request).await);
         }
         self.forward(cell, Hop::Forwarded, request).await
@@ -312,7 +322,7 @@ impl<'a> Route<'a> {
         let first: Vec<_> = layout.first_cells().collect();
         let names = || first.iter().map(|cell| cell.name.clone()).collect::<Vec<_>>();
         match (cell, first.as_slice()) {
-            _ if self.routing.checked.hop != Hop::Client => Ok(self.router.own()),
+            _ if self.routing.caller().is_cell() => Ok(self.router.own()),
             (Some(name), _) => layout.find(&name).ok_or_else(|| no_such_cell(names())),
             (None, [only]) => Ok(only),
             (None, _) => {
@@ -326,7 +336,7 @@ impl<'a> Route<'a> {
     async fn ask_all(&self, request: &Outgoing) -> Response {
         let mut response = self.answer_here(request).await;
         let is_final = |status: StatusCode| status != StatusCode::NOT_FOUND && !status.is_server_error();
-        if is_final(response.status()) || self.routing.checked.hop != Hop::Client {
+        if is_final(response.status()) || self.routing.caller().is_cell() {
             return response;
         }
         // At the same time, so that a failed cell delays no other.

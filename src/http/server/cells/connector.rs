@@ -31,7 +31,7 @@ use super::{
 use crate::server::tokens::Tokens;
 
 /// The path of the first request on each connection. It has nothing of a viewer.
-pub(crate) const PROOF_PATH: &str = "/healthz";
+const PROOF_PATH: &str = "/healthz";
 
 /// Maximum time for the response to a health check, or for the proof of a connection.
 pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,6 +1,6 @@
 //! The other cells of a service: their list, and the requests to them.
 //!
-//! [`playmark_core::cells`] has the rules. `api::routing` finds the profiles of a request. A node without `cells_file` has
+//! [`playmark_core::cells`] has the rules. `api::cells` finds the profiles of a request. A node without `cells_file` has
 //! none of this.
 
 mod client;
@@ -13,7 +13,6 @@ pub use client::{CellTls, FORWARDS_MAX};
 pub use file::{CellEntry, CellsFile};
 
 pub(crate) use client::{Outgoing, Relayed, describe_error};
-pub(crate) use connector::PROOF_PATH;
 pub(crate) use directory::Directory;
 pub(crate) use signature::{BodyHash, FORWARDED, Forwarding, PROOF, prove};
 
@@ -45,9 +44,6 @@ use crate::{
 
 /// Names the cell that has answered a request.
 pub(crate) const CELL: HeaderName = HeaderName::from_static("playmark-cell");
-
-/// The only route for operators that other cells may use at the address for players.
-pub(crate) const STEPS_PATH: &str = "/v1/admin/cells/{cell}/steps";
 
 /// Interval between two notes to the members of the own cell.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use playmark_node::{DURATION_BOUNDS_US, DurationCounts, Histogram};
 
-use crate::auth::Purpose;
+use crate::server::policy::Purpose;
 
 /// First digits of the status codes.
 const CLASSES: [u16; 4] = [2, 3, 4, 5];

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use axum::http::Method;
 use utoipa::openapi::{
     ContentBuilder, Ref, RefOr,
     path::{Operation, ParameterIn},
@@ -10,10 +9,9 @@ use utoipa::openapi::{
 };
 
 use crate::{
-    auth::RequiredScope,
+    auth::Access,
     listener::{HEAD_BYTES_MAX, HEADERS_MAX},
     problems::{Type, types},
-    server::guard::is_health_check,
 };
 
 /// The extension in which handlers name their own errors.
@@ -27,15 +25,14 @@ const HEADERS_TOO_LARGE: &str = "431";
 /// generated clients have one class for errors.
 pub(super) fn add_errors(
     operation: &mut Operation,
-    method: &Method,
-    pattern: &str,
+    access: Access,
     responses: &mut BTreeMap<String, RefOr<Response>>,
 ) {
     let mut declared = Vec::<String>::new();
     if let Some(names) = operation.extensions.take().unwrap_or_default().remove(PROBLEMS_EXTENSION) {
         declared = serde_json::from_value(names).expect("handlers declare a list of names");
     }
-    let mut names = implied_problems(operation, method, pattern);
+    let mut names = implied_problems(operation, access);
     for name in &declared {
         names.push(Type::find(name).unwrap_or_else(|| panic!("there is no error type {name}")).name);
     }
@@ -59,16 +56,15 @@ pub(super) fn add_errors(
 }
 
 /// The errors that follow from the operation's inputs and authorization.
-fn implied_problems(operation: &Operation, method: &Method, pattern: &str) -> Vec<&'static str> {
-    let required_scope = RequiredScope::for_route(method, pattern);
+fn implied_problems(operation: &Operation, access: Access) -> Vec<&'static str> {
     let mut kinds = vec!["outcome-unknown"];
-    if !is_health_check(pattern) {
+    if access != Access::HealthCheck {
         kinds.push("too-many-requests");
     }
-    if required_scope.needs_credential() {
+    if access.needs_credential() {
         kinds.extend(["unauthenticated", "forbidden", "unavailable"]);
     }
-    let has_profile = matches!(required_scope, RequiredScope::InHandler | RequiredScope::Profile(_));
+    let has_profile = matches!(access, Access::InHandler | Access::Profile(_));
     if has_profile {
         kinds.push("erased"); // the profile may be closed
     }

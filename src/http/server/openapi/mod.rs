@@ -3,7 +3,7 @@
 //! - `base.json` has everything that does not depend on the routes.
 //! - Each handler describes its operation. `src/http/routes.rs` accepts no route without that.
 //! - The types that are sent describe the responses.
-//! - The authorization table adds the required scopes, and the table of problems adds the errors
+//! - The list of routes adds the required scopes, and the table of problems adds the errors
 //!   ([`errors`]).
 //!
 //! The document is checked in, so that reviews show API changes. A client generates requests from
@@ -17,7 +17,7 @@ pub(crate) mod params;
 mod postprocess;
 pub(crate) mod responses;
 
-pub(crate) use postprocess::complete;
+pub(crate) use postprocess::{complete, operations};
 
 use utoipa::{
     ToSchema,

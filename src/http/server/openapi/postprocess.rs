@@ -12,29 +12,32 @@ use super::{
     descriptions::{describe_headers, describe_members},
     errors, nullability,
 };
-use crate::auth::{Purpose, RequiredScope, Scope};
+use crate::{
+    auth::{Access, Scope},
+    server::policy::{Policy, Purpose},
+};
 
-/// Adds security, errors and descriptions to all operations.
-pub(crate) fn complete(document: &mut OpenApi) {
+/// Adds security, errors and descriptions to all operations. `find_policy` gets the method and the pattern of each.
+pub(crate) fn complete(document: &mut OpenApi, find_policy: impl Fn(&Method, &str) -> Policy) {
     let components = document.components.get_or_insert_default();
     refer_to_items(components);
     let paths = std::mem::take(&mut document.paths.paths);
     for (pattern, mut item) in paths {
         for (method, operation) in operations(&mut item) {
-            let required_scope = RequiredScope::for_route(&method, &pattern);
+            let Policy { purpose, access, .. } = find_policy(&method, &pattern);
             operation.operation_id = operation.operation_id.as_deref().map(to_camel_case);
             if method == Method::GET {
                 describe_revalidation(operation);
             }
-            if required_scope.purpose(&method, &pattern) == Purpose::Read {
+            if purpose == Purpose::Read {
                 describe_staleness(operation);
             }
-            if required_scope.purpose(&method, &pattern) != Purpose::Operate {
+            if purpose != Purpose::Operate {
                 describe_cell(operation);
             }
-            operation.security = security(required_scope);
-            operation.servers = required_scope.is_for_operators().then(operator_servers);
-            errors::add_errors(operation, &method, &pattern, &mut components.responses);
+            operation.security = security(access);
+            operation.servers = access.is_for_operators().then(operator_servers);
+            errors::add_errors(operation, access, &mut components.responses);
             operation.responses.responses.values_mut().for_each(describe_headers);
         }
         // OpenAPI has no wildcard parameters.
@@ -136,7 +139,7 @@ pub(super) fn for_each_object(schema: &mut RefOr<Schema>, visit: &mut dyn FnMut(
 }
 
 /// The operations of a path with their methods.
-pub(super) fn operations(item: &mut PathItem) -> impl Iterator<Item = (Method, &mut Operation)> {
+pub(crate) fn operations(item: &mut PathItem) -> impl Iterator<Item = (Method, &mut Operation)> {
     let PathItem { get, put, post, delete, .. } = item;
     let all = [(Method::GET, get), (Method::PUT, put), (Method::POST, post), (Method::DELETE, delete)];
     all.into_iter().filter_map(|(method, operation)| Some((method, operation.as_mut()?)))
@@ -153,14 +156,15 @@ fn operator_servers() -> Vec<Server> {
 }
 
 /// The accepted credentials. The empty requirement allows none at all, for nodes on the loopback.
-fn security(required_scope: RequiredScope) -> Option<Vec<SecurityRequirement>> {
-    let scopes: &[Scope] = match required_scope {
-        RequiredScope::Public | RequiredScope::Console => return None,
-        RequiredScope::InHandler => &[Scope::Play],
-        RequiredScope::Scope(scopes)
-        | RequiredScope::Profile(scopes)
-        | RequiredScope::AllProfiles(scopes)
-        | RequiredScope::Operator(scopes) => scopes,
+fn security(access: Access) -> Option<Vec<SecurityRequirement>> {
+    let scopes: &[Scope] = match access {
+        Access::Public | Access::HealthCheck | Access::Console => return None,
+        Access::InHandler => &[Scope::Play],
+        Access::Scope(scopes)
+        | Access::Profile(scopes)
+        | Access::AllProfiles(scopes)
+        | Access::Operator(scopes)
+        | Access::OperatorOrCell(scopes) => scopes,
     };
     let names = scopes.iter().map(|scope| scope.as_str());
     Some(vec![SecurityRequirement::new("credential", names), SecurityRequirement::default()])
