@@ -2,7 +2,9 @@
 //!
 //! Every node of a cluster stores everything, so a cluster has a limit that more nodes do not raise. A *cell*
 //! is a cluster with a fixed range of shards. Any node forwards a request to the cell of its profile. To grow,
-//! new cells replace an old one. No node ever drops or gains shards, so replication knows nothing of this.
+//! new cells replace an old one. No node ever drops or gains shards, so feeds and anti-entropy need no
+//! ranges. Replication only carries the state of the cell, and what each member says about it. The driver reads that
+//! state, and the node checks it before each read and commit.
 //!
 //! The [`Layout`] is the operator's list of cells, and can differ between nodes for a while. The [`CellMark`]
 //! is the state of one cell, and is replicated within it. A [`CellRouter`] combines both. [`reshard()`] replaces cells.
