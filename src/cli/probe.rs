@@ -94,7 +94,7 @@ fn accepts_writes(node: SocketAddr) -> bool {
 
 /// Asks all nodes at once, and returns the first that accepts writes.
 fn find_writable(nodes: Vec<SocketAddr>) -> Option<SocketAddr> {
-    let (sender, writable) = mpsc::channel();
+    let (sender, writable) = mpsc::sync_channel(nodes.len());
     for node in nodes {
         let sender = sender.clone();
         // Not joined: a request that hangs ends with the process.

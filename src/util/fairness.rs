@@ -34,6 +34,9 @@ pub async fn next_slice() {
 
 /// Waits for this request's next slice, which lasts until `work` is done. `work` must not wait for
 /// another slice.
+///
+/// # Panics
+/// If the runtime shuts down meanwhile.
 pub async fn run_as_slice<T>(work: impl Future<Output = T>) -> T {
     let queue = QUEUE.with(Arc::clone);
     let _permit = queue.acquire_owned().await.expect("the semaphore is never closed");

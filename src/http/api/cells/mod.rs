@@ -71,6 +71,7 @@ pub(crate) trait LocalHandler: Sync {
 }
 
 /// A request at the entrance.
+#[derive(Clone, Copy)]
 pub(crate) struct Admitted<'a> {
     pub(crate) app: &'a App,
     pub(crate) exchange: &'a Exchange<'a>,
