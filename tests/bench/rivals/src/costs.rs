@@ -88,7 +88,7 @@ pub(crate) async fn measure(
     }
     round.memory = as_f64(design.frontends[0].process().memory());
     if !design.admin_addresses.is_empty() {
-        round.disk_per_session = as_f64(design.compact_first_node(programs)?) / as_f64(sessions.len() as u64);
+        round.disk_per_session = as_f64(design.compact_first_node()?) / as_f64(sessions.len() as u64);
     }
     if kind == Kind::Playmark {
         // The journal must be as long as under load.

@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use harness::{Authority, ServeCommand, binary};
 use tempfile::TempDir;
 use tokio::time::sleep;
 
@@ -106,13 +107,14 @@ pub(crate) struct Design {
     pub(crate) stores: Vec<Server>,
     /// The addresses for operators of Playmark's nodes.
     pub(crate) admin_addresses: Vec<String>,
+    /// Has the certificates of a cluster of Playmark.
+    authority: Option<Authority>,
     home: TempDir,
 }
 
-/// This program, which also runs the HTTP servers, Playmark, and the issuer of logins.
+/// This program, which also runs the HTTP servers, and the issuer of logins.
 pub(crate) struct Programs {
     pub(crate) own: PathBuf,
-    pub(crate) playmark: PathBuf,
     pub(crate) issuer: Issuer,
 }
 
@@ -130,6 +132,7 @@ impl Design {
             frontends: Vec::new(),
             stores: Vec::new(),
             admin_addresses: Vec::new(),
+            authority: None,
             home: tempfile::tempdir()?,
         };
         design.start_servers(kind, programs).await.context(kind.name())?;
@@ -163,8 +166,8 @@ impl Design {
     }
 
     /// Lets Playmark's first node rewrite its store, and returns the size of its tables in bytes.
-    pub(crate) fn compact_first_node(&self, programs: &Programs) -> Result<u64> {
-        let mut purge = Command::new(&programs.playmark);
+    pub(crate) fn compact_first_node(&self) -> Result<u64> {
+        let mut purge = Command::new(binary());
         purge.args(["purge", "--http", &self.admin_addresses[0]]);
         run(purge)?;
         let mut bytes = 0;
@@ -185,9 +188,9 @@ impl Design {
             | Kind::PlaymarkSynced
             | Kind::PlaymarkKey
             | Kind::PlaymarkRs256
-            | Kind::PlaymarkEs256 => self.add_node(programs, FIRST_NODE, &[]),
-            Kind::PlaymarkThree => self.start_cluster(programs, 1),
-            Kind::PlaymarkSix => self.start_cluster(programs, 2),
+            | Kind::PlaymarkEs256 => self.add_node(programs, FIRST_NODE, ServeCommand::new(self.home.path())),
+            Kind::PlaymarkThree => self.start_cluster(programs, 1).await,
+            Kind::PlaymarkSix => self.start_cluster(programs, 2).await,
             Kind::Redis => self.start_redis(programs, "redis", "everysec", 0),
             Kind::RedisOneCall => self.start_redis(programs, "redis-one-call", "everysec", 0),
             Kind::RedisSynced => self.start_redis(programs, "redis", "always", 0),
@@ -278,47 +281,38 @@ impl Design {
     }
 
     /// Starts nodes in three regions, without a delay between them.
-    fn start_cluster(&mut self, programs: &Programs, per_region: usize) -> Result<()> {
-        let certs = self.home.path().join("certs").display().to_string();
-        certify(programs, &["ca", "--cluster", "rivals", "--out", &certs])?;
-        let ca = format!("{certs}/ca.crt");
-        let secret = format!("{certs}/cluster.secret");
+    async fn start_cluster(&mut self, programs: &Programs, per_region: usize) -> Result<()> {
+        let authority = Authority::create().await;
         let first = free_address()?;
         for region in ["eu", "us", "ap"] {
             for number in 1..=per_region {
                 let name = format!("{region}-{number}");
-                certify(
-                    programs,
-                    &["node", "--ca", &certs, "--name", &name, "--region", region, "--out", &certs],
-                )?;
-                let is_first = self.frontends.is_empty();
-                let listen = if is_first { first.clone() } else { free_address()? };
-                let certificate = format!("{certs}/{name}.crt");
-                let key = format!("{certs}/{name}.key");
-                let mut args = vec!["--name", &name, "--region", region, "--cluster", "rivals"];
-                args.extend(["--replication-listen", &listen, "--replication-join", &first]);
-                args.extend(["--replication-ca", &ca, "--tokens-secret-file", &secret]);
-                args.extend(["--replication-certificate", &certificate, "--replication-key", &key]);
-                args.extend(is_first.then_some("--init-cluster"));
-                self.add_node(programs, &name, &args)?;
+                let member = authority.prepare_member(&name, region, "rivals").await;
+                let serve = member.with_flag("--replication-join", &first);
+                let serve = if self.frontends.is_empty() {
+                    serve.replace_flag("--replication-listen", &first).with_switch("--init-cluster")
+                } else {
+                    serve.replace_flag("--replication-listen", free_address()?)
+                };
+                self.add_node(programs, &name, serve)?;
             }
         }
+        self.authority = Some(authority);
         Ok(())
     }
 
-    fn add_node(&mut self, programs: &Programs, name: &str, args: &[&str]) -> Result<()> {
+    /// Runs a node as a [`Server`], so that all designs are measured, frozen and restarted in the same way.
+    fn add_node(&mut self, programs: &Programs, name: &str, serve: ServeCommand) -> Result<()> {
         let dir = self.dir(name)?;
         let address = free_address()?;
         let admin_address = free_address()?;
         let auth = if self.login.is_some() { programs.issuer.write_files(&dir)? } else { String::new() };
-        let mut command = Command::new(&programs.playmark);
-        command.args(["serve", "--http-listen", &address, "--admin-listen", &admin_address]);
-        command
-            .arg("--config")
-            .arg(write_config(&dir, &auth)?)
-            .arg("--data-dir")
-            .arg(dir.join("data"))
-            .args(args);
+        let serve = serve
+            .replace_flag("--http-listen", &address)
+            .replace_flag("--data-dir", dir.join("data"))
+            .with_flag("--admin-listen", &admin_address)
+            .with_flag("--config", write_config(&dir, &auth)?);
+        let command = serve.command().into_std();
         self.frontends.push(Server::start(command, "http listens on", address)?);
         // With logins, the figures of a node would need a credential, too.
         if self.login.is_none() {
@@ -337,13 +331,6 @@ fn write_config(dir: &Path, auth: &str) -> Result<PathBuf> {
 
 fn free_address() -> Result<String> {
     Ok(format!("127.0.0.1:{}", free_port()?))
-}
-
-/// Runs `playmark certs`.
-fn certify(programs: &Programs, args: &[&str]) -> Result<()> {
-    let mut command = Command::new(&programs.playmark);
-    command.arg("certs").args(args);
-    run(command)
 }
 
 /// Waits until a sentinel knows both replicas and both other sentinels. It cannot fail over before.

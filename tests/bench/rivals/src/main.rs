@@ -20,7 +20,7 @@ mod process;
 mod servers;
 mod workload;
 
-use std::{path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::Parser;
@@ -39,9 +39,6 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Parser)]
 #[command(bin_name = "tests/bench/rivals/run")]
 struct Flags {
-    /// The `playmark` binary to start: a release build.
-    #[arg(long)]
-    playmark: PathBuf,
     /// Measures only these designs.
     #[arg(long, value_delimiter = ',')]
     designs: Vec<Kind>,
@@ -110,11 +107,7 @@ fn main() -> Result<()> {
 }
 
 fn compare(flags: &Flags) -> Result<()> {
-    let programs = Programs {
-        own: std::env::current_exe()?,
-        playmark: flags.playmark.clone(),
-        issuer: logins::Issuer::new()?,
-    };
+    let programs = Programs { own: std::env::current_exe()?, issuer: logins::Issuer::new()? };
     // One thread for all players, so that they take little from the servers.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut figures = Figures::default();

@@ -16,7 +16,14 @@ mod redis;
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result, bail};
-use axum::{Router, body::to_bytes, extract::{Path, Request, State}, http::StatusCode, response::{IntoResponse, Response}, routing::get};
+use axum::{
+    Router,
+    body::to_bytes,
+    extract::{Path, Request, State},
+    http::StatusCode,
+    response::{IntoResponse, Response},
+    routing::get,
+};
 use playmark_http::listener::{BODY_BYTES_MAX, CONNECTIONS_MAX, Connections, Respond, Workers, serve};
 use serde::Deserialize;
 use tower_service::Service;
