@@ -21,6 +21,7 @@ use cluster::{
     local::{self, Directions, LocalCluster},
     topology::Topology,
 };
+use harness::ServeCommand;
 use tokio::{process::Command, time::sleep};
 
 use bench::titles::{TITLES, write};
@@ -105,7 +106,7 @@ async fn measure(cluster: &LocalCluster, others: u64, loss: Loss) -> Result<Dura
 async fn write_under_old_origin(cluster: &LocalCluster) -> Result<()> {
     let home = cluster.dir().join("nodes/us-1");
     fs::remove_file(home.join("data/members"))?;
-    let node = harness::Node::start_in(&home).await;
+    let node = ServeCommand::new(&home).with_flag("--cluster", "bench").start().await;
     cluster.api().heartbeats(&format!("http://{}", node.address), HEARTBEAT.to_owned()).await?;
     node.kill().await;
     Ok(())
