@@ -1,0 +1,183 @@
+//! `playmark-load` plays viewers against any cluster. `docs/operations/planning.md` shows its use.
+
+mod flags;
+mod output;
+
+use std::{process::ExitCode, sync::Arc, time::Duration};
+
+use anyhow::{Context, Result, ensure};
+use clap::Parser;
+use futures_util::future::{join_all, try_join_all};
+use load::{Audience, Balancer, Choice, Connection, Endpoint, Failure, Meter, Prefix, Tally, Viewer};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::{runtime, signal::ctrl_c, time::sleep};
+
+use crate::{
+    flags::{Command, Erase, Run},
+    output::{Period, print_failures, with_progress},
+};
+
+/// The exit codes. Clap uses 2 for a wrong command line, too.
+const POSITIONS_MISSING: u8 = 1;
+const CANNOT_RUN: u8 = 2;
+const REQUESTS_FAILED: u8 = 3;
+const INTERRUPTED: u8 = 130;
+
+fn main() -> ExitCode {
+    execute(&Command::parse()).unwrap_or_else(|error| {
+        eprintln!("error: {error:#}");
+        if let Some(Failure { status: Some(401), .. }) = error.downcast_ref() {
+            eprintln!(
+                "--key-file must name a credential for all profiles, with the scopes play, read and write"
+            );
+        }
+        ExitCode::from(CANNOT_RUN)
+    })
+}
+
+fn execute(command: &Command) -> Result<ExitCode> {
+    // The usual 1,024 files are too few for the connections to four nodes. If this fails, the errors say so.
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+    match command {
+        Command::Run(flags) => new_runtime(flags.threads)?.block_on(run(flags)),
+        Command::Erase(flags) => new_runtime(1)?.block_on(erase(flags)),
+    }
+}
+
+fn new_runtime(threads: u16) -> Result<runtime::Runtime> {
+    let mut builder = if threads == 1 {
+        runtime::Builder::new_current_thread()
+    } else {
+        runtime::Builder::new_multi_thread()
+    };
+    builder.worker_threads(threads.into()).enable_all().build().context("cannot start threads")
+}
+
+async fn run(flags: &Run) -> Result<ExitCode> {
+    let regions = flags.cluster.regions()?;
+    let credential = flags.cluster.credential()?;
+    ensure!(flags.viewers as usize >= regions.len(), "--viewers must be at least the number of regions");
+    let prefix = Prefix::random(flags.viewers);
+    let audiences = create_audiences(flags, prefix, &regions, credential.as_ref());
+    let endpoints = regions.concat();
+    for endpoint in &endpoints {
+        // A read finds a wrong URL or credential before anything is written.
+        let mut connection = Connection::new(endpoint.clone());
+        let read = audiences[0].viewers[0].read_row(&mut connection).await;
+        read.with_context(|| format!("cannot use {endpoint}"))?;
+    }
+
+    // Before the first write, so that the user has it however the run ends.
+    let erase_command = flags.cluster.erase_command(prefix);
+    eprintln!("All profiles of this run begin with {prefix}. This erases them:\n  {erase_command}\n");
+    let result = tokio::select! {
+        result = measure(flags, audiences, &endpoints) => result,
+        Ok(()) = ctrl_c() => {
+            println!("\ninterrupted: no position was checked");
+            Ok(ExitCode::from(INTERRUPTED))
+        }
+    };
+    println!("\nto erase the profiles of this run: {erase_command}");
+    result
+}
+
+/// Divides the viewers among the regions.
+fn create_audiences(
+    flags: &Run,
+    prefix: Prefix,
+    regions: &[Vec<Endpoint>],
+    credential: Option<&Arc<str>>,
+) -> Vec<Audience> {
+    let mut audiences = Vec::new();
+    for endpoints in regions {
+        let balancer = Balancer::new(endpoints.iter().cloned(), Choice::Random, flags.connections.into());
+        audiences.push(Audience { viewers: Vec::new(), player: flags.player(), balancer: balancer.into() });
+    }
+    for (number, profile) in prefix.profiles().enumerate() {
+        let mut viewer = Viewer::new(&profile, flags.episode_percent);
+        viewer.credential = credential.cloned();
+        audiences[number % regions.len()].viewers.push(viewer);
+    }
+    audiences
+}
+
+async fn measure(flags: &Run, mut audiences: Vec<Audience>, endpoints: &[Endpoint]) -> Result<ExitCode> {
+    let meter = Meter::default();
+    let open = try_join_all(audiences.iter_mut().map(|audience| audience.open(&meter)));
+    let opened = with_progress("starting the viewers", flags.viewers as usize, &meter, open).await;
+    opened.context("cannot start the viewers")?;
+
+    let whole_run = play(flags, &mut audiences).await;
+    print_failures(&whole_run);
+    if !check(flags, &audiences, endpoints).await {
+        return Ok(ExitCode::from(POSITIONS_MISSING));
+    }
+    Ok(if whole_run.failure_count() == 0 { ExitCode::SUCCESS } else { ExitCode::from(REQUESTS_FAILED) })
+}
+
+/// Plays the viewers, and prints the measurement. Returns the tally that includes the warm-up.
+async fn play(flags: &Run, audiences: &mut [Audience]) -> Tally {
+    let warm_up = Duration::from_secs(flags.warm_up_seconds);
+    let duration = Duration::from_secs(flags.seconds);
+    let meter = Arc::new(Meter::default());
+    let lead = audiences[0].lead();
+    let play = audiences.iter_mut().map(|audience| audience.play(flags.habits(), warm_up + duration, &meter));
+    let watch = async {
+        sleep(lead).await;
+        let mut before = Period::start();
+        if !warm_up.is_zero() {
+            eprintln!("warming up …");
+            before.watch(&meter, warm_up).await;
+        }
+        eprintln!("playing …");
+        let mut measured = Period::start();
+        measured.watch(&meter, duration).await;
+        (before.tally, measured)
+    };
+    let (_, (mut whole_run, mut measured)) = tokio::join!(join_all(play), watch);
+    // The responses that came after the end.
+    measured.tally.add(&meter.take());
+    measured.print(flags.threads);
+    whole_run.add(&measured.tally);
+    whole_run
+}
+
+/// Reads each acknowledged position at each endpoint, and prints the result. Returns whether none is missing.
+async fn check(flags: &Run, audiences: &[Audience], endpoints: &[Endpoint]) -> bool {
+    let positions: Vec<_> = audiences.iter().flat_map(Audience::positions).collect();
+    let patience = Duration::from_secs(flags.patience_seconds);
+    let meter = Meter::default();
+    let checks = endpoints.iter().map(async |endpoint| {
+        let missing = load::check(endpoint, &positions, patience, &meter).await;
+        (endpoint, missing)
+    });
+    let total = positions.len();
+    let results =
+        with_progress("reading the positions", total * endpoints.len(), &meter, join_all(checks)).await;
+    let mut is_complete = true;
+    for (endpoint, missing) in results {
+        let Some(example) = missing.first() else {
+            println!("positions: {endpoint} returns all {total} that were acknowledged");
+            continue;
+        };
+        println!(
+            "positions: {} of {total} are MISSING at {endpoint}\n  for example, {example}",
+            missing.len()
+        );
+        is_complete = false;
+    }
+    is_complete
+}
+
+async fn erase(Erase { prefix, cluster }: &Erase) -> Result<ExitCode> {
+    let balancer = Balancer::new(cluster.regions()?.concat(), Choice::InTurn, 1);
+    let credential = cluster.credential()?;
+    let meter = Meter::default();
+    let total = prefix.profiles().len();
+    let erased =
+        with_progress("erasing", total, &meter, load::erase(*prefix, &balancer, credential.as_ref(), &meter));
+    erased.await.context("cannot erase all profiles; you can repeat this command")?;
+    println!("erased the {total} profiles that begin with {prefix}");
+    Ok(ExitCode::SUCCESS)
+}

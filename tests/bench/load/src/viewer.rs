@@ -1,0 +1,296 @@
+//! One viewer, and the requests of her player.
+
+use std::{mem, sync::Arc, time::Duration};
+
+use rand::{Rng, SeedableRng, rngs::SmallRng};
+use serde::Deserialize;
+use tokio::time::Instant;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::{
+    check::Position,
+    connection::{Connection, Request},
+    failure::Failure,
+    gateway::Lines,
+    playhead::Playhead,
+    receipt::Receipt,
+    session::{ENGAGED_MS, Event, Session, Title},
+};
+
+/// Number of films, and of shows.
+const CATALOGUE: u32 = 20_000;
+
+const FILM_MS: u64 = 7_200_000;
+const EPISODE_MS: u64 = 2_700_000;
+
+/// Earliest position at the start of a run. It is past the first 90 s, so that it counts.
+const START_MIN_MS: u64 = 100_000;
+
+/// Latest position in a film at the start of a run. No film ends within an hour, so a benchmark has no ends.
+const FILM_START_MAX_MS: u64 = 3_100_000;
+
+/// Length of a node's token for a profile of 36 bytes.
+const TOKEN_BYTES: usize = 208;
+
+/// The interval until a node asks for another one.
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How a player reports.
+#[derive(Clone, Copy, Debug)]
+pub struct Player {
+    /// Where its sessions get their tokens.
+    pub tokens: Tokens,
+    /// Which samples a request has.
+    pub samples: Samples,
+    /// The event of its regular reports. Only a benchmark of syncs needs another one than `Playing`.
+    pub event: Event,
+    /// Whether heartbeats name their cell.
+    pub hints: Hints,
+}
+
+impl Player {
+    /// The JavaScript SDK.
+    pub const SDK: Self = Self {
+        tokens: Tokens::Signed,
+        samples: Samples::EachSecond,
+        event: Event::Playing,
+        hints: Hints::Follow,
+    };
+
+    /// The same with one heartbeat in each request, however long ago the previous one was.
+    pub const SINGLE: Self = Self { samples: Samples::Latest(1), ..Self::SDK };
+
+    /// The simplest client, which opens no sessions.
+    pub const WITHOUT_TOKENS: Self = Self { tokens: Tokens::None, ..Self::SINGLE };
+}
+
+/// How a session gets its token.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Tokens {
+    /// From a node, which signs and verifies it.
+    Signed,
+    /// The player writes `PROFILE/CONTENT TIME PADDING`, as long as a node's token. For the other stores of
+    /// the comparison, which trust it.
+    Plain,
+    /// It has none. Each heartbeat names its profile and its title, and needs the credential.
+    None,
+}
+
+/// The samples that a player sends, besides its unacknowledged pauses and seeks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Samples {
+    /// One for each second since its last acknowledged request.
+    EachSecond,
+    /// This many, a second apart, whenever its last request was.
+    Latest(u8),
+}
+
+/// What a player does with the header `Playmark-Cell`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Hints {
+    /// It adds `?cell=` to its heartbeats.
+    Follow,
+    /// Nothing.
+    Ignore,
+}
+
+/// A profile that plays one title after the other, and never the same one twice.
+#[derive(Debug)]
+pub struct Viewer {
+    /// A key or a bearer token, if the nodes need one.
+    pub credential: Option<Arc<str>>,
+    profile: Arc<str>,
+    pub(crate) random: SmallRng,
+    pub(crate) session: Session,
+    /// The interval that a node has last asked for.
+    pub(crate) interval: Duration,
+    /// The cell of the profile, from the response that opened the session.
+    cell: Option<String>,
+    shelf: Shelf,
+    /// Where she has left her earlier titles.
+    earlier: Vec<Position>,
+}
+
+/// What a viewer plays.
+#[derive(Clone, Copy, Debug)]
+enum Shelf {
+    Film { number: u32 },
+    Episode { show: u32, number: u32 },
+}
+
+#[derive(Deserialize)]
+struct Opened {
+    token: String,
+}
+
+impl Viewer {
+    /// A viewer in the middle of a title, which is an episode with this probability.
+    ///
+    /// Her choices depend only on the profile, which must need no escaping in JSON or in a path.
+    pub fn new(profile: &str, episode_percent: u32) -> Self {
+        let mut random = SmallRng::seed_from_u64(xxh3_64(profile.as_bytes()));
+        let number = random.random_range(0..CATALOGUE);
+        let (shelf, start_max_ms) = if random.random_ratio(episode_percent, 100) {
+            (Shelf::Episode { show: number, number: 1 }, EPISODE_MS)
+        } else {
+            (Shelf::Film { number }, FILM_START_MAX_MS)
+        };
+        let session = shelf.load(random.random_range(START_MIN_MS..start_max_ms), ENGAGED_MS);
+        Self {
+            credential: None,
+            profile: profile.into(),
+            random,
+            session,
+            interval: DEFAULT_INTERVAL,
+            cell: None,
+            shelf,
+            earlier: Vec::new(),
+        }
+    }
+
+    /// The id of her profile.
+    pub fn profile(&self) -> &str {
+        &self.profile
+    }
+
+    /// What a read of her current title should return.
+    pub fn position(&self) -> Position {
+        Position {
+            profile: Arc::clone(&self.profile),
+            content: self.session.title.content.clone(),
+            credential: self.credential.clone(),
+            expected: self.session.expected.clone(),
+        }
+    }
+
+    /// The same for each of her titles that has an acknowledged position.
+    pub(crate) fn positions(&self) -> impl Iterator<Item = Position> {
+        let all = self.earlier.iter().cloned().chain([self.position()]);
+        all.filter(|position| position.acknowledged_ms().is_some())
+    }
+
+    /// Opens the session of her current title.
+    pub async fn open(&mut self, connection: &mut Connection, player: Player) -> Result<(), Failure> {
+        let requested_at = Instant::now();
+        let token = match player.tokens {
+            Tokens::Signed => Some(self.request_token(connection).await?),
+            Tokens::Plain => {
+                let now_ms = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+                let claims = format!("{}/{} {now_ms} ", self.profile, self.session.title.content);
+                Some(format!("{claims:x<TOKEN_BYTES$}"))
+            }
+            Tokens::None => None,
+        };
+        self.session.open(token, requested_at);
+        Ok(())
+    }
+
+    async fn request_token(&mut self, connection: &mut Connection) -> Result<String, Failure> {
+        let mut body = String::from("{");
+        self.session.title.write_ids(&mut body, &self.profile);
+        body.push_str(r#","device":"Chrome on Linux"}"#);
+        let request = Request::post("/v1/sessions", "application/json", body);
+        let response = connection.send(&request.with_credential(self.credential.as_ref())).await?;
+        let Opened { token } = response.json()?;
+        self.cell = response.cell;
+        Ok(token)
+    }
+
+    /// Reports her current position. The session must be open.
+    pub async fn report(&mut self, connection: &mut Connection, player: Player) -> Result<(), Failure> {
+        self.session.sample(player.samples, player.event);
+        self.send_samples(connection, player).await
+    }
+
+    /// The request of [`Self::report`], for a caller that sends it later.
+    pub fn delayed_report(&mut self, player: Player) -> Request {
+        self.session.sample(player.samples, player.event);
+        self.heartbeat_request(player)
+    }
+
+    pub(crate) async fn send_samples(
+        &mut self,
+        connection: &mut Connection,
+        player: Player,
+    ) -> Result<(), Failure> {
+        let request = self.heartbeat_request(player);
+        let receipt = Receipt::fetch(connection, &request, self.session.pending()).await?;
+        self.handle(receipt)
+    }
+
+    fn heartbeat_request(&mut self, player: Player) -> Request {
+        let mut body = self.empty_body();
+        body.push('[');
+        self.session.write_heartbeats(&mut body, &self.profile, ',');
+        body.pop();
+        body.push(']');
+        let path = match &self.cell {
+            Some(cell) if player.hints == Hints::Follow => format!("/v1/heartbeats?cell={cell}"),
+            _ => "/v1/heartbeats".to_owned(),
+        };
+        // As the SDK does, because this type needs no CORS preflight.
+        Request::post(path, "text/plain", body).with_credential(self.heartbeat_credential())
+    }
+
+    /// Her queued samples, for a batch.
+    pub(crate) fn lines(&mut self) -> Lines {
+        let mut text = self.empty_body();
+        self.session.write_heartbeats(&mut text, &self.profile, '\n');
+        Lines { text, count: self.session.pending(), credential: self.heartbeat_credential().cloned() }
+    }
+
+    /// A string with room for her queued samples. The token is about half of each.
+    fn empty_body(&self) -> String {
+        String::with_capacity(self.session.pending() * TOKEN_BYTES * 5 / 2)
+    }
+
+    fn heartbeat_credential(&self) -> Option<&Arc<str>> {
+        self.credential.as_ref().filter(|_| !self.session.has_token())
+    }
+
+    pub(crate) fn handle(&mut self, receipt: Receipt) -> Result<(), Failure> {
+        self.interval = receipt.interval.unwrap_or(self.interval);
+        self.session.handle(receipt)
+    }
+
+    /// Reads "continue watching", as her home screen does.
+    pub async fn read_row(&self, connection: &mut Connection) -> Result<(), Failure> {
+        let request = Request::get(format!("/v1/profiles/{}/continue-watching?group=series", self.profile));
+        connection.send(&request.with_credential(self.credential.as_ref())).await?;
+        Ok(())
+    }
+
+    /// Loads the next episode or another film, and plays it from its beginning. The session is not open yet.
+    pub(crate) fn load_next_title(&mut self) {
+        self.shelf = self.shelf.next();
+        let Session { title, expected, .. } = mem::replace(&mut self.session, self.shelf.load(0, 0));
+        self.earlier.push(Position { content: title.content, expected, ..self.position() });
+    }
+}
+
+impl Shelf {
+    fn next(self) -> Self {
+        match self {
+            Self::Film { number } => Self::Film { number: number + 1 },
+            Self::Episode { show, number } => Self::Episode { show, number: number + 1 },
+        }
+    }
+
+    fn content(self) -> String {
+        match self {
+            Self::Film { number } => format!("tt{number:07}"),
+            Self::Episode { show, number } => format!("show{show:05}-e{number}"),
+        }
+    }
+
+    fn load(self, position_ms: u64, played_ms: u64) -> Session {
+        let mut title = Title { content: self.content(), series: None, next: None };
+        let mut duration_ms = FILM_MS;
+        if let Self::Episode { show, .. } = self {
+            title.series = Some(format!("show{show:05}"));
+            title.next = Some(self.next().content());
+            duration_ms = EPISODE_MS;
+        }
+        Session::new(title, Playhead::new(position_ms, played_ms, duration_ms))
+    }
+}
