@@ -1,6 +1,6 @@
 //! Bytes that two replicas exchange for anti-entropy, and to repair one register.
 //!
-//! `tests/bench/run compare [REGISTERS…]`: two replicas in memory and
+//! `tests/bench/run anti_entropy [REGISTERS…]`: two replicas in memory and
 //! virtual time, with 10^5 registers by default. 10^6 take nine minutes, because the store in
 //! memory scans all of them for each shard. Counts frames without QUIC: of a round that finds equal
 //! data at rest, of one while each replica writes 200 times a second, and until a lost register is

@@ -1,7 +1,7 @@
 //! Latency of a viewer's heartbeats while other clients misbehave.
 //!
 //! `tests/bench/run neighbours`: for each kind of bad client, rounds with
-//! and without them alternate. A round measures heartbeats of one viewer, sent one after the other.
+//! and without them alternate. A round measures the heartbeats of one viewer, who sends 500 a second.
 //! The p99 with bad clients should be at most twice the p99 without them. Health checks run during
 //! each round and must all succeed. Further words choose the kinds whose names contain them.
 //!
@@ -16,12 +16,9 @@
 //! the viewer. That alone is not enough: on shared cores, Linux lets them run for up to 2 ms while the
 //! node has work.
 
-#![expect(clippy::disallowed_methods, reason = "it measures latency; no run of it sees the time")]
-
 use std::{
     env,
     future::pending,
-    io,
     net::SocketAddr,
     num::NonZero,
     ops::Range,
@@ -29,20 +26,17 @@ use std::{
     process::{Command, Stdio},
     sync::Arc,
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
+use anyhow::Result;
 use bench::{
-    http_client::{Connection, HEALTH_CHECK, ResponseTimes, median_and_range},
     process::{Node, node_binary},
+    ratios::median_and_range,
 };
 use clap::{Parser, value_parser};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-    runtime,
-    task::JoinSet,
-};
+use load::{Audience, Balancer, Connection, Endpoint, Habits, Latencies, Meter, Player, Request};
+use tokio::{io::AsyncWriteExt, net::TcpStream, task::JoinSet, time::sleep};
 
 #[derive(Parser)]
 struct Flags {
@@ -65,6 +59,12 @@ struct Flags {
 /// Duration of a round.
 const ROUND: Duration = Duration::from_secs(4);
 
+/// Heartbeats per second of the viewer.
+const RATE: u32 = 500;
+
+/// Number of health checks in a round.
+const HEALTH_CHECKS: u32 = 25;
+
 /// Time for the bad clients to begin before a round.
 const WARM_UP: Duration = Duration::from_millis(500);
 
@@ -76,149 +76,127 @@ struct Kind {
     name: &'static str,
     /// Number of connections.
     connections: usize,
-    /// Whether the clients read responses, and then send the next request immediately.
-    reads_responses: bool,
-    request: fn() -> String,
+    behaviour: Behaviour,
+}
+
+/// What a bad client does on its connection.
+#[derive(Clone, Copy)]
+enum Behaviour {
+    /// Sends this text, and then neither sends nor reads.
+    Hang(fn(&Endpoint) -> String),
+    /// Sends this request again after each response.
+    Repeat(fn() -> Request),
 }
 
 const KINDS: [Kind; 8] = [
-    Kind { name: "idle connections", connections: 500, reads_responses: false, request: String::new },
+    Kind { name: "idle connections", connections: 500, behaviour: Behaviour::Hang(|_| String::new()) },
     Kind {
         name: "heads that never end",
         connections: 500,
-        reads_responses: false,
-        request: || "GET / HTTP/1.1\r\nX: ".into(),
+        behaviour: Behaviour::Hang(|_| "GET / HTTP/1.1\r\nX: ".into()),
     },
     Kind {
         name: "responses that are never read",
         connections: 500,
-        reads_responses: false,
-        request: || get("/openapi.json").repeat(40),
+        behaviour: Behaviour::Hang(pipelined_requests),
     },
     Kind {
         name: "exports",
         connections: 24,
-        reads_responses: true,
-        request: || get("/v1/profiles/greedy/export"),
+        behaviour: Behaviour::Repeat(|| Request::get("/v1/profiles/greedy/export")),
     },
     Kind {
         name: "rows",
         connections: 24,
-        reads_responses: true,
-        request: || get("/v1/profiles/greedy/continue-watching"),
+        behaviour: Behaviour::Repeat(|| Request::get("/v1/profiles/greedy/continue-watching")),
     },
     Kind {
         name: "batches of 400 heartbeats",
         connections: 24,
-        reads_responses: true,
-        request: || heartbeats(0..400),
+        behaviour: Behaviour::Repeat(|| heartbeats(0..400)),
     },
     Kind {
         name: "bodies that are not JSON",
         connections: 24,
-        reads_responses: true,
-        request: || post(&"[".repeat(60_000)),
+        behaviour: Behaviour::Repeat(|| post("[".repeat(60_000))),
     },
     Kind {
         name: "single heartbeats without a pause",
         connections: 96,
-        reads_responses: true,
-        request: || heartbeats(0..1),
+        behaviour: Behaviour::Repeat(|| heartbeats(0..1)),
     },
 ];
 
-fn get(path: &str) -> String {
-    format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nX-Forwarded-For: 192.0.2.1\r\n\r\n")
+fn pipelined_requests(endpoint: &Endpoint) -> String {
+    let mut text = String::new();
+    Request::get("/openapi.json").write(&mut text, endpoint);
+    text.repeat(40)
 }
 
-fn post(body: &str) -> String {
-    let length = body.len();
-    format!(
-        "POST /v1/heartbeats HTTP/1.1\r\nHost: localhost\r\nX-Forwarded-For: 192.0.2.1\r\nContent-Type: text/plain\r\nContent-Length: {length}\r\n\r\n{body}"
-    )
+fn post(body: String) -> Request {
+    Request::post("/v1/heartbeats", "text/plain", body)
 }
 
-fn heartbeats(titles: Range<usize>) -> String {
-    post(&titles.map(heartbeat_line).collect::<Vec<_>>().join("\n"))
+fn heartbeats(titles: Range<usize>) -> Request {
+    post(titles.map(heartbeat_line).collect::<Vec<_>>().join("\n"))
 }
 
-/// Opens the connections of a kind of bad client, and opens each again when the node closes it.
+/// Runs the bad clients of a kind, until the process is killed.
 async fn misbehave(kind: &'static Kind, address: SocketAddr) {
-    let request: Arc<str> = (kind.request)().into();
     let mut clients = JoinSet::new();
     for _ in 0..kind.connections {
-        let request = Arc::clone(&request);
-        clients.spawn(async move {
-            loop {
-                let _ = send(address, &request, kind.reads_responses).await;
-            }
-        });
+        clients.spawn(run_bad_client(kind.behaviour, address));
     }
     clients.join_all().await;
 }
 
-/// Sends a request. Then sends it again after each response, or neither sends nor reads.
-async fn send(address: SocketAddr, request: &str, reads_responses: bool) -> io::Result<()> {
-    let mut stream = TcpStream::connect(address).await?;
-    let mut buffer = vec![0; 64 * 1024];
-    loop {
-        stream.write_all(request.as_bytes()).await?;
-        if !reads_responses {
-            return pending().await;
-        }
-        let mut end = Vec::new();
-        while !is_complete(&end) {
-            // A chunked response is whole when its last few bytes say so.
-            if !end.starts_with(b"HTTP") || end.len() > buffer.len() {
-                end.drain(..end.len().saturating_sub(8));
+async fn run_bad_client(behaviour: Behaviour, address: SocketAddr) {
+    let endpoint = Endpoint::http(address).with_header("X-Forwarded-For", "192.0.2.1");
+    match behaviour {
+        Behaviour::Hang(text) => loop {
+            if let Ok(mut stream) = TcpStream::connect(address).await
+                && stream.write_all(text(&endpoint).as_bytes()).await.is_ok()
+            {
+                return pending().await;
             }
-            let count = stream.read(&mut buffer).await?;
-            if count == 0 {
-                return Ok(());
+        },
+        Behaviour::Repeat(request) => {
+            let request = request();
+            let mut connection = Connection::new(endpoint);
+            loop {
+                // The node may reject it or close the connection. That stops no bad client.
+                let _ = connection.send(&request).await;
             }
-            end.extend_from_slice(&buffer[..count]);
         }
     }
 }
 
-fn is_complete(received: &[u8]) -> bool {
-    if received.ends_with(b"\r\n0\r\n\r\n") || received.starts_with(b"HTTP/1.1 204") {
-        return true;
-    }
-    let Some(end) = received.windows(4).position(|window| window == b"\r\n\r\n") else { return false };
-    let text = String::from_utf8_lossy(&received[..end]).to_ascii_lowercase();
-    let length = text.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse::<usize>().ok());
-    length.is_some_and(|length| received.len() >= end + 4 + length)
-}
-
-/// Heartbeats of one viewer for a round. After every hundredth, a new connection checks the health.
-fn round(node: &Node) -> Duration {
-    let heartbeat = "{\"profile\":\"ada\",\"content\":\"film\",\"event\":\"playing\",\"position_ms\":9000,\"played_ms\":9000}";
-    let length = heartbeat.len();
-    let heartbeat = format!(
-        "POST /v1/heartbeats HTTP/1.1\r\nHost: localhost\r\nX-Forwarded-For: 192.0.2.2\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n{heartbeat}"
-    );
-    let mut viewer = Connection::new(node.connect());
-    let mut times = Vec::new();
-    let started_at = Instant::now();
-    while started_at.elapsed() < ROUND {
-        times.push(viewer.expect_no_content(&heartbeat));
-        if times.len().is_multiple_of(100) {
-            Connection::new(node.connect()).expect_ok(HEALTH_CHECK);
+/// Returns the p99 of one viewer's heartbeats. Meanwhile, new connections check the health.
+async fn round(node: &Node) -> Result<Duration> {
+    let endpoint = node.endpoint().with_header("X-Forwarded-For", "192.0.2.2");
+    let mut viewer = Audience::of_films([0], Player::WITHOUT_TOKENS, Balancer::single(endpoint, 1));
+    viewer.open(&Meter::default()).await?;
+    let meter = Arc::new(Meter::default());
+    let check_health = async {
+        for _ in 0..HEALTH_CHECKS {
+            sleep(ROUND / HEALTH_CHECKS).await;
+            Connection::new(node.endpoint()).send(&Request::get("/healthz")).await?;
         }
-        thread::park_timeout(Duration::from_millis(1));
-    }
-    ResponseTimes::new(times).quantile(990)
+        anyhow::Ok(())
+    };
+    let ((), health) = tokio::join!(viewer.play(Habits::at_rate(RATE, 1), ROUND, &meter), check_health);
+    health?;
+    Ok(meter.take().without_failures()?.latencies(load::Kind::Report).quantile(990))
 }
 
 /// A round with bad clients.
-fn round_with_bad_clients(node: &Node, kind: &Kind) -> Duration {
+async fn round_with_bad_clients(node: &Node, kind: &Kind) -> Result<Duration> {
     let this = env::current_exe().expect("it runs");
     let mut clients = Command::new("chrt");
     clients.args(["--idle", "0"]).arg(this).args([kind.name, "--misbehave", &node.address.to_string()]);
     let mut clients = clients.spawn().expect("chrt, of util-linux, starts them");
-    thread::park_timeout(WARM_UP);
-    let p99 = round(node);
+    sleep(WARM_UP).await;
+    let p99 = round(node).await;
     clients.kill().expect("they run");
     clients.wait().expect("they have ended");
     p99
@@ -234,29 +212,33 @@ fn use_cores(cores: Range<usize>) {
 }
 
 /// Starts a node on the first half of the cores, fills it, and leaves this process on the second half.
-fn start_node(binary: &Path, cores: usize) -> Node {
+async fn start_node(binary: &Path, cores: usize) -> Result<Node> {
     use_cores(0..cores / 2);
     let node = Node::start_behind_proxy(binary);
     use_cores(cores / 2..cores);
-    let mut setup = Connection::new(node.connect());
+    let mut setup = Connection::new(node.endpoint());
     for first in (0..TITLES).step_by(400) {
-        setup.expect_ok(&heartbeats(first..(first + 400).min(TITLES)));
+        setup.send(&heartbeats(first..(first + 400).min(TITLES))).await?;
     }
-    round(&node);
-    node
+    round(&node).await?;
+    Ok(node)
 }
 
-fn main() {
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<()> {
     let Flags { words, against, pairs, misbehave: victim, .. } = Flags::parse();
     if let Some(address) = victim {
         let kind = KINDS.iter().find(|kind| words == [kind.name]).expect("a kind");
-        let runtime = runtime::Builder::new_current_thread().enable_all().build().expect("it starts");
-        return runtime.block_on(misbehave(kind, address));
+        misbehave(kind, address).await;
+        return Ok(());
     }
     let cores = thread::available_parallelism().map_or(1, NonZero::get);
     assert!(cores > 1, "the node and its clients need a core each");
-    let node = start_node(&node_binary(), cores);
-    let other = against.map(|binary| start_node(&binary, cores));
+    let node = start_node(&node_binary(), cores).await?;
+    let other = match against {
+        Some(binary) => Some(start_node(&binary, cores).await?),
+        None => None,
+    };
     let columns = if other.is_some() { "the other build, this one" } else { "alone, with bad clients" };
     println!("p99 of a viewer's heartbeats: {columns}; median of the ratios (minimum to maximum)");
     for kind in &KINDS {
@@ -268,10 +250,10 @@ fn main() {
         let mut ratios = Vec::new();
         for _ in 0..pairs {
             let reference = match &other {
-                Some(other) => round_with_bad_clients(other, kind),
-                None => round(&node),
+                Some(other) => round_with_bad_clients(other, kind).await?,
+                None => round(&node).await?,
             };
-            let p99 = round_with_bad_clients(&node, kind);
+            let p99 = round_with_bad_clients(&node, kind).await?;
             references.push(reference);
             measured.push(p99);
             ratios.push(p99.as_secs_f64() / reference.as_secs_f64());
@@ -284,6 +266,7 @@ fn main() {
             median_and_range(ratios)
         );
     }
+    Ok(())
 }
 
 fn heartbeat_line(title: usize) -> String {
@@ -292,7 +275,6 @@ fn heartbeat_line(title: usize) -> String {
     )
 }
 
-fn median(mut times: Vec<Duration>) -> Duration {
-    times.sort_unstable();
-    times[times.len() / 2]
+fn median(times: Vec<Duration>) -> Duration {
+    Latencies::from_iter(times).quantile(500)
 }

@@ -1,6 +1,6 @@
 //! What the benchmarks share. `docs/evidence/performance.md` lists them, with the question that each answers.
 //!
-//! `tests/bench/run NAME` runs one.
+//! `tests/bench/run NAME` runs one. Their load comes from the crate in `load`.
 
 #![expect(clippy::disallowed_methods, reason = "benchmarks measure time")]
 #![expect(clippy::missing_panics_doc, reason = "a benchmark ends at its first error")]
@@ -8,6 +8,6 @@
 pub mod cpu_time;
 pub mod dataset;
 pub mod fixtures;
-pub mod http_client;
 pub mod process;
+pub mod ratios;
 pub mod titles;

@@ -9,6 +9,8 @@ use std::{
     time::Duration,
 };
 
+use load::Endpoint;
+
 /// A running node. Dropping it kills the process.
 #[derive(Debug)]
 pub struct Node {
@@ -103,6 +105,11 @@ impl Node {
     /// CPU time of its threads.
     pub fn cpu_time(&self) -> Duration {
         crate::cpu_time::cpu_time(self.process.id())
+    }
+
+    /// The address for players, for the load generator.
+    pub fn endpoint(&self) -> Endpoint {
+        Endpoint::http(self.address)
     }
 
     /// Opens a connection to the address for players.

@@ -1,28 +1,28 @@
 //! Latency of a row of 50 titles, with ten million registers on disk.
 //!
-//! `tests/bench/run rows`: fills a store with weeks of watching, and starts a node on it. Then
+//! Fills a store with weeks of watching, and starts a node on it. Then
 //! requests rows of different profiles, one at a time. *Cold* rows are not in the page cache and
 //! *warm* rows are. *Again* repeats rows that the node has read before. Each row follows a
 //! `GET /healthz`, which does nothing, for comparison.
-//!
-//! Needs about 2 GB in the temporary directory (`TMPDIR`) while it runs.
 
-#![expect(clippy::disallowed_methods, reason = "it tells how fast a node is; no run of it sees the time")]
+use std::{fs, ops::Range, path::Path, process::Command, time::Instant};
 
-use std::{fs, path::Path, process::Command, time::Instant};
-
+use anyhow::{Result, ensure};
 use bench::{
-    dataset,
-    dataset::{TITLES, files, spread, wait_until_idle},
-    http_client::{Connection, HEALTH_CHECK, ResponseTimes, get_request},
+    dataset::{self, TITLES, files, spread, wait_until_idle},
     process::Node,
 };
+use load::{Connection, Latencies, Request};
 use tempfile::TempDir;
 
-const PROFILES: u64 = 50_000;
+/// One in this many profiles is requested in each state: 2,000 of a full store.
+const REQUESTED_ONE_IN: u64 = 25;
 
-/// Number of rows requested in each state.
-const ROWS: u64 = 2_000;
+/// One in this many of those is requested again.
+const REPEATED_ONE_IN: u64 = 10;
+
+/// The smallest store of which each state has a row.
+pub(crate) const PROFILES_MIN: u64 = REQUESTED_ONE_IN * REPEATED_ONE_IN;
 
 /// Drops the store's files from the page cache.
 fn drop_from_page_cache(store: &Path) {
@@ -41,19 +41,18 @@ fn load_into_page_cache(store: &Path) {
 }
 
 /// Requests rows, each after a request that does nothing.
-fn measure(node: &Node, state: &str, profiles: std::ops::Range<u64>) {
-    let mut connection = Connection::new(node.connect());
-    let mut rows = Vec::new();
-    let mut health_checks = Vec::new();
-    for profile in profiles.map(|number| spread(number, PROFILES)) {
-        health_checks.push(connection.expect_ok(HEALTH_CHECK));
+async fn request_rows(node: &Node, state: &str, numbers: Range<u64>, profiles: u64) -> Result<()> {
+    let mut connection = Connection::new(node.endpoint());
+    let mut rows = Latencies::default();
+    let mut health_checks = Latencies::default();
+    for profile in numbers.map(|number| spread(number, profiles)) {
+        let (time, _) = connection.time(&Request::get("/healthz")).await?;
+        health_checks.extend([time]);
         let path = format!("/v1/profiles/household-{profile}/continue-watching?limit={TITLES}");
-        rows.push(connection.expect_ok(&get_request(&path)));
-        let titles = connection.response().matches("\"content\":").count();
-        assert_eq!(titles, usize::try_from(TITLES).expect("it is small"), "{}", connection.response());
+        let (time, row) = connection.time(&Request::get(path)).await?;
+        rows.extend([time]);
+        ensure!(row.text().matches("\"content\":").count() as u64 == TITLES, "{}", row.text());
     }
-    let rows = ResponseTimes::new(rows);
-    let health_checks = ResponseTimes::new(health_checks);
     println!(
         "{} rows, {state}: p50 {:?} p99 {:?} max {:?}; health check: p50 {:?} p99 {:?}; ratio of p50 {:.1}",
         rows.count(),
@@ -64,13 +63,14 @@ fn measure(node: &Node, state: &str, profiles: std::ops::Range<u64>) {
         health_checks.quantile(990),
         rows.quantile(500).as_secs_f64() / health_checks.quantile(500).as_secs_f64()
     );
+    Ok(())
 }
 
-fn main() {
+pub(crate) async fn measure(profiles: u64) -> Result<()> {
     let home = TempDir::new().expect("a directory can be made");
     let store = home.path().join("data").join("store");
     let started_at = Instant::now();
-    let registers = dataset::fill(&store, PROFILES);
+    let registers = dataset::fill(&store, profiles);
     println!(
         "{registers} registers written in {:?}: {} MB on disk",
         started_at.elapsed(),
@@ -79,12 +79,14 @@ fn main() {
 
     let node = Node::start_in(home);
     wait_until_idle(&store);
+    let rows = profiles / REQUESTED_ONE_IN;
     drop_from_page_cache(&store);
-    measure(&node, "cold", 0..ROWS);
+    request_rows(&node, "cold", 0..rows, profiles).await?;
     load_into_page_cache(&store);
-    measure(&node, "warm", ROWS..2 * ROWS);
-    let repeated = 2 * ROWS..2 * ROWS + ROWS / 10;
-    measure(&node, "before", repeated.clone());
-    measure(&node, "again", repeated);
+    request_rows(&node, "warm", rows..2 * rows, profiles).await?;
+    let repeated = 2 * rows..2 * rows + rows / REPEATED_ONE_IN;
+    request_rows(&node, "before", repeated.clone(), profiles).await?;
+    request_rows(&node, "again", repeated, profiles).await?;
     println!("node: at most {} KiB", node.peak());
+    Ok(())
 }

@@ -1,15 +1,14 @@
 //! Time of the one request that each screen needs, for a profile with 10,000 titles.
 //!
-//! `tests/bench/run screens [BINARY]`: the profile has 100 shows of 80 episodes, and 2,000 films. The viewer has
+//! The profile has 100 shows of 80 episodes, and 2,000 films. The viewer has
 //! finished most of them. Requests alternate, and each figure is the median of its ratio to the first one:
 //! continue watching at the node `BINARY`, such as an earlier build, or else at the node of this build.
 
-use std::{env, path::PathBuf};
+use std::path::Path;
 
-use bench::{
-    http_client::{Connection, ResponseTimes, get_request, median_and_range, post_request},
-    process::Node,
-};
+use anyhow::{Result, ensure};
+use bench::{process::Node, ratios::median_and_range};
+use load::{Connection, Latencies, Request};
 use serde_json::{Value, json};
 
 const SHOWS: u64 = 100;
@@ -28,35 +27,35 @@ const SCREENS: [(&str, &str); 3] = [
     ("a show's page", "series/show-7"),
 ];
 
-fn main() {
-    let binary = env::args().skip(1).find(|word| !word.starts_with("--")).map(PathBuf::from);
-    let reference = binary.map_or_else(Node::start, |binary| Node::start_binary(&binary));
+pub(crate) async fn measure(binary: Option<&Path>) -> Result<()> {
+    let reference = binary.map_or_else(Node::start, Node::start_binary);
     let node = Node::start();
-    let mut reference_connection = fill(&reference);
-    let mut connection = fill(&node);
-    let request = |path| get_request(&format!("/v1/profiles/ada/{path}"));
+    let mut reference_connection = fill(&reference).await?;
+    let mut connection = fill(&node).await?;
+    let request = |path| Request::get(format!("/v1/profiles/ada/{path}"));
 
     println!("| screen | median | reference | ratio (range) |\n|---|---|---|---|");
     for (screen, path) in SCREENS {
-        let mut times = Vec::new();
-        let mut reference_times = Vec::new();
+        let mut times = Latencies::default();
+        let mut reference_times = Latencies::default();
         let mut ratios = Vec::new();
         for _ in 0..ROUNDS {
-            let reference_time = reference_connection.expect_ok(&request(ROW));
-            let time = connection.expect_ok(&request(path));
-            assert!(connection.response().matches("\"content\":").count() >= 20, "{path} lists too little");
-            reference_times.push(reference_time);
-            times.push(time);
+            let (reference_time, _) = reference_connection.time(&request(ROW)).await?;
+            let (time, response) = connection.time(&request(path)).await?;
+            ensure!(response.text().matches("\"content\":").count() >= 20, "{path} lists too little");
+            reference_times.extend([reference_time]);
+            times.extend([time]);
             ratios.push(time.div_duration_f64(reference_time));
         }
-        let median = ResponseTimes::new(times).quantile(500);
-        let reference_median = ResponseTimes::new(reference_times).quantile(500);
+        let median = times.quantile(500);
+        let reference_median = reference_times.quantile(500);
         println!("| {screen} | {median:.1?} | {reference_median:.1?} | {} |", median_and_range(ratios));
     }
+    Ok(())
 }
 
 /// Stores the profile, and returns the connection.
-fn fill(node: &Node) -> Connection {
+async fn fill(node: &Node) -> Result<Connection> {
     let mut heartbeats = Vec::new();
     for show in 0..SHOWS {
         for episode in 0..EPISODES {
@@ -67,12 +66,13 @@ fn fill(node: &Node) -> Connection {
         }
     }
     heartbeats.extend((0..FILMS).map(|film| heartbeat(&format!("film/{film}"), film % 3 > 0)));
-    let mut connection = Connection::new(node.connect());
+    let mut connection = Connection::new(node.endpoint());
     for batch in heartbeats.chunks(100) {
-        connection.expect_ok(&post_request("/v1/heartbeats", "application/json", &json!(batch).to_string()));
-        assert!(!connection.response().contains("problem"), "{}", connection.response());
+        let request = Request::post("/v1/heartbeats", "application/json", json!(batch).to_string());
+        let results = connection.send(&request).await?.text();
+        ensure!(!results.contains("problem"), "{results}");
     }
-    connection
+    Ok(connection)
 }
 
 fn heartbeat(content: &str, is_finished: bool) -> Value {

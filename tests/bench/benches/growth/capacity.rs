@@ -8,10 +8,11 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     Flags, Spread,
-    load::{Load, Routing, count_accepted},
     machine::{self, Machine},
     service::{Node, REGIONS, Service, equal_cells},
-    to_tens, with_commas,
+    to_tens,
+    viewers::{Routing, Viewers},
+    with_commas,
 };
 
 /// Number of nodes that run in each measurement. The cost of a request depends on how busy the machine is, so
@@ -79,8 +80,8 @@ impl Results {
         for _ in 0..if flags.alone { 1 } else { NODES / shape.nodes() } {
             services.push(Service::start(equal_cells(shape.cells), shape.nodes_per_region).await?);
         }
-        let mut load = Load::open(&services, flags.sessions).await?;
-        load.wait_until_replicated().await?;
+        let mut viewers = Viewers::open(&services, flags.sessions).await?;
+        viewers.wait_until_replicated().await?;
         let meter = Meter::start(&services);
         sleep(IDLE_DURATION).await;
         let idle = meter.read().busiest;
@@ -90,17 +91,16 @@ impl Results {
             routings.reverse();
         }
         for routing in routings {
-            count_accepted(load.send(routing, flags.rate, WARM_UP).await?)?;
-            count_accepted(load.drain().await?)?;
+            viewers.route(routing, flags.rate, None)?;
+            viewers.play(WARM_UP).await?;
             let machine = Machine::watch()?;
             let meter = Meter::start(&services);
-            let mut outcomes = load.send(routing, flags.rate, Duration::from_secs(flags.seconds)).await?;
-            outcomes.extend(load.drain().await?);
+            let tally = viewers.play(Duration::from_secs(flags.seconds)).await?;
             // So no node can leave work for after the measurement.
-            load.wait_until_replicated().await?;
+            viewers.wait_until_replicated().await?;
             let Usage { seconds, busiest } = meter.read();
             let spare = machine.spare_cores()?;
-            let accepted = count_accepted(outcomes)?;
+            let accepted = usize::try_from(tally.requests)?;
             self.accepted += accepted;
             let rate = accepted as f64 / services.len() as f64 / seconds;
             let run = Run { round, shape, routing, rate, busiest, idle, spare };

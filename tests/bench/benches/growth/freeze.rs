@@ -1,18 +1,19 @@
 //! Measures what the viewers of three cells notice if all nodes of the fourth hang.
 
-use std::{fmt::Write, slice, time::Duration};
+use std::{fmt::Write, slice, sync::Arc, time::Duration};
 
 use anyhow::{Result, ensure};
-use bench::http_client::ResponseTimes;
+use load::{Kind, Latencies, Meter, Tally};
 use rustix::process::Signal;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
 use crate::{
     Flags, Spread,
-    load::{Load, Outcome, Routing, count_accepted},
     machine::{self, Machine},
     service::{Service, equal_cells},
-    to_ms, with_commas,
+    to_ms,
+    viewers::{Routing, Viewers},
+    with_commas,
 };
 
 /// The index of the cell that hangs.
@@ -30,31 +31,27 @@ const FROZEN_PHASES: u32 = 3;
 
 /// One freeze.
 struct Round {
-    /// The phase before it, and those after it.
-    phases: Vec<Phase>,
+    /// The latencies of the requests for the other cells: in the phase before it, and in those after it.
+    phases: Vec<Latencies>,
+    /// Number of requests for the frozen cell, which have all failed.
+    failed: u64,
     /// Number of idle cores before it.
     spare: f64,
 }
 
-/// The requests that were sent in one phase.
-struct Phase {
-    /// Of the requests for the other cells.
-    times: ResponseTimes,
-    /// Number of requests for the frozen cell.
-    for_frozen: usize,
-}
-
 pub(crate) async fn measure(flags: &Flags) -> Result<String> {
     let mut rounds = Vec::new();
+    let mut all_failed = 0;
     let mut spare_cores = Vec::new();
     for round in 1..=flags.rounds {
-        let Round { phases, spare } = measure_round(flags).await?;
+        let Round { phases, failed, spare } = measure_round(flags).await?;
+        all_failed += failed;
         spare_cores.push(spare);
-        let p99s: Vec<_> = phases.iter().map(|phase| phase.times.quantile(990)).collect();
+        let p99s: Vec<_> = phases.iter().map(|phase| phase.quantile(990)).collect();
         eprintln!("round {round}: p99 of the phases: {p99s:.1?}");
         rounds.push(phases);
     }
-    let frozen_phases = || rounds.iter().flat_map(|phases| &phases[1..]);
+    let accepted: u64 = rounds.iter().flat_map(|phases| &phases[1..]).map(Latencies::count).sum();
     let spare = Spread::of(spare_cores).median;
     let warning = machine::warning(spare);
     let mut text = format!(
@@ -63,8 +60,8 @@ pub(crate) async fn measure(flags: &Flags) -> Result<String> {
          | requests for the other cells | p50 | p99 | p99 relative to before |\n|---|---|---|---|\n",
         with_commas(flags.rate as usize),
         flags.rounds,
-        with_commas(frozen_phases().map(|phase| phase.for_frozen).sum()),
-        with_commas(frozen_phases().map(|phase| phase.times.count()).sum()),
+        with_commas(all_failed.try_into()?),
+        with_commas(accepted.try_into()?),
     );
     for number in 0..=FROZEN_PHASES {
         let name = match number {
@@ -75,9 +72,9 @@ pub(crate) async fn measure(flags: &Flags) -> Result<String> {
                 (PHASE * number).as_secs()
             ),
         };
-        let quantile = |phases: &[Phase], per_mille| to_ms(phases[number as usize].times.quantile(per_mille));
+        let quantile = |phases: &[Latencies], per_mille| to_ms(phases[number as usize].quantile(per_mille));
         let median = |per_mille| Spread::of(rounds.iter().map(|phases| quantile(phases, per_mille))).median;
-        let ratios = rounds.iter().map(|phases| quantile(phases, 990) / to_ms(phases[0].times.quantile(990)));
+        let ratios = rounds.iter().map(|phases| quantile(phases, 990) / to_ms(phases[0].quantile(990)));
         let ratio = Spread::of(ratios).as_ratio();
         writeln!(text, "| {name} | {:.2} ms | {:.2} ms | {ratio} |", median(500), median(990))?;
     }
@@ -86,37 +83,38 @@ pub(crate) async fn measure(flags: &Flags) -> Result<String> {
 
 async fn measure_round(flags: &Flags) -> Result<Round> {
     let service = Service::start(equal_cells(4), 1).await?;
-    let mut load = Load::open(slice::from_ref(&service), flags.sessions).await?;
+    let mut viewers = Viewers::open(slice::from_ref(&service), flags.sessions).await?;
     // The worst case for the other nodes: they get all requests for that cell, without a hint.
-    load.avoid(FROZEN);
-    count_accepted(load.send(Routing::Any, flags.rate, WARM_UP).await?)?;
+    viewers.route(Routing::Any, flags.rate, Some(FROZEN))?;
+    viewers.play(WARM_UP).await?;
+    let frozen = Arc::new(Meter::default());
+    let others = Arc::new(Meter::default());
+    let meter_of = |cell| if cell == FROZEN { &frozen } else { &others };
     let machine = Machine::watch()?;
-    let mut before = load.send(Routing::Any, flags.rate, PHASE).await?;
-    before.extend(load.drain().await?);
+    viewers.play_with_meters(PHASE, meter_of).await;
     let spare = machine.spare_cores()?;
+    frozen.take().without_failures()?;
+    let mut phases = vec![latencies(others.take())?];
 
     service.nodes_of(FROZEN).try_for_each(|node| node.signal(Signal::STOP))?;
     let frozen_at = Instant::now();
-    let mut after = load.send(Routing::Any, flags.rate, PHASE * FROZEN_PHASES).await?;
-    after.extend(load.drain().await?);
-    let is_frozen = after.iter().all(|outcome| outcome.cell != FROZEN || outcome.result.is_err());
-    ensure!(is_frozen, "the frozen cell has accepted a heartbeat");
-
-    let mut phases = vec![Phase::of(before)?];
-    for number in 1..FROZEN_PHASES {
-        let end = frozen_at + PHASE * number;
-        phases.push(Phase::of(after.extract_if(.., |outcome| outcome.sent_at < end).collect())?);
-    }
-    phases.push(Phase::of(after)?);
-    Ok(Round { phases, spare })
+    // A request belongs to the phase in which it ends.
+    let end_phases = async {
+        for number in 1..FROZEN_PHASES {
+            sleep_until(frozen_at + PHASE * number).await;
+            phases.push(latencies(others.take())?);
+        }
+        anyhow::Ok(())
+    };
+    let ((), ended) = tokio::join!(viewers.play_with_meters(PHASE * FROZEN_PHASES, meter_of), end_phases);
+    ended?;
+    phases.push(latencies(others.take())?);
+    let for_frozen = frozen.take();
+    ensure!(for_frozen.requests == 0, "the frozen cell has accepted a heartbeat");
+    Ok(Round { phases, failed: for_frozen.failure_count(), spare })
 }
 
-impl Phase {
-    /// Fails if a request for another cell has failed.
-    fn of(mut outcomes: Vec<Outcome>) -> Result<Self> {
-        let for_frozen = outcomes.extract_if(.., |outcome| outcome.cell == FROZEN).count();
-        let times = ResponseTimes::new(outcomes.iter().map(|outcome| outcome.duration).collect());
-        count_accepted(outcomes)?;
-        Ok(Self { times, for_frozen })
-    }
+/// Fails if a request has failed.
+fn latencies(tally: Tally) -> Result<Latencies> {
+    Ok(tally.without_failures()?.latencies(Kind::Report))
 }

@@ -6,18 +6,11 @@
 #![expect(clippy::cast_precision_loss, reason = "the counts are far below 2^52")]
 
 mod capacity;
-// All figures of speed come from one workload.
-#[expect(dead_code, reason = "the comparison uses the rest")]
-#[path = "../../rivals/src/client.rs"]
-mod client;
 mod freeze;
-mod load;
 mod machine;
 mod reshard;
 mod service;
-#[expect(dead_code, reason = "the comparison uses the rest")]
-#[path = "../../rivals/src/workload.rs"]
-mod workload;
+mod viewers;
 
 use std::{fs, time::Duration};
 

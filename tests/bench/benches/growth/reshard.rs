@@ -8,15 +8,14 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use bench::http_client::post_request;
+use load::{Connection, Endpoint, Player, Request, Viewer, uuid_profile};
 
 use crate::{
     Flags,
-    client::Connection,
-    load::wait_until_readable,
     service::{Service, equal_cells},
-    to_tens, with_commas,
-    workload::Session,
+    to_tens,
+    viewers::wait_until_in_cell,
+    with_commas,
 };
 
 /// Number of titles of a profile, as in docs/operations/planning.md.
@@ -83,26 +82,27 @@ pub(crate) async fn measure(&Flags { registers, .. }: &Flags) -> Result<String> 
 
 /// Stores one session each of this many titles in the first cell, and waits until all of its nodes have them.
 async fn fill(service: &Service, titles: usize) -> Result<()> {
-    let mut connection = Connection::open(&service.nodes[0].address).await?;
-    for first in (0..titles).step_by(BATCH) {
+    let mut connection = Connection::new(Endpoint::http(&service.nodes[0].address));
+    // A viewer writes the last register, so that there is a position to wait for.
+    let others = titles.saturating_sub(1);
+    for first in (0..others).step_by(BATCH) {
         let mut body = String::new();
-        for number in first..titles.min(first + BATCH) {
-            let Session { profile, content, .. } = title(number);
+        for number in first..others.min(first + BATCH) {
+            let profile = uuid_profile(number / TITLES);
+            let title = number % TITLES;
             writeln!(
                 body,
-                r#"{{"profile":"{profile}","content":"{content}","position_ms":{POSITION_MS},"duration_ms":7200000,"played_ms":60000}}"#
+                r#"{{"profile":"{profile}","content":"tt{title:07}","position_ms":{POSITION_MS},"duration_ms":7200000,"played_ms":60000}}"#
             )?;
         }
-        connection.send_heartbeats(&post_request("/v1/heartbeats", "application/x-ndjson", &body)).await?;
+        let results =
+            connection.send(&Request::post("/v1/heartbeats", "application/x-ndjson", body)).await?.text();
+        ensure!(!results.contains("\"refused\""), "{results}");
     }
-    wait_until_readable(service, 0, &title(titles.saturating_sub(1))).await
-}
-
-fn title(number: usize) -> Session {
-    let mut session = Session::new(number / TITLES);
-    session.content = format!("tt{:07}", number % TITLES);
-    session.position_ms = POSITION_MS;
-    session
+    let mut last = Viewer::new(&uuid_profile(titles), 0);
+    last.open(&mut connection, Player::WITHOUT_TOKENS).await?;
+    last.report(&mut connection, Player::WITHOUT_TOKENS).await?;
+    wait_until_in_cell(service, 0, &[last.position()]).await
 }
 
 fn rate(registers: usize, duration: Duration) -> String {

@@ -10,7 +10,7 @@ use playmark_core::{
 };
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::workload::PAGE_ORIGIN;
+use crate::viewers::PAGE_ORIGIN;
 
 /// Each cell has nodes in all of them.
 pub(crate) const REGIONS: [&str; 3] = ["eu", "us", "ap"];

@@ -6,12 +6,12 @@ use std::{
 };
 
 use anyhow::{Context, Result};
+use load::{Audience, Latencies};
 
 use crate::{
-    client::{get, wait_until_ready},
     designs::{Design, Kind, Programs},
-    load::{self, Traffic},
-    workload::Session,
+    servers::{get, wait_until_ready},
+    traffic::{self, Traffic},
 };
 
 /// The size of a run.
@@ -59,10 +59,8 @@ pub(crate) struct Quantiles {
 }
 
 impl Quantiles {
-    fn new(mut times: Vec<Duration>) -> Self {
-        times.sort_unstable();
-        let [p50, p99] =
-            [50, 99].map(|percent| times.get(times.len() * percent / 100).map_or(0.0, Duration::as_secs_f64));
+    fn new(times: &Latencies) -> Self {
+        let [p50, p99] = [500, 990].map(|per_mille| times.quantile(per_mille).as_secs_f64());
         Self { p50, p99 }
     }
 }
@@ -77,22 +75,22 @@ pub(crate) async fn measure(
     pace: Pace,
 ) -> Result<Round> {
     let mut design = Design::start(kind, programs).await?;
-    let mut sessions =
-        load::open_sessions(&design, &programs.issuer, pace.sessions).await.context("opening sessions")?;
+    let mut audience =
+        traffic::open_sessions(&design, &programs.issuer, pace.sessions).await.context("opening sessions")?;
     let mut round = Round::default();
     for &traffic in traffic {
         // Reads cause no background work, so a shorter time is enough.
         let duration = if traffic == Traffic::Resume { pace.duration / 3 } else { pace.duration };
-        let cost = measure_traffic(&design, &mut sessions, traffic, duration).await;
+        let cost = measure_traffic(&design, &mut audience, traffic, duration).await;
         round.costs.insert(traffic, cost.with_context(|| format!("{traffic:?}"))?);
     }
     round.memory = as_f64(design.frontends[0].process().memory());
     if !design.admin_addresses.is_empty() {
-        round.disk_per_session = as_f64(design.compact_first_node()?) / as_f64(sessions.len() as u64);
+        round.disk_per_session = as_f64(design.compact_first_node()?) / as_f64(audience.size().into());
     }
     if kind == Kind::Playmark {
         // The journal must be as long as under load.
-        load::send(&design, &mut sessions, Traffic::Single, pace.duration).await?;
+        traffic::send(&design, &mut audience, Traffic::Single, pace.duration).await?;
         let killed_at = Instant::now();
         let node = &mut design.frontends[0];
         node.kill();
@@ -105,22 +103,27 @@ pub(crate) async fn measure(
 
 async fn measure_traffic(
     design: &Design,
-    sessions: &mut [Session],
+    audience: &mut Audience,
     traffic: Traffic,
     duration: Duration,
 ) -> Result<Cost> {
     let before = NodeCounters::read_all(design).await?;
     let cpu_before = design.cpu_time();
-    let started_at = Instant::now();
+    let lead = if traffic == Traffic::Steady { audience.lead() } else { Duration::ZERO };
+    let started_at = Instant::now() + lead;
     let probe = async {
-        if traffic == Traffic::Steady { load::probe_lag(design, duration).await } else { Ok(Vec::new()) }
+        if traffic != Traffic::Steady {
+            return Ok(Latencies::default());
+        }
+        tokio::time::sleep(lead).await;
+        traffic::probe_lag(design, duration).await
     };
-    let (sent, lags) = tokio::try_join!(load::send(design, sessions, traffic, duration), probe)?;
+    let (sent, lags) = tokio::try_join!(traffic::send(design, audience, traffic, duration), probe)?;
     // Replicas and workers may be behind, and their work counts.
-    load::wait_until_readable(design, sessions).await?;
+    traffic::wait_until_readable(design, audience).await?;
     let elapsed = started_at.elapsed();
     let cpu_time = design.cpu_time().saturating_sub(cpu_before);
-    let positions = as_f64(sent.positions as u64);
+    let positions = as_f64(sent.served);
 
     let mut busy_s: f64 = 0.0;
     let mut bytes = 0.0;
@@ -131,10 +134,10 @@ async fn measure_traffic(
     Ok(Cost {
         cpu_s: cpu_time.as_secs_f64() / positions,
         positions_per_s: positions / elapsed.as_secs_f64(),
-        positions_per_request: positions / as_f64(sent.times.len() as u64),
-        rejected_share: as_f64(sent.rejections as u64) / as_f64(sent.times.len() as u64),
-        response: Quantiles::new(sent.times),
-        lag: Quantiles::new(lags),
+        positions_per_request: positions / as_f64(sent.requests),
+        rejected_share: as_f64(sent.failure_count()) / as_f64(sent.requests),
+        response: Quantiles::new(&traffic.latencies(&sent)),
+        lag: Quantiles::new(&lags),
         driver_s: busy_s / positions,
         // Each position goes to two other regions.
         cross_region_bytes: bytes / positions / 2.0,

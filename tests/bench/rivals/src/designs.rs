@@ -9,15 +9,15 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use harness::{Authority, ServeCommand, binary};
+use load::Tokens;
 use tempfile::TempDir;
 use tokio::time::sleep;
 
 use crate::{
-    client::{Tokens, wait_until_ready},
     frontends::{FRONTEND, WORKER},
     logins::{Issuer, Login},
-    servers::{SENTINEL_GROUP, Server, create_dir, free_port, run},
-    workload::PAGE_ORIGIN,
+    servers::{SENTINEL_GROUP, Server, create_dir, free_port, run, wait_until_ready},
+    traffic::PAGE_ORIGIN,
 };
 
 /// Time without a response after which a player uses another node, and sentinels replace a primary.

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use futures_util::future::join_all;
+use load::{Connection, Endpoint, Player, uuid_profile};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::{
-    client::Connection,
     designs::{Design, FAILOVER_TIMEOUT, Kind, Programs},
     servers::Server,
-    workload::Session,
+    traffic::{endpoint, player},
 };
 
 /// Number of viewers who play on, and of those who stop when the server fails.
@@ -61,15 +61,15 @@ pub(crate) struct Outcome {
 /// Starts a design, and lets one of its servers fail.
 pub(crate) async fn inject(kind: Kind, victim: Victim, fault: Fault, programs: &Programs) -> Result<Outcome> {
     let mut design = Design::start(kind, programs).await?;
-    let addresses: Vec<_> = design.writers().iter().map(|server| server.address.clone()).collect();
+    let endpoints: Vec<_> = design.writers().iter().map(endpoint).collect();
     check_late_heartbeat(&design).await?;
     let mut playing = Viewer::open_all(&design, 0).await?;
     let mut stopping = Viewer::open_all(&design, VIEWERS).await?;
     let fails_at = Instant::now() + BEFORE;
     let plays_until = fails_at + OUTAGE + AFTER;
-    let play = join_all(playing.iter_mut().map(|viewer| viewer.play(&addresses, plays_until)));
+    let play = join_all(playing.iter_mut().map(|viewer| viewer.play(&endpoints, plays_until)));
     let fail = async {
-        join_all(stopping.iter_mut().map(|viewer| viewer.play(&addresses, fails_at))).await;
+        join_all(stopping.iter_mut().map(|viewer| viewer.play(&endpoints, fails_at))).await;
         let server = select_victim(&mut design, victim);
         match fault {
             Fault::Freeze => server.process().freeze(),
@@ -77,7 +77,7 @@ pub(crate) async fn inject(kind: Kind, victim: Victim, fault: Fault, programs: &
         }
         // The read may wait for the failed server before it tries another one.
         sleep_until(fails_at + OUTAGE - 2 * FAILOVER_TIMEOUT).await;
-        let behind_ms = behind_ms(&stopping, &addresses).await;
+        let behind_ms = behind_ms(&stopping, &endpoints).await;
         sleep_until(fails_at + OUTAGE).await;
         match fault {
             Fault::Freeze => server.process().thaw(),
@@ -87,7 +87,7 @@ pub(crate) async fn inject(kind: Kind, victim: Victim, fault: Fault, programs: &
     };
     let (gaps, behind_ms) = tokio::join!(play, fail);
     let gap = gaps.into_iter().max().unwrap_or_default();
-    Ok(Outcome { gap, behind_ms: behind_ms?, lost_ms: lost_ms(&stopping, &addresses).await? })
+    Ok(Outcome { gap, behind_ms: behind_ms?, lost_ms: lost_ms(&stopping, &endpoints).await? })
 }
 
 fn select_victim(design: &mut Design, victim: Victim) -> &mut Server {
@@ -100,16 +100,18 @@ fn select_victim(design: &mut Design, victim: Victim) -> &mut Server {
 
 /// Fails if a late heartbeat replaces a newer one. A rival with that fault would be too easy to beat.
 async fn check_late_heartbeat(design: &Design) -> Result<()> {
-    let mut connection = Connection::open(&design.writers()[0].address).await?;
-    let mut session = Session::new(usize::MAX);
-    connection.open_session(&mut session, design.tokens()).await?;
-    let late = session.heartbeat_request(1, "playing");
+    let mut connection = Connection::new(endpoint(&design.writers()[0]));
+    let player = player(design);
+    let mut viewer = load::Viewer::new(&uuid_profile(usize::MAX), 0);
+    viewer.open(&mut connection, player).await?;
+    let late = viewer.delayed_report(player);
     sleep(HEARTBEAT_INTERVAL).await;
-    connection.send_heartbeats(&session.heartbeat_request(1, "playing")).await?;
-    connection.send_heartbeats(&late).await?;
+    viewer.report(&mut connection, player).await?;
+    connection.send(&late).await?;
     // A worker stores both later.
     sleep(BEFORE).await;
-    if connection.position_ms(&session).await? != session.position_ms {
+    let position = viewer.position();
+    if position.read(&mut connection).await? != position.acknowledged_ms() {
         bail!("a late heartbeat has replaced a newer one");
     }
     Ok(())
@@ -117,49 +119,51 @@ async fn check_late_heartbeat(design: &Design) -> Result<()> {
 
 /// A viewer whose player uses the next HTTP server if one fails.
 struct Viewer {
-    session: Session,
-    acknowledged_ms: u64,
+    inner: load::Viewer,
+    player: Player,
 }
 
 impl Viewer {
     async fn open_all(design: &Design, first: usize) -> Result<Vec<Self>> {
-        let mut connection = Connection::open(&design.writers()[0].address).await?;
+        let mut connection = Connection::new(endpoint(&design.writers()[0]));
+        let player = player(design);
         let mut viewers = Vec::new();
         for number in first..first + VIEWERS {
-            let mut session = Session::new(number);
-            connection.open_session(&mut session, design.tokens()).await?;
-            viewers.push(Self { session, acknowledged_ms: 0 });
+            let mut inner = load::Viewer::new(&uuid_profile(number), 0);
+            inner.open(&mut connection, player).await?;
+            viewers.push(Self { inner, player });
         }
         Ok(viewers)
     }
 
     /// Sends heartbeats, the last one at `end`. Returns the longest time without an acknowledgement.
-    async fn play(&mut self, addresses: &[String], end: Instant) -> Duration {
-        let mut addresses = addresses.iter().cycle().peekable();
+    async fn play(&mut self, endpoints: &[Endpoint], end: Instant) -> Duration {
+        let mut endpoints = endpoints.iter().cycle().peekable();
         let mut acknowledged_at = Instant::now();
         let mut gap = Duration::ZERO;
         while Instant::now() < end {
             sleep_until(end.min(Instant::now() + HEARTBEAT_INTERVAL)).await;
-            let request = self.session.heartbeat_request(1, "playing");
-            let address = addresses.peek().expect("the cycle has no end");
-            let send = async { Connection::open(address).await?.send_heartbeats(&request).await };
-            if let Ok(Ok(())) = timeout(FAILOVER_TIMEOUT, send).await {
-                self.acknowledged_ms = self.session.position_ms;
+            let endpoint = *endpoints.peek().expect("the cycle has no end");
+            let mut connection = Connection::new(endpoint.clone());
+            if let Ok(Ok(())) =
+                timeout(FAILOVER_TIMEOUT, self.inner.report(&mut connection, self.player)).await
+            {
                 gap = gap.max(acknowledged_at.elapsed());
                 acknowledged_at = Instant::now();
             } else {
-                addresses.next();
+                endpoints.next();
             }
         }
         gap.max(acknowledged_at.elapsed())
     }
 
     /// Distance between the last acknowledged position and the resume point, if a server answers.
-    async fn behind_ms(&self, addresses: &[String]) -> Option<u64> {
-        for address in addresses {
-            let read = async { Connection::open(address).await?.position_ms(&self.session).await };
-            if let Ok(Ok(position_ms)) = timeout(FAILOVER_TIMEOUT, read).await {
-                return Some(self.acknowledged_ms.saturating_sub(position_ms));
+    async fn behind_ms(&self, endpoints: &[Endpoint]) -> Option<u64> {
+        let position = self.inner.position();
+        for endpoint in endpoints {
+            let mut connection = Connection::new(endpoint.clone());
+            if let Ok(Ok(found_ms)) = timeout(FAILOVER_TIMEOUT, position.read(&mut connection)).await {
+                return Some(position.acknowledged_ms().unwrap_or(0).saturating_sub(found_ms.unwrap_or(0)));
             }
         }
         None
@@ -167,16 +171,16 @@ impl Viewer {
 }
 
 /// The greatest distance of any viewer.
-async fn behind_ms(viewers: &[Viewer], addresses: &[String]) -> Option<u64> {
-    let distances = join_all(viewers.iter().map(|viewer| viewer.behind_ms(addresses))).await;
+async fn behind_ms(viewers: &[Viewer], endpoints: &[Endpoint]) -> Option<u64> {
+    let distances = join_all(viewers.iter().map(|viewer| viewer.behind_ms(endpoints))).await;
     distances.into_iter().collect::<Option<Vec<_>>>()?.into_iter().max()
 }
 
 /// The same after the recovery, which ends early if no viewer is behind.
-async fn lost_ms(viewers: &[Viewer], addresses: &[String]) -> Result<u64> {
+async fn lost_ms(viewers: &[Viewer], endpoints: &[Endpoint]) -> Result<u64> {
     let deadline = Instant::now() + RECOVERY_TIMEOUT;
     loop {
-        match behind_ms(viewers, addresses).await {
+        match behind_ms(viewers, endpoints).await {
             Some(lost_ms) if lost_ms == 0 || Instant::now() > deadline => return Ok(lost_ms),
             None if Instant::now() > deadline => bail!("no server answers after the outage"),
             Some(_) | None => sleep(HEARTBEAT_INTERVAL).await,

@@ -1,6 +1,6 @@
 //! The credentials of the viewers, for the designs of Playmark that check them.
 
-use std::{cell::RefCell, collections::BTreeMap, fs, path::Path, process::Command};
+use std::{cell::RefCell, collections::BTreeMap, fs, path::Path, process::Command, sync::Arc};
 
 use anyhow::{Result, anyhow, ensure};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -33,7 +33,7 @@ pub(crate) struct Issuer {
     rsa: RsaKeyPair,
     ec: EcdsaKeyPair,
     /// By login and profile. To sign 100,000 tokens with RSA takes a minute, so later rounds use the same.
-    tokens: RefCell<BTreeMap<(Login, String), String>>,
+    tokens: RefCell<BTreeMap<(Login, String), Arc<str>>>,
 }
 
 impl Issuer {
@@ -75,11 +75,11 @@ impl Issuer {
         Ok(format!("[auth]\nkeys_file = '{keys}'\njwks_file = '{jwks}'\naudience = 'playmark'\n"))
     }
 
-    /// The line of a request's head for a viewer.
-    pub(crate) fn header(&self, login: Login, profile: &str) -> String {
+    /// The credential of a viewer.
+    pub(crate) fn credential(&self, login: Login, profile: &str) -> Arc<str> {
         let mut tokens = self.tokens.borrow_mut();
-        let token = tokens.entry((login, profile.to_owned())).or_insert_with(|| self.sign(login, profile));
-        format!("Authorization: Bearer {token}\r\n")
+        let token = tokens.entry((login, profile.to_owned()));
+        Arc::clone(token.or_insert_with(|| self.sign(login, profile).into()))
     }
 
     fn sign(&self, login: Login, profile: &str) -> String {

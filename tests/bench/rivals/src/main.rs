@@ -2,23 +2,21 @@
 //!
 //! `tests/bench/rivals/run` installs the dependencies and runs this. The results are in
 //! docs/evidence/comparison.md and docs/evidence/performance.md. All designs have the same HTTP server, and get the same
-//! [`workload`]. They take turns, so changes on a shared machine affect all.
+//! [`traffic`]. They take turns, so changes on a shared machine affect all.
 //!
 //! The main figure is the CPU time of all servers for a heartbeat. A rate would also measure the load
 //! generator, which shares the cores.
 #![expect(clippy::disallowed_methods, reason = "it tells how fast others are; no run of it sees the time")]
 
-mod client;
 mod costs;
 mod designs;
 mod failures;
 mod frontends;
-mod load;
 mod logins;
 mod page;
 mod process;
 mod servers;
-mod workload;
+mod traffic;
 
 use std::time::Duration;
 
@@ -28,8 +26,8 @@ use clap::Parser;
 use costs::Pace;
 use designs::{Kind, Programs};
 use failures::{Fault, Victim};
-use load::Traffic;
 use page::{Failure, Figures};
+use traffic::Traffic;
 
 /// Playmark's allocator: this program is a server too.
 #[global_allocator]
@@ -52,7 +50,7 @@ struct Flags {
     #[arg(long, default_value_t = 15)]
     seconds: u64,
     /// Number of sessions.
-    #[arg(long, default_value_t = workload::SESSIONS)]
+    #[arg(long, default_value_t = traffic::SESSIONS)]
     sessions: usize,
     /// Writes the tables into the pages in `docs`.
     #[arg(long, conflicts_with_all = ["designs", "traffic", "rounds", "seconds", "sessions"])]

@@ -9,7 +9,7 @@ use crate::{
     costs::{Cost, Round},
     designs::Kind,
     failures::{OUTAGE, Outcome, Victim},
-    load::{STEADY_RATE, Traffic},
+    traffic::{STEADY_RATE, Traffic},
 };
 
 /// Names the part of a page that has the tables.

@@ -13,8 +13,13 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use load::{Connection, Endpoint, Request};
+use tokio::time::{Instant, sleep};
 
 use crate::process::Process;
+
+/// Maximum time until a server is ready.
+const READY_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Debian's `nobody`, for PostgreSQL, which refuses to run as root.
 const NOBODY: u32 = 65_534;
@@ -176,4 +181,21 @@ fn as_nobody(name: &str, dir: &Path) -> Result<Command> {
     let nobody = NOBODY.to_string();
     command.args(["--reuid", &nobody, "--regid", &nobody, "--clear-groups", "--"]).arg(program);
     Ok(command)
+}
+
+/// Returns the body of a page.
+pub(crate) async fn get(address: &str, path: &str) -> Result<String> {
+    let mut connection = Connection::new(Endpoint::http(address));
+    let response = connection.send(&Request::get(path)).await.with_context(|| path.to_owned())?;
+    Ok(response.text().into_owned())
+}
+
+/// Waits until a server is ready. A node that joins others is not until it has caught up.
+pub(crate) async fn wait_until_ready(address: &str) -> Result<()> {
+    let deadline = Instant::now() + READY_TIMEOUT;
+    while let Err(error) = get(address, "/readyz").await {
+        ensure!(Instant::now() < deadline, "{address} is not ready after {READY_TIMEOUT:?}: {error:#}");
+        sleep(Duration::from_millis(20)).await;
+    }
+    Ok(())
 }

@@ -1,29 +1,41 @@
-//! Sends the workload to a design.
+//! Sends the workload behind all figures of speed to a design.
+//!
+//! A few sessions would flatter any store, because all its caches hit, and peers merge only the last of
+//! many writes. So there are 100,000 sessions, each with its own profile and token, and they report in
+//! random order.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use anyhow::{Result, ensure};
-use futures_util::future::try_join_all;
-use tokio::time::{Instant, sleep, sleep_until};
+use load::{
+    Audience, Balancer, Choice, Connection, Endpoint, Event, Habits, Kind, Latencies, Meter, Player, Samples,
+    Tally, Viewer, uuid_profile,
+};
+use tokio::time::{Instant, sleep};
 
 use crate::{
-    client::Connection,
     designs::{Design, Durability},
     logins::Issuer,
-    workload::{CONNECTIONS, Session, batch_request, shuffle},
+    servers::Server,
 };
 
-/// Number of connections that send batches. More would only fill the queues.
-pub(crate) const GATEWAYS: usize = 8;
+/// Number of sessions that play at the same time.
+pub(crate) const SESSIONS: usize = 100_000;
+
+/// The origin of the page with the player.
+pub(crate) const PAGE_ORIGIN: &str = "https://tv.example";
 
 /// Requests per second of [`Traffic::Steady`]. Three servers of each design take them with a core to spare.
 pub(crate) const STEADY_RATE: u32 = 2_500;
 
+/// Number of connections of players, as a load balancer would keep them. Each has one request in flight.
+const CONNECTIONS: usize = 256;
+
+/// Number of connections that send batches. More would only fill the queues.
+const GATEWAYS: usize = 8;
+
 /// Maximum time until the last server returns what was acknowledged.
 const LAG_MAX: Duration = Duration::from_mins(2);
-
-/// Pause before a rejected request is repeated.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Pause between two heartbeats whose replication is timed.
 const PROBE_PAUSE: Duration = Duration::from_millis(37);
@@ -43,173 +55,100 @@ pub(crate) enum Traffic {
     Resume,
 }
 
-/// What a load has sent.
-#[derive(Default)]
-pub(crate) struct Sent {
-    /// Number of positions that were written or read.
-    pub(crate) positions: usize,
-    /// The response time of each request.
-    pub(crate) times: Vec<Duration>,
-    /// How often a server with a full queue rejected a request. That costs CPU time too.
-    pub(crate) rejections: usize,
+impl Traffic {
+    /// The response times of this traffic.
+    pub(crate) fn latencies(self, tally: &Tally) -> Latencies {
+        tally.latencies(if self == Self::Resume { Kind::ResumePoint } else { Kind::Report })
+    }
+}
+
+/// An HTTP server, as a page uses it.
+pub(crate) fn endpoint(server: &Server) -> Endpoint {
+    Endpoint::http(&server.address).with_browser_headers().with_header("Origin", PAGE_ORIGIN)
+}
+
+/// A player that sends single heartbeats to a design.
+pub(crate) fn player(design: &Design) -> Player {
+    Player { tokens: design.tokens(), ..Player::SINGLE }
 }
 
 /// Opens the sessions, and stores a first position of each.
-pub(crate) async fn open_sessions(design: &Design, issuer: &Issuer, count: usize) -> Result<Vec<Session>> {
-    let mut sessions: Vec<_> = (0..count).map(Session::new).collect();
+pub(crate) async fn open_sessions(design: &Design, issuer: &Issuer, count: usize) -> Result<Audience> {
+    let writers = design.writers();
+    let balancer = Balancer::new(writers.iter().map(endpoint), Choice::InTurn, CONNECTIONS / writers.len());
+    let mut audience = Audience::of_films(0..count, player(design), balancer);
     if let Some(login) = design.login {
-        for session in &mut sessions {
-            session.authorization = issuer.header(login, &session.profile);
+        for viewer in &mut audience.viewers {
+            viewer.credential = Some(issuer.credential(login, viewer.profile()));
         }
     }
-    let shares = share_out(design, &mut sessions, CONNECTIONS);
-    try_join_all(shares.into_iter().map(async |(address, sessions)| {
-        let mut connection = Connection::open(address).await?;
-        for session in sessions {
-            connection.open_session(session, design.tokens()).await?;
-            connection.send_heartbeats(&session.heartbeat_request(1, "playing")).await?;
-        }
-        anyhow::Ok(())
-    }))
-    .await?;
-    wait_until_readable(design, &sessions).await?;
-    Ok(sessions)
+    audience.open(&Meter::default()).await?;
+    wait_until_readable(design, &audience).await?;
+    Ok(audience)
 }
 
-/// Sends requests for a time.
+/// Sends requests for a time. The only failures in the tally are the rejections of a server with a full queue.
 pub(crate) async fn send(
     design: &Design,
-    sessions: &mut [Session],
+    audience: &mut Audience,
     traffic: Traffic,
     duration: Duration,
-) -> Result<Sent> {
+) -> Result<Tally> {
     // Playmark syncs deliberate actions. The other designs ignore the event.
-    let event = if design.durability == Durability::PowerCut { "seeked" } else { "playing" };
-    let connections = if traffic == Traffic::Batch { GATEWAYS } else { CONNECTIONS };
-    let started_at = Instant::now();
-    let mut senders = Vec::new();
-    for (number, (address, sessions)) in (0..).zip(share_out(design, sessions, connections)) {
-        let first_at = started_at + Duration::from_secs(1) * number / STEADY_RATE;
-        senders.push(send_share(address, sessions, (traffic, event), first_at, started_at + duration));
-    }
-    let mut all = Sent::default();
-    for sent in try_join_all(senders).await? {
-        all.positions += sent.positions;
-        all.rejections += sent.rejections;
-        all.times.extend(sent.times);
-    }
-    Ok(all)
-}
-
-/// Divides the sessions among connections, and those among the servers that accept writes.
-fn share_out<'a>(
-    design: &'a Design,
-    sessions: &'a mut [Session],
-    connections: usize,
-) -> Vec<(&'a str, &'a mut [Session])> {
-    let writers = design.writers();
-    let size = sessions.len().div_ceil(connections);
-    let mut shares = Vec::new();
-    for (number, share) in sessions.chunks_mut(size).enumerate() {
-        shares.push((writers[number * writers.len() / connections].address.as_str(), share));
-    }
-    shares
-}
-
-/// Sends the requests of one connection. Each pass over its sessions has another order.
-async fn send_share(
-    address: &str,
-    sessions: &mut [Session],
-    (traffic, event): (Traffic, &str),
-    mut due: Instant,
-    end: Instant,
-) -> Result<Sent> {
-    let mut connection = Connection::open(address).await?;
-    let mut sent = Sent::default();
-    let mut next = sessions.len();
-    while Instant::now() < end {
-        if next == sessions.len() {
-            shuffle(sessions, sessions[0].position_ms);
-            next = 0;
+    audience.player.event =
+        if design.durability == Durability::PowerCut { Event::Seeked } else { Event::Playing };
+    audience.player.samples =
+        Samples::Latest(if matches!(traffic, Traffic::Ten | Traffic::Steady) { 10 } else { 1 });
+    let meter = Arc::new(Meter::default());
+    match traffic {
+        Traffic::Single | Traffic::Ten => {
+            audience.saturate(load::Traffic::Reports, CONNECTIONS, duration, &meter).await?;
         }
-        let mut began = Instant::now();
-        if traffic == Traffic::Steady {
-            sleep_until(due).await;
-            // A late request counts from when it was due, so that a stall shows in all that it delays.
-            began = if began > due { due } else { Instant::now() };
-            due += Duration::from_secs(1) * u32::try_from(CONNECTIONS)? / STEADY_RATE;
-        }
-        let positions = send_one(&mut connection, &mut sessions[next..], traffic, event, &mut sent).await?;
-        sent.times.push(began.elapsed());
-        sent.positions += positions;
-        next += positions;
-    }
-    Ok(sent)
-}
-
-/// Sends one request for the first of these sessions. Returns how many of them it had.
-async fn send_one(
-    connection: &mut Connection,
-    sessions: &mut [Session],
-    traffic: Traffic,
-    event: &str,
-    sent: &mut Sent,
-) -> Result<usize> {
-    let (request, count) = match traffic {
-        Traffic::Single => (sessions[0].heartbeat_request(1, event), 1),
-        Traffic::Ten | Traffic::Steady => (sessions[0].heartbeat_request(10, event), 1),
-        Traffic::Batch => batch_request(sessions),
+        Traffic::Batch => audience.saturate(load::Traffic::Batches, GATEWAYS, duration, &meter).await?,
         Traffic::Resume => {
-            connection.position_ms(&sessions[0]).await?;
-            return Ok(1);
+            audience.saturate(load::Traffic::ResumePoints, CONNECTIONS, duration, &meter).await?;
         }
-    };
-    let deadline = Instant::now() + LAG_MAX;
-    while !connection.offer_heartbeats(&request).await? {
-        ensure!(Instant::now() < deadline, "the server rejects heartbeats for {LAG_MAX:?}");
-        sent.rejections += 1;
-        sleep(RETRY_PAUSE).await;
+        Traffic::Steady => {
+            audience.play(Habits::at_rate(STEADY_RATE, audience.size()), duration, &meter).await;
+        }
     }
-    Ok(count)
+    let tally = meter.take();
+    for (failure, _) in tally.failures() {
+        ensure!(failure.is_busy(), failure.clone());
+    }
+    Ok(tally)
 }
 
 /// Waits until the server that is updated last returns the positions of a sample of the sessions, among
 /// them those that reported last. So a design cannot leave work for after the measurement.
-pub(crate) async fn wait_until_readable(design: &Design, sessions: &[Session]) -> Result<()> {
-    if design.durability == Durability::NotStored {
-        return Ok(());
-    }
-    let deadline = Instant::now() + LAG_MAX;
-    let mut connection = Connection::open(&design.last_reader().address).await?;
-    for share in sessions.chunks(sessions.len().div_ceil(CONNECTIONS)) {
-        let latest = share.iter().max_by_key(|session| session.reported_at()).expect("it is not empty");
-        while connection.position_ms(latest).await? < latest.position_ms {
-            ensure!(Instant::now() < deadline, "an acknowledged position is missing after {LAG_MAX:?}");
-            sleep(Duration::from_millis(5)).await;
-        }
+pub(crate) async fn wait_until_readable(design: &Design, audience: &Audience) -> Result<()> {
+    if design.durability != Durability::NotStored {
+        let positions = audience.latest_positions(CONNECTIONS);
+        load::wait_until_readable(&endpoint(design.last_reader()), &positions, LAG_MAX).await?;
     }
     Ok(())
 }
 
 /// Measures repeatedly how long after its acknowledgement the last server returns a position.
-pub(crate) async fn probe_lag(design: &Design, duration: Duration) -> Result<Vec<Duration>> {
+pub(crate) async fn probe_lag(design: &Design, duration: Duration) -> Result<Latencies> {
     let end = Instant::now() + duration;
-    let mut lags = Vec::new();
+    let mut lags = Latencies::default();
     if design.durability == Durability::NotStored {
         return Ok(lags);
     }
-    let mut writer = Connection::open(&design.writers()[0].address).await?;
-    let mut reader = Connection::open(&design.last_reader().address).await?;
-    let mut session = Session::new(usize::MAX);
-    writer.open_session(&mut session, design.tokens()).await?;
+    let mut writer = Connection::new(endpoint(&design.writers()[0]));
+    let mut reader = Connection::new(endpoint(design.last_reader()));
+    let mut viewer = Viewer::new(&uuid_profile(usize::MAX), 0);
+    viewer.open(&mut writer, player(design)).await?;
     while Instant::now() < end {
-        writer.send_heartbeats(&session.heartbeat_request(1, "playing")).await?;
+        viewer.report(&mut writer, player(design)).await?;
         let acknowledged_at = Instant::now();
-        while reader.position_ms(&session).await? < session.position_ms {
+        let position = viewer.position();
+        while position.read(&mut reader).await? != position.acknowledged_ms() {
             ensure!(acknowledged_at.elapsed() < LAG_MAX, "a position is missing after {LAG_MAX:?}");
             sleep(Duration::from_millis(2)).await;
         }
-        lags.push(acknowledged_at.elapsed());
+        lags.extend([acknowledged_at.elapsed()]);
         sleep(PROBE_PAUSE).await;
     }
     Ok(lags)
