@@ -65,6 +65,8 @@ const NOT_RUN: &[&str] = &[
     "rclone ",
     // Needs root and systemd. `tests/node/process/systemd.rs` starts a node as the unit does.
     "systemctl ",
+    // Needs a service with a certificate. `tests/run load` runs such commands.
+    "playmark-load ",
     // Takes minutes, and installs databases.
     "tests/bench/rivals/run",
     // Needs a release build. `tests/run costs` runs the same program under valgrind.
@@ -78,6 +80,7 @@ const MANIFESTS: &[&str] = &[
     "simulations/Cargo.toml",
     "src/core/Cargo.toml",
     "tests/bench/Cargo.toml",
+    "tests/bench/load/Cargo.toml",
 ];
 
 /// Programs of this repository, and the files that declare their flags.
@@ -85,6 +88,7 @@ const FLAGS: &[(&str, &str)] = &[
     ("cargo costs", "tests/bench/src/bin/costs"),
     ("cargo sim ", "simulations/src"),
     ("cluster/", "cluster"),
+    ("playmark-load ", "tests/bench/load/src/bin"),
     ("tests/bench/rivals/run", "tests/bench/rivals"),
 ];
 
