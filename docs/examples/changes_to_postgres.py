@@ -27,17 +27,17 @@ insert into playmark_cursors select '{}' where not exists (select from playmark_
 -- A crash may then lose the last pages, but also their cursor, so they are read again.
 set synchronous_commit = off"""
 
-MEMBERS = ["profile", "content", "position_ms", "resume_position_ms", "duration_ms", "watched", "dismissed",
+FIELDS = ["profile", "content", "position_ms", "resume_position_ms", "duration_ms", "watched", "dismissed",
            "series", "next"]
 
 # One statement for a whole page, because a round trip for each row would limit the rate.
 UPSERT = f"""
 insert into resume_points
-select {", ".join(MEMBERS)}, to_timestamp(time_ms / 1000.0), %s::text from json_to_recordset(%s::json) as page (
+select {", ".join(FIELDS)}, to_timestamp(time_ms / 1000.0), %s::text from json_to_recordset(%s::json) as page (
     profile text, content text, position_ms bigint, resume_position_ms bigint, duration_ms bigint,
     watched bool, dismissed bool, series text, next text, time_ms bigint)
 on conflict (profile, content) do update set
-{", ".join(f"{name} = excluded.{name}" for name in [*MEMBERS[2:], "played_at", "cell"])}"""
+{", ".join(f"{name} = excluded.{name}" for name in [*FIELDS[2:], "played_at", "cell"])}"""
 
 DELETE = "delete from resume_points where (profile, content) in (select * from unnest(%s::text[], %s::text[]))"
 
@@ -50,7 +50,7 @@ def write_page(page):
         if point["position_ms"] is None and not point["watched"] and not point["dismissed"]:
             gone.append(ids)
             continue
-        row = {name: point[name] for name in MEMBERS if name in point}
+        row = {name: point[name] for name in FIELDS if name in point}
         if "stamp" in point:  # A title that was only marked has no time.
             row["time_ms"] = point["stamp"]["time_ms"]
         rows.append(row)

@@ -20,7 +20,7 @@ THREADS_MAX = 8_192
 
 @dataclass
 class Page:
-    """Changes of one cell. Apply the members in this order."""
+    """Changes of one cell. Apply the fields in this order."""
 
     cell: str
     # The cursor has expired: delete what you have from this cell. The next pages list all its titles again.

@@ -1,12 +1,12 @@
-//! Two releases in one cluster. What a later one adds is unknown today, but not how it adds it: members of
+//! Two releases in one cluster. What a later one adds is unknown today, but not how it adds it: fields of
 //! messages, and kinds of messages.
 
 use playmark_core::replica::{Message, Transmit, fragment::split, wire};
 use playmark_node::Links;
 use playmark_transport::Priority;
 
-/// A member with the name "99".
-const NEW_MEMBER: &[u8] = b"\xa299\x93\x01\x02\x03";
+/// A field with the name "99".
+const NEW_FIELD: &[u8] = b"\xa299\x93\x01\x02\x03";
 
 /// A message of the kind "99".
 const NEW_MESSAGE: &[u8] = b"\x81\xa299\x81\xa11\x07";
@@ -26,7 +26,7 @@ pub(crate) fn send_as_later(links: &Links, transmit: &Transmit) {
     // A map with one entry, whose key has one digit. The value is a short map, up to the end.
     assert!(message[0] == 0x81 && message[3] & 0xf0 == 0x80, "messages have another form: {message:?}");
     message[3] += 1;
-    message.extend(NEW_MEMBER);
+    message.extend(NEW_FIELD);
     for frame in split(message).expect("the vectors are short") {
         let _ = link.send(frame, Priority::Control);
     }

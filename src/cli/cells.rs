@@ -14,17 +14,17 @@ use super::{
 
 const HEADINGS: [&str; 6] = ["cell", "shards", "state", "nodes", "heartbeats/s", "driver"];
 
-/// Returns the status of a node. If the node has cells, their list is its member `cells`.
+/// Returns the status of a node. If the node has cells, their list is its field `cells`.
 ///
-/// It is JSON, to keep the members that a newer node has added.
+/// It is JSON, to keep the fields that a newer node has added.
 pub(super) fn read_status(node: &Client) -> anyhow::Result<Value> {
     let mut status: Value = node.get("/v1/admin/status")?;
     match node.get::<Value>("/v1/admin/cells") {
         Ok(mut view) => {
             if view["cells"].as_array().is_some_and(|cells| !cells.is_empty())
-                && let Some(members) = status.as_object_mut()
+                && let Some(fields) = status.as_object_mut()
             {
-                members.insert("cells".to_owned(), view["cells"].take());
+                fields.insert("cells".to_owned(), view["cells"].take());
             }
         }
         // A node of an earlier build.

@@ -82,7 +82,7 @@ enum Command {
     Keys(KeysCommand),
     /// Show the status of a node. Fails if the node rejects requests.
     Status {
-        /// Print all of it as JSON, with the members of `GET /v1/admin/status`.
+        /// Print all of it as JSON, with the fields of `GET /v1/admin/status`.
         #[arg(long)]
         json: bool,
         #[command(flatten)]

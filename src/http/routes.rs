@@ -413,12 +413,12 @@ mod tests {
     }
 
     #[test]
-    fn the_problem_schema_has_the_members_of_all_types() {
+    fn the_problem_schema_has_the_fields_of_all_types() {
         let document = json();
         let problem = &document["components"]["schemas"]["Problem"];
         let described: BTreeSet<_> = problem["properties"].as_object().expect("it has some").keys().collect();
         let common = ["type", "title", "status", "detail"].map(str::to_owned);
-        let nested = types::ALL.iter().flat_map(|kind| kind.members()).map(|(name, _)| name);
+        let nested = types::ALL.iter().flat_map(|kind| kind.fields()).map(|(name, _)| name);
         let expected: BTreeSet<_> = common.iter().cloned().chain(nested).collect();
         assert_eq!(described, expected.iter().collect());
         assert_eq!(problem["required"], serde_json::json!(common));
@@ -436,22 +436,22 @@ mod tests {
     }
 
     #[test]
-    fn every_type_and_member_has_a_description() {
+    fn every_type_and_field_has_a_description() {
         let document = json();
         for (name, schema) in document["components"]["schemas"].as_object().expect("there are some") {
             assert!(schema["description"].is_string(), "{name}");
             let lists = ["allOf", "oneOf", "anyOf"].map(|keyword| schema[keyword].as_array());
             let parts = lists.into_iter().flatten().flatten().chain([schema]);
-            for (member, value) in parts.filter_map(|part| part["properties"].as_object()).flatten() {
-                assert!(has_description(value), "{name}.{member}");
+            for (field, value) in parts.filter_map(|part| part["properties"].as_object()).flatten() {
+                assert!(has_description(value), "{name}.{field}");
             }
         }
     }
 
-    /// Whether a member has a description, directly or through its type.
-    fn has_description(member: &Value) -> bool {
+    /// Whether a field has a description, directly or through its type.
+    fn has_description(field: &Value) -> bool {
         let nested =
-            ["oneOf", "allOf"].iter().flat_map(|keyword| member[keyword].as_array().into_iter().flatten());
-        member["description"].is_string() || member["$ref"].is_string() || nested.clone().any(has_description)
+            ["oneOf", "allOf"].iter().flat_map(|keyword| field[keyword].as_array().into_iter().flatten());
+        field["description"].is_string() || field["$ref"].is_string() || nested.clone().any(has_description)
     }
 }

@@ -24,30 +24,30 @@ fn claims() -> Claims {
     claims_opened_at(NOW, &TitleState::default())
 }
 
-/// A heartbeat with these members and, unless they differ, a time and a position.
-fn heartbeat(members: &str) -> Heartbeat {
-    let mut all = vec![members.to_owned()];
+/// A heartbeat with these fields and, unless they differ, a time and a position.
+fn heartbeat(fields: &str) -> Heartbeat {
+    let mut all = vec![fields.to_owned()];
     for (name, value) in [(r#""position_ms":"#, 100_000), (r#""elapsed_ms":"#, 0)] {
-        if !members.contains(name) {
+        if !fields.contains(name) {
             all.push(format!("{name}{value}"));
         }
     }
-    all.retain(|member| !member.is_empty());
+    all.retain(|field| !field.is_empty());
     Heartbeat::from_json(format!("{{{}}}", all.join(",")).as_bytes()).expect("a heartbeat")
 }
 
 fn accept_signed(
-    members: &str,
+    fields: &str,
     claims: &Claims,
     state: &TitleState,
     now: WallTime,
 ) -> Result<Accepted, RejectReason> {
-    accept(&heartbeat(members), Sender::Signed(claims), state, now, &Policy::default())
+    accept(&heartbeat(fields), Sender::Signed(claims), state, now, &Policy::default())
 }
 
 /// Accepts a heartbeat of session 1 without a token.
-fn accept_unsigned(members: &str, state: &TitleState, now: WallTime) -> Accepted {
-    let heartbeat = Heartbeat { elapsed_ms: None, ..heartbeat(members) };
+fn accept_unsigned(fields: &str, state: &TitleState, now: WallTime) -> Accepted {
+    let heartbeat = Heartbeat { elapsed_ms: None, ..heartbeat(fields) };
     let sender = Sender::Unsigned { title: &title(), session: id(1) };
     accept(&heartbeat, sender, state, now, &Policy::default()).expect("accepted")
 }
@@ -61,7 +61,7 @@ fn kinds(accepted: &Accepted) -> Vec<SlotKind> {
 fn position_playing_time_and_event_select_the_registers() {
     use SlotKind::{Clip, Completed, Next, Session, Start, State};
     let end = r#""position_ms":960000,"duration_ms":1000000"#;
-    for (members, expected) in [
+    for (fields, expected) in [
         (r#""position_ms":89999"#, &[Start][..]),
         (r#""position_ms":90000"#, &[Session]),
         (r#""position_ms":500000,"played_ms":2999"#, &[]),
@@ -79,15 +79,15 @@ fn position_playing_time_and_event_select_the_registers() {
         (&format!(r#"{end},"live":true"#), &[Session]),
         (r#""position_ms":0,"event":"stopped","state":"de","next":"film 2""#, &[State, Next]),
     ] {
-        let accepted = accept_signed(members, &claims(), &TitleState::default(), NOW).expect("accepted");
-        assert_eq!(kinds(&accepted), expected, "{members}");
+        let accepted = accept_signed(fields, &claims(), &TitleState::default(), NOW).expect("accepted");
+        assert_eq!(kinds(&accepted), expected, "{fields}");
         assert!(accepted.writes.iter().all(|write| write.stamp.time == NOW && accepted.is_recorded));
     }
 }
 
 #[test]
 fn end_is_near_the_end_of_the_title() {
-    for (position_ms, members, expected) in [
+    for (position_ms, fields, expected) in [
         (949_999, r#""duration_ms":1000000"#, None),
         (950_000, r#""duration_ms":1000000"#, Some(uncertain(1_000_000))),
         (900_000, r#""duration_ms":1000000,"credits_ms":900000"#, Some(certain(1_000_000))),
@@ -101,12 +101,12 @@ fn end_is_near_the_end_of_the_title() {
         (103_200_000, r#""duration_ms":108000000,"event":"ended""#, None),
         (107_400_000, r#""duration_ms":108000000"#, Some(uncertain(108_000_000))),
     ] {
-        let members = format!(r#""position_ms":{position_ms},{members}"#);
-        let accepted = accept_signed(&members, &claims(), &TitleState::default(), NOW).expect("accepted");
+        let fields = format!(r#""position_ms":{position_ms},{fields}"#);
+        let accepted = accept_signed(&fields, &claims(), &TitleState::default(), NOW).expect("accepted");
         let end_write =
             accepted.writes.iter().find(|write| write.key.slot.kind == SlotKind::Completed.number());
         let end = end_write.map(|write| Completion::decode(&write.value).expect("we wrote it"));
-        assert_eq!(end, expected, "{members}");
+        assert_eq!(end, expected, "{fields}");
     }
     // The viewer's own threshold.
     let settings = Settings { completed_percent: Some(50), paused: false };
@@ -207,10 +207,10 @@ fn paused_player_without_a_clock_gets_no_new_date() {
             ("playing", 0, true),
             ("ended", 0, true),
         ] {
-            let members = format!(r#""event":"{event}","position_ms":{}"#, position_ms + moved_ms);
+            let fields = format!(r#""event":"{event}","position_ms":{}"#, position_ms + moved_ms);
             let accepted =
-                accept_unsigned(&members, &title_state(std::slice::from_ref(&stored)), NOW.plus_ms(HOUR_MS));
-            assert_eq!(!accepted.writes.is_empty(), is_stored, "{members}");
+                accept_unsigned(&fields, &title_state(std::slice::from_ref(&stored)), NOW.plus_ms(HOUR_MS));
+            assert_eq!(!accepted.writes.is_empty(), is_stored, "{fields}");
         }
     }
 }
@@ -236,8 +236,8 @@ fn events_that_end_playback_require_an_fsync() {
     for (event, expected) in
         [("paused", true), ("seeked", true), ("stopped", true), ("ended", true), ("playing", false)]
     {
-        let members = format!(r#""event":"{event}""#);
-        let accepted = accept_signed(&members, &claims(), &TitleState::default(), NOW).expect("accepted");
+        let fields = format!(r#""event":"{event}""#);
+        let accepted = accept_signed(&fields, &claims(), &TitleState::default(), NOW).expect("accepted");
         assert_eq!(accepted.requires_sync, expected, "{event}");
     }
 }
@@ -303,8 +303,8 @@ fn renewals_do_not_let_a_token_date_samples_after_its_expiry() {
     let mut state = TitleState::default();
     // The player claims the greatest lead that nodes accept, again and again.
     for _ in 0..100 {
-        let members = format!(r#""elapsed_ms":{CLOCK_TOLERANCE_MS},"position_ms":100000"#);
-        state.apply(&accept_signed(&members, &claims, &state, NOW).expect("accepted").writes);
+        let fields = format!(r#""elapsed_ms":{CLOCK_TOLERANCE_MS},"position_ms":100000"#);
+        state.apply(&accept_signed(&fields, &claims, &state, NOW).expect("accepted").writes);
         claims = claims.renew(CLOCK_TOLERANCE_MS, &state, NOW).expect("authorised");
     }
     assert!(claims.anchor > first.anchor.plus_ms(100 * CLOCK_TOLERANCE_MS));
@@ -318,8 +318,8 @@ fn renewals_do_not_let_a_token_date_samples_after_its_expiry() {
 
 #[test]
 fn end_has_no_counter_because_a_stop_may_follow_at_the_same_time() {
-    let members = r#""seq":7,"position_ms":960000,"duration_ms":1000000"#;
-    let accepted = accept_signed(members, &claims(), &TitleState::default(), NOW).expect("accepted");
+    let fields = r#""seq":7,"position_ms":960000,"duration_ms":1000000"#;
+    let accepted = accept_signed(fields, &claims(), &TitleState::default(), NOW).expect("accepted");
     let stamps: Vec<_> = accepted.writes.iter().map(|write| write.stamp).collect();
     assert_eq!(stamps, [Stamp { counter: 0, ..accepted.stamp }, accepted.stamp]);
     assert_eq!(accepted.stamp.counter, 7);
@@ -333,9 +333,9 @@ fn uncertain(length_ms: u64) -> Completion {
     Completion { is_certain: false, length_ms }
 }
 
-fn check_rejection(claims: &Claims, now_ms: u64, members: &str, expected: Option<RejectReason>) {
-    let accepted = accept_signed(members, claims, &TitleState::default(), NOW.plus_ms(now_ms));
-    assert_eq!(accepted.err(), expected, "{members}");
+fn check_rejection(claims: &Claims, now_ms: u64, fields: &str, expected: Option<RejectReason>) {
+    let accepted = accept_signed(fields, claims, &TitleState::default(), NOW.plus_ms(now_ms));
+    assert_eq!(accepted.err(), expected, "{fields}");
 }
 
 fn ahead(excess_ms: u64) -> RejectReason {
@@ -348,8 +348,8 @@ fn mismatch(field: &'static str) -> RejectReason {
 
 /// Applies a report without a token, and returns how many ends the title has then.
 fn ends_after(state: &mut TitleState, minute: u64, position_ms: u64, event: &str) -> usize {
-    let members = format!(r#""position_ms":{position_ms},"duration_ms":400000,"event":"{event}""#);
-    state.apply(&accept_unsigned(&members, state, NOW.plus_ms(60_000 * minute)).writes);
+    let fields = format!(r#""position_ms":{position_ms},"duration_ms":400000,"event":"{event}""#);
+    state.apply(&accept_unsigned(&fields, state, NOW.plus_ms(60_000 * minute)).writes);
     state.resume().ends.len()
 }
 

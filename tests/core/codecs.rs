@@ -108,11 +108,11 @@ proptest! {
     }
 
     #[test]
-    fn heartbeat_parser_never_panics_on_random_members(
-        member in "seq|elapsed_ms|position_ms|rate|event|session|device|deliberate",
+    fn heartbeat_parser_never_panics_on_random_fields(
+        field in "seq|elapsed_ms|position_ms|rate|event|session|device|deliberate",
         value in "-?[0-9]{1,30}(\\.[0-9]{1,4})?(e[0-9]{1,3})?|\"\\PC{0,70}\"|\\[\\]|true|null",
     ) {
-        let _ = Heartbeat::from_json(format!(r#"{{"{member}":{value}}}"#).as_bytes());
+        let _ = Heartbeat::from_json(format!(r#"{{"{field}":{value}}}"#).as_bytes());
     }
 }
 
@@ -127,10 +127,10 @@ fn wrong_length_prefix_is_rejected() {
     }
 }
 
-/// Checks that a sample is stored as these bytes after the version and the number of members.
-fn check_sample(sample: &Sample, members: u8, added: &[u8]) {
+/// Checks that a sample is stored as these bytes after the version and the number of fields.
+fn check_sample(sample: &Sample, fields: u8, added: &[u8]) {
     let golden = b"\xa1p\xce\x00\x12\x4f\x80\xa1e\x00";
-    let stored = [&[1, members][..], golden, added].concat();
+    let stored = [&[1, fields][..], golden, added].concat();
     assert_eq!(Sample::decode(&stored).as_ref(), Ok(sample));
     assert_eq!(*sample.encode(), *stored);
 }
@@ -140,7 +140,7 @@ fn stored_values_have_stable_formats() {
     let sample = at(1_200_000);
     check_sample(&sample, 0x82, b"");
     check_sample(&Sample { series: Series::parse("dark").ok(), ..sample.clone() }, 0x83, b"\xa1k\xa4dark");
-    // A later build may add members.
+    // A later build may add fields.
     let value = [&[1, 0x83][..], &sample.encode()[2..], b"\xa4late\x93\x01\x02\x03"].concat();
     assert_eq!(Sample::decode(&value), Ok(sample));
     let mark = Watched { watched: true, position_ms: Some(7), series: Series::parse("s").ok() };

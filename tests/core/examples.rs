@@ -40,7 +40,7 @@ fn resumes(position: u64) -> Answer {
     (position, position, false, true)
 }
 
-fn members(event: &str, length_s: u64) -> String {
+fn fields(event: &str, length_s: u64) -> String {
     format!(r#""event":"{event}","duration_ms":{}"#, seconds(length_s))
 }
 
@@ -56,7 +56,7 @@ impl Player {
     }
 
     fn ends(&self, length_s: u64) -> Request {
-        self.report(seconds(length_s), seconds(length_s), &members("ended", length_s))
+        self.report(seconds(length_s), seconds(length_s), &fields("ended", length_s))
     }
 }
 
@@ -129,7 +129,7 @@ fn paused_television_does_not_win_over_the_phone() {
     example((6_000, 0, true, false), |cluster| {
         let mut reports = television_left_paused(cluster);
         let phone = cluster.open_session("phone", HOUR, &reports[..2]);
-        reports.push(phone.report(seconds(4_800), seconds(6_000), &members("ended", 6_000)));
+        reports.push(phone.report(seconds(4_800), seconds(6_000), &fields("ended", 6_000)));
         reports
     });
 }
@@ -171,16 +171,16 @@ fn advertisement_under_the_id_of_the_title_changes_nothing() {
     for length_s in [15, 150] {
         example(resumes(1_200), |cluster| {
             let tv = tv(cluster);
-            let film = tv.report(seconds(1_200), seconds(1_200), &members("playing", 5_400));
-            let end = tv.report(seconds(1_200 + length_s), seconds(length_s), &members("ended", length_s));
+            let film = tv.report(seconds(1_200), seconds(1_200), &fields("playing", 5_400));
+            let end = tv.report(seconds(1_200 + length_s), seconds(length_s), &fields("ended", length_s));
             vec![film, end]
         });
     }
     // A trailer before a film that is new to the viewer.
     example((60, 60, false, false), |cluster| {
         let tv = tv(cluster);
-        let trailer = tv.report(seconds(150), seconds(150), &members("ended", 150));
-        vec![trailer, tv.report(seconds(210), seconds(60), &members("playing", 5_400))]
+        let trailer = tv.report(seconds(150), seconds(150), &fields("ended", 150));
+        vec![trailer, tv.report(seconds(210), seconds(60), &fields("playing", 5_400))]
     });
 }
 
@@ -222,9 +222,9 @@ fn latest_end_or_mark_decides_whether_a_title_is_watched() {
     // The player is closed after the end. Advertisements later make the title longer.
     example((200, 200, true, true), |cluster| {
         let tv = tv(cluster);
-        let end = [tv.ends(6_000), tv.report(seconds(6_000), seconds(6_000), &members("stopped", 6_000))];
+        let end = [tv.ends(6_000), tv.report(seconds(6_000), seconds(6_000), &fields("stopped", 6_000))];
         let again = cluster.open_session("again", 24 * HOUR, &end);
-        [&end[..], &[again.report(seconds(200), seconds(200), &members("playing", 6_900))]].concat()
+        [&end[..], &[again.report(seconds(200), seconds(200), &fields("playing", 6_900))]].concat()
     });
     example((1_700, 0, true, false), |cluster| {
         vec![tv(cluster).plays(1_700), mark_watched(cluster, HOUR, &[])]
@@ -246,7 +246,7 @@ fn latest_end_or_mark_decides_whether_a_title_is_watched() {
     // Unmarked while the credits run.
     example(watched, |cluster| {
         let tv = tv(cluster);
-        let credits = tv.report(seconds(5_900), seconds(5_900), &members("playing", 6_000));
+        let credits = tv.report(seconds(5_900), seconds(5_900), &fields("playing", 6_000));
         let unmark = cluster.command(seconds(5_950), std::slice::from_ref(&credits), |context| {
             vec![context.mark_watched(Watched::new(false))]
         });
@@ -295,7 +295,7 @@ fn finished_title_starts_over() {
     });
     example((45, 0, true, false), |cluster| {
         let tv = tv(cluster);
-        let end = format!(r#"{},"credits_ms":44000"#, members("ended", 45));
+        let end = format!(r#"{},"credits_ms":44000"#, fields("ended", 45));
         vec![tv.plays(20), tv.report(seconds(45), seconds(45), &end)]
     });
 }
@@ -306,12 +306,12 @@ fn end_is_uncertain_while_the_title_may_go_on() {
     example(resumes(1_745), |cluster| {
         let monday = recording(cluster);
         let tuesday = cluster.open_session("tuesday", 24 * HOUR, std::slice::from_ref(&monday));
-        vec![monday, tuesday.report(seconds(5), seconds(1_745), &members("playing", 3_600))]
+        vec![monday, tuesday.report(seconds(5), seconds(1_745), &fields("playing", 3_600))]
     });
     // A share of a long title is long.
     example(resumes(103_200), |cluster| {
         let book = cluster.open_session("book", 0, &[]);
-        vec![book.report(seconds(9_000), seconds(103_200), &members("stopped", 108_000))]
+        vec![book.report(seconds(9_000), seconds(103_200), &fields("stopped", 108_000))]
     });
 }
 
@@ -406,7 +406,7 @@ fn mark_watched(cluster: &Cluster, ms: u64, observed: &[Request]) -> Request {
 
 /// Reports 29 minutes of a recording that has 30 so far.
 fn recording(cluster: &Cluster) -> Request {
-    tv(cluster).report(seconds(1_740), seconds(1_740), &members("playing", 1_800))
+    tv(cluster).report(seconds(1_740), seconds(1_740), &fields("playing", 1_800))
 }
 
 /// Returns a stop, and an earlier report that arrives late.

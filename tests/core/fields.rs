@@ -1,4 +1,4 @@
-//! The members of imported rows: which are required, and which rules they follow.
+//! The fields of imported rows: which are required, and which rules they follow.
 
 use playmark_core::{
     crdt::WallTime,
@@ -53,7 +53,7 @@ fn imported_row_needs_a_title_a_time_and_a_position_or_mark() {
 
 #[test]
 fn watched_row_resumes_only_if_the_viewer_is_watching_it_again() {
-    for (members, start_ms) in [
+    for (fields, start_ms) in [
         (json!({"position_ms": 1_800_000, "duration_ms": 7_200_000}), 1_800_000),
         (json!({"position_ms": 1_800_000, "duration_ms": 7_200_000, "completed": true}), 0),
         (json!({"position_ms": 6_000_000, "duration_ms": 7_200_000}), 0),
@@ -63,7 +63,7 @@ fn watched_row_resumes_only_if_the_viewer_is_watching_it_again() {
         (json!({"position_ms": 1_800_000}), 0),
         (json!({"position_ms": 1_800_000, "completed": false}), 1_800_000),
     ] {
-        let mut row = members;
+        let mut row = fields;
         row["profile"] = json!("ann");
         row["content"] = json!("film");
         row["time_ms"] = json!(1_400_000_000_000_u64);

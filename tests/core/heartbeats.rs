@@ -1,4 +1,4 @@
-//! The members of heartbeats, and the defaults for those that are missing.
+//! The fields of heartbeats, and the defaults for those that are missing.
 
 use playmark_core::{
     crdt::{ContentId, ProfileId},
@@ -97,7 +97,7 @@ fn field_without_a_meaning_is_ignored_and_named() {
     ] {
         let json = format!(r#"{{"position_ms":1,{json_field}}}"#);
         let heartbeat = parse(&json).expect(&json);
-        let names: Vec<_> = heartbeat.ignored.iter().map(|member| member.name).collect();
+        let names: Vec<_> = heartbeat.ignored.iter().map(|field| field.name).collect();
         assert_eq!(names, [name], "{json}");
         let expected = parse(r#"{"position_ms":1}"#).expect("enough");
         assert_eq!(Heartbeat { ignored: Vec::new(), ..heartbeat }, expected, "{json}");
@@ -113,7 +113,7 @@ fn invalid_title_or_token_is_named_in_the_error() {
         let json = format!(r#"{{"position_ms":1,{json_field}}}"#);
         assert_eq!(parse(&json).expect_err(&json).field(), Some(name), "{json}");
     }
-    // The last member must not win over the one that a gateway has checked.
+    // The last field must not win over the one that a gateway has checked.
     for twice in [
         r#"{"position_ms":1,"profile":"a","profile":"b"}"#,
         r#"{"position_ms":1,"seq":[],"profile":"a","profile":"b"}"#,
@@ -155,7 +155,7 @@ fn missing_fields_are_derived_from_the_group() {
         r#""session":"s","elapsed_ms":1000"#,
         r#""session":"s","elapsed_ms":9000"#,
     ]
-    .map(|members| parse(&format!(r#"{{"position_ms":1,{members}}}"#)).expect("a heartbeat"));
+    .map(|fields| parse(&format!(r#"{{"position_ms":1,{fields}}}"#)).expect("a heartbeat"));
     fill_defaults(&mut items);
     let actual: Vec<_> = items.iter().map(|item| (item.seq, item.sent_elapsed_ms, item.played_ms)).collect();
     let expected = [

@@ -21,7 +21,7 @@
 //! * [`resume_points`]: which stored position wins, and why
 //! * [`lists`]: the continue-watching row and the history
 //! * [`pages`]: pages of a list, while titles are played
-//! * [`heartbeats`], [`fields`]: the members of requests
+//! * [`heartbeats`], [`fields`]: the fields of requests
 //! * [`fixtures`]: registers with known values
 //! * [`generators`]: generators of random values
 

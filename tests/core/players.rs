@@ -128,10 +128,10 @@ impl Player {
         Self { token: keys().sign(&claims, wall), claims, seq: Cell::new(0) }
     }
 
-    /// Reports with these times in milliseconds, and other members of the JSON object.
-    pub(crate) fn report(&self, elapsed_ms: u64, position_ms: u64, members: &str) -> Request {
+    /// Reports with these times in milliseconds, and other fields of the JSON object.
+    pub(crate) fn report(&self, elapsed_ms: u64, position_ms: u64, fields: &str) -> Request {
         self.seq.set(self.seq.get() + 1);
-        self.report_with_seq(self.seq.get(), elapsed_ms, position_ms, members)
+        self.report_with_seq(self.seq.get(), elapsed_ms, position_ms, fields)
     }
 
     /// The same, with this sequence number.
@@ -140,11 +140,11 @@ impl Player {
         seq: u32,
         elapsed_ms: u64,
         position_ms: u64,
-        members: &str,
+        fields: &str,
     ) -> Request {
         let token = &self.token;
         let json = format!(
-            r#"{{"token":"{token}","seq":{seq},"elapsed_ms":{elapsed_ms},"position_ms":{position_ms},{members}}}"#
+            r#"{{"token":"{token}","seq":{seq},"elapsed_ms":{elapsed_ms},"position_ms":{position_ms},{fields}}}"#
         );
         Request::Heartbeat(json.into())
     }

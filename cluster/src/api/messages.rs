@@ -1,4 +1,4 @@
-//! Requests and responses of the HTTP API, without the members that this crate ignores.
+//! Requests and responses of the HTTP API, without the fields that this crate ignores.
 
 use std::sync::Arc;
 

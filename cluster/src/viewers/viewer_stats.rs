@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// Statistics of the simulated viewers.
 ///
-/// A member is `None` if there is no measurement yet.
+/// A field is `None` if there is no measurement yet.
 #[derive(Clone, PartialEq, Default, Debug, Serialize, Deserialize)]
 pub struct ViewerStats {
     /// Viewers who are watching now.

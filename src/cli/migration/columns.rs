@@ -7,7 +7,7 @@ use clap::ValueEnum;
 use serde_json::Value;
 use strum::{IntoStaticStr, VariantArray};
 
-use super::values::{Members, Unit};
+use super::values::{Fields, Unit};
 
 /// What a column can say. Its name is that of the column, unless `--column` names another.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, IntoStaticStr, VariantArray)]
@@ -56,8 +56,8 @@ impl Field {
         self.into()
     }
 
-    /// The member of `POST /v1/import`.
-    pub(super) fn member(self) -> String {
+    /// Its name in `POST /v1/import`.
+    pub(super) fn json_name(self) -> String {
         if self.has_unit() { format!("{}_ms", self.name()) } else { self.name().to_owned() }
     }
 
@@ -133,20 +133,20 @@ impl Columns {
         Ok(())
     }
 
-    /// Turns a JSON object into columns. A nested member gets its path as its name, such as `user.id`.
-    pub(super) fn flatten(&self, mut object: Members) -> Members {
-        // DynamoDB's exports have each row in this member.
+    /// Turns a JSON object into columns. A nested field gets its path as its name, such as `user.id`.
+    pub(super) fn flatten(&self, mut object: Fields) -> Fields {
+        // DynamoDB's exports have each row in this field.
         if object.len() == 1
             && let Some(Value::Object(item)) = object.get_mut("Item")
         {
             object = std::mem::take(item);
         }
-        let mut columns = Members::new();
-        self.add_members("", object, &mut columns);
+        let mut columns = Fields::new();
+        self.add_fields("", object, &mut columns);
         columns
     }
 
-    fn add_members(&self, prefix: &str, object: Members, columns: &mut Members) {
+    fn add_fields(&self, prefix: &str, object: Fields, columns: &mut Fields) {
         for (name, value) in object {
             let name = prefix.to_owned() + &name.to_lowercase();
             let value = without_type(value);
@@ -154,7 +154,7 @@ impl Columns {
             if value.is_object() && is_state {
                 columns.insert(name, value.to_string().into());
             } else if let Value::Object(nested) = value {
-                self.add_members(&format!("{name}."), nested, columns);
+                self.add_fields(&format!("{name}."), nested, columns);
             } else {
                 columns.insert(name, value);
             }

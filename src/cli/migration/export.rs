@@ -4,9 +4,9 @@ use std::io;
 
 use serde_json::Value;
 
-use super::values::Members;
+use super::values::Fields;
 
-/// The member of a row that has a register.
+/// The field of a row that has a register.
 pub(super) const REGISTER: &str = "exported_register";
 
 /// The profile of an export. Its first line names it for all others.
@@ -19,7 +19,7 @@ pub(super) struct Export {
 
 impl Export {
     /// Returns the rows of a line. A line that is not from an export is a row itself.
-    pub(super) fn read(&mut self, line: Members) -> io::Result<Vec<Members>> {
+    pub(super) fn read(&mut self, line: Fields) -> io::Result<Vec<Fields>> {
         if line.contains_key("end") && line.contains_key("titles") {
             self.is_incomplete = false;
             return Ok(Vec::new());
@@ -37,7 +37,7 @@ impl Export {
             if register["slot"] == "tombstone" || content.is_none() && register["slot"] != "settings" {
                 continue;
             }
-            rows.push(Members::from_iter([
+            rows.push(Fields::from_iter([
                 ("profile".into(), self.profile.clone()),
                 ("content".into(), content.cloned().unwrap_or_default()),
                 ("time_ms".into(), register["stamp"]["time_ms"].clone()),

@@ -29,7 +29,7 @@ use crate::{
     output::{print_line, print_note},
 };
 
-/// Maximum length of a row as JSON, from the limits of its members. A state can grow sixfold by escapes.
+/// Maximum length of a row as JSON, from the limits of its fields. A state can grow sixfold by escapes.
 const ROW_BYTES_MAX: usize = 10 * 1024;
 
 /// Flags of `playmark import`.
@@ -174,11 +174,11 @@ impl Import {
         checkpoint.rows += rows.len();
         checkpoint.stored += result.stored;
         checkpoint.unchanged += result.unchanged;
-        for Row { line, members, parsed } in rows {
+        for Row { line, fields, parsed } in rows {
             let Err(reason) = parsed else { continue };
             checkpoint.first_rejected.get_or_insert_with(|| format!("line {line}: {reason}"));
             checkpoint.rejected += 1;
-            self.rejected.add(line, &reason, members);
+            self.rejected.add(line, &reason, fields);
         }
         Ok(())
     }

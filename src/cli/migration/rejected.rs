@@ -8,7 +8,7 @@ use std::{
 
 use serde_json::Value;
 
-use super::values::Members;
+use super::values::Fields;
 use crate::output::print_note;
 
 /// Where rejected rows go: to a file, or else to the standard error.
@@ -27,11 +27,11 @@ impl RejectedList {
         self.path.as_deref()
     }
 
-    pub(super) fn add(&mut self, line: u64, reason: &str, mut members: Members) {
-        // These replace the members of an earlier list.
-        members.insert("line".into(), line.into());
-        members.insert("reason".into(), reason.into());
-        self.lines += &Value::Object(members).to_string();
+    pub(super) fn add(&mut self, line: u64, reason: &str, mut fields: Fields) {
+        // These replace the fields of an earlier list.
+        fields.insert("line".into(), line.into());
+        fields.insert("reason".into(), reason.into());
+        self.lines += &Value::Object(fields).to_string();
         self.lines.push('\n');
     }
 

@@ -5,7 +5,7 @@ use std::io::{self, BufRead, Cursor, Read};
 use anyhow::{Context, anyhow, ensure};
 use serde_json::Value;
 
-use super::{input::Input, values::Members};
+use super::{input::Input, values::Fields};
 
 /// The separators that a header may have, with their names.
 const SEPARATORS: [(u8, &str); 4] = [(b'|', "bars"), (b';', "semicolons"), (b'\t', "tabs"), (b',', "commas")];
@@ -48,8 +48,8 @@ pub(super) enum LineEnds {
 pub(super) struct Record {
     /// Number of its first line, from 1.
     pub(super) line: u64,
-    /// Its members, or why it cannot be read.
-    pub(super) members: anyhow::Result<Members>,
+    /// Its fields, or why it cannot be read.
+    pub(super) fields: anyhow::Result<Fields>,
 }
 
 impl Table {
@@ -123,7 +123,7 @@ fn read_separated(
 ) -> io::Result<Option<Record>> {
     let mut record = csv::StringRecord::new();
     let start = reader.position().line();
-    let members = match reader.read_record(&mut record) {
+    let fields = match reader.read_record(&mut record) {
         Ok(false) => return Ok(None),
         Ok(true) => {
             let values = record.iter().map(|text| match escaping {
@@ -141,7 +141,7 @@ fn read_separated(
     // The reader skips line breaks before a record, so `start` may be too early. Count back from its end.
     let breaks = record.as_slice().matches('\n').count() as u64 + u64::from(ends == LineEnds::Lf);
     let line = start.max(reader.position().line().saturating_sub(breaks));
-    Ok(Some(Record { line, members }))
+    Ok(Some(Record { line, fields }))
 }
 
 /// Replaces the escapes of a table with tabs. Others stay, such as the `\N` of a null.
@@ -169,8 +169,8 @@ fn read_json(reader: &mut Input, line: &mut u64) -> io::Result<Option<Record>> {
             return Err(io::Error::other(error));
         }
         if !text.trim_ascii().is_empty() {
-            let members = serde_json::from_slice(&text).context("the line is not a JSON object");
-            return Ok(Some(Record { line: *line, members }));
+            let fields = serde_json::from_slice(&text).context("the line is not a JSON object");
+            return Ok(Some(Record { line: *line, fields }));
         }
     }
 }
@@ -181,12 +181,12 @@ mod tests {
 
     use super::*;
 
-    /// The lines and members of a text. An error is a string.
+    /// The lines and fields of a text. An error is a string.
     fn read(text: &'static str) -> anyhow::Result<Vec<(u64, Value)>> {
         let mut table = Table::open(Box::new(text.as_bytes()))?;
         let mut records = Vec::new();
-        while let Some(Record { line, members }) = table.read()? {
-            records.push((line, members.map_or_else(|error| error.to_string().into(), Value::Object)));
+        while let Some(Record { line, fields }) = table.read()? {
+            records.push((line, fields.map_or_else(|error| error.to_string().into(), Value::Object)));
         }
         Ok(records)
     }

@@ -3,8 +3,8 @@
 use anyhow::{Context, bail};
 use serde_json::{Map, Value};
 
-/// The members of a row, by name.
-pub(super) type Members = Map<String, Value>;
+/// The fields of a row, by name.
+pub(super) type Fields = Map<String, Value>;
 
 /// What databases, their clients and spreadsheets print for a null.
 pub(super) const NULLS: [&str; 13] = [

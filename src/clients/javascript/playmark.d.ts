@@ -179,7 +179,7 @@ export interface Problem {
   kind: string;
   status?: number;
   detail?: string;
-  [member: string]: unknown;
+  [field: string]: unknown;
 }
 
 /** A sample: what the player observed at one moment. Commands have this type too, without a position. */

@@ -203,9 +203,9 @@ class Playmark(
     }
 
     /** Asks a node, after it has got the queue. Without that, its answer would be out of date. */
-    private fun read(path: String, member: String, body: (() -> Any)? = null): Reply? =
+    private fun read(path: String, field: String, body: (() -> Any)? = null): Reply? =
         try {
-            if (flush()) nodes.request(path, member, body = body) else null
+            if (flush()) nodes.request(path, field, body = body) else null
         } catch (_: Unavailable) {
             null
         }
@@ -495,11 +495,11 @@ private class Nodes(
     }
 
     /**
-     * Posts the [body], or gets the path. A node's answer has [member], which a login page lacks.
+     * Posts the [body], or gets the path. A node's answer has [field], which a login page lacks.
      * Returns null if a node refuses the request, so that a retry would fail too.
      */
     @Throws(Unavailable::class)
-    fun request(path: String, member: String, needsCredential: Boolean = true, body: (() -> Any)?): Reply? {
+    fun request(path: String, field: String, needsCredential: Boolean = true, body: (() -> Any)?): Reply? {
         // The app's login may be offline too.
         val bearer = if (needsCredential) runCatching(credential).getOrElse { throw Unavailable(it) } else null
         val order = servers
@@ -508,7 +508,7 @@ private class Nodes(
             if (sentMs < blockedUntilMs) break // the limit is on the viewer, so it holds at all nodes
             // A new body for each attempt, because it contains readings of the clock.
             val (status, answer) = exchange(server + path, bearer, body?.invoke()?.toString())
-            if (status in 200..201 && answer.has(member)) {
+            if (status in 200..201 && answer.has(field)) {
                 servers = order.drop(index) + order.take(index)
                 backoffMs = BACKOFF_MIN_MS
                 return Reply(answer, sentMs)

@@ -126,12 +126,12 @@ class Playmark:
     def _profile_path(self) -> str:
         return f"/v1/profiles/{quote(self._profile, safe='')}"
 
-    def _read(self, path: str, member: str, body: Callable[[], dict] | None = None) -> "_Reply | None":
+    def _read(self, path: str, field_name: str, body: Callable[[], dict] | None = None) -> "_Reply | None":
         """Asks a node, after it has got the queue. Without that, its answer would be out of date."""
         if not self.flush():
             return None
         try:
-            return self._nodes.request(path, member, body)
+            return self._nodes.request(path, field_name, body)
         except (_Unavailable, _Refused):
             return None
 
@@ -434,8 +434,8 @@ class _Nodes:
         self._backoff_ms = min(2 * self._backoff_ms, BACKOFF_MAX_MS)
         return delay_ms
 
-    def request(self, path: str, member: str, body: Callable | None, needs_credential: bool = True) -> _Reply:
-        """Posts `body()`, or gets the path. A node's answer has `member`, which a login page lacks."""
+    def request(self, path: str, field_name: str, body: Callable | None, needs_credential: bool = True) -> _Reply:
+        """Posts `body()`, or gets the path. A node's answer has `field_name`, which a login page lacks."""
         bearer = None
         if needs_credential:
             try:
@@ -454,7 +454,7 @@ class _Nodes:
             if bearer:  # a login page may redirect to another host, which must not get it
                 request.add_unredirected_header("Authorization", f"Bearer {bearer}")
             status, answer = self._exchange(request)
-            if status in (200, 201) and member in answer:
+            if status in (200, 201) and field_name in answer:
                 self._servers = servers[index:] + servers[:index]
                 self._backoff_ms = BACKOFF_MIN_MS
                 return _Reply(answer, sent_ms)

@@ -96,9 +96,9 @@ function playmark_flush() as boolean
 end function
 
 ' Asks a node, after it has got the queue. Without that, its answer would be out of date.
-function playmark_read(path as string, member as string, body = invalid as dynamic) as dynamic
+function playmark_read(path as string, field as string, body = invalid as dynamic) as dynamic
     if not m.flush() then return invalid
-    reply = m._nodes.request({ path: path, member: member, body: body, needsCredential: true })
+    reply = m._nodes.request({ path: path, field: field, body: body, needsCredential: true })
     if reply = invalid or reply.isRefused then return invalid
     return reply
 end function
@@ -127,7 +127,7 @@ end function
 
 ' Sends the samples of a timeline, and acts on their results. See "Results".
 function playmark_send(timeline as object) as boolean
-    request = { path: "/v1/heartbeats", member: "results", needsCredential: false, timeline: timeline }
+    request = { path: "/v1/heartbeats", field: "results", needsCredential: false, timeline: timeline }
     request.createBody = function(nowMs as integer) as object
         heartbeats = []
         for each sample in m.timeline.samples
@@ -167,7 +167,7 @@ end function
 function playmark_requestTokens() as boolean
     timelines = m._store.select(false)
     if timelines.Count() = 0 then return true
-    request = { path: "/v1/sync", member: "sessions", needsCredential: true, client: m, timelines: timelines }
+    request = { path: "/v1/sync", field: "sessions", needsCredential: true, client: m, timelines: timelines }
     request.createBody = function(nowMs as integer) as object
         sessions = []
         for each timeline in m.timelines
@@ -407,7 +407,7 @@ function playmarkNodes_nextRetryMs() as integer
 end function
 
 ' Posts the request's `body` or what its `createBody` returns. Without both, gets its `path`. A node's answer
-' has the request's `member`, which a login page lacks.
+' has the request's `field`, which a login page lacks.
 '
 ' Returns invalid if no node has answered, so that a retry may succeed. Otherwise the reply has `isRefused`,
 ' the `body`, and `sentMs`, from which a token in the body counts.
@@ -428,7 +428,7 @@ function playmarkNodes_request(request as object) as dynamic
         url = m._servers[0] + request.path
         response = m._exchange(url, bearer, body)
         status = response.status
-        if (status = 200 or status = 201) and response.body.DoesExist(request.member) then
+        if (status = 200 or status = 201) and response.body.DoesExist(request.field) then
             m._backoffMs = 1000
             return { isRefused: false, body: response.body, sentMs: sentMs }
         end if

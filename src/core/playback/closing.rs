@@ -6,7 +6,7 @@
 //! tombstone.
 //!
 //! A wrong date would erase a new owner. So a request has a date only if its node's clock agrees with its last
-//! reading of each member. The node decides that once and stores it, so all replicas agree for good.
+//! reading of each field. The node decides that once and stores it, so all replicas agree for good.
 //!
 //! ```text
 //! register                           value

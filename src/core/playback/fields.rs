@@ -1,4 +1,4 @@
-//! The values of members in requests: how they are read, and what the `OpenAPI` document says.
+//! The values of fields in requests: how they are read, and what the `OpenAPI` document says.
 //!
 //! Values that have a meaning are accepted: whole numbers as ids, numbers as text, and fractions of
 //! milliseconds, which players compute from seconds.
@@ -27,7 +27,7 @@ use crate::{
 const RATE_MAX: f64 = 1_000.0;
 
 /// Creates a type for each kind of value, with its schema, a function that reads it, and a description.
-macro_rules! members {
+macro_rules! fields {
     ($($name:ident($value:ty): $schema:expr, $read:expr, $description:literal;)*) => {$(
         #[doc = $description]
         #[derive(Clone, PartialEq, Eq, Debug)]
@@ -41,8 +41,8 @@ macro_rules! members {
         }
 
         impl From<$name> for $value {
-            fn from(member: $name) -> Self {
-                member.0
+            fn from(field: $name) -> Self {
+                field.0
             }
         }
 
@@ -62,7 +62,7 @@ macro_rules! members {
     };
 }
 
-members! {
+fields! {
     Profile(ProfileId): name(PROFILE_BYTES_MAX), |value| value.id(ProfileId::parse_normalized),
         "A viewer within an account. The limit counts bytes of UTF-8.";
     Content(ContentId): name(CONTENT_BYTES_MAX), |value| value.id(ContentId::parse_normalized),
@@ -92,7 +92,7 @@ members! {
         "The player's state or action.";
 }
 
-#[expect(clippy::derivable_impls, reason = "the macro derives the same traits for all members")]
+#[expect(clippy::derivable_impls, reason = "the macro derives the same traits for all fields")]
 impl Default for Playhead {
     fn default() -> Self {
         Self(0)

@@ -1,6 +1,6 @@
 //! Parses the JSON objects of requests.
 //!
-//! A type declares the members of each object, and [`members`](super::members) their values. Both also
+//! A type declares the fields of each object, and [`fields`](super::fields) their values. Both also
 //! describe them in the `OpenAPI` document.
 
 use std::fmt;
@@ -14,11 +14,11 @@ use serde_path_to_error::Segment;
 
 /// A JSON object of a request.
 pub trait Request: DeserializeOwned {
-    /// Members that are ignored if their values have no meaning, because the rest is useful without them.
+    /// Fields that are ignored if their values have no meaning, because the rest is useful without them.
     const LENIENT: &'static [&'static str] = &[];
 }
 
-/// A member that was ignored, because its value has no meaning.
+/// A field that was ignored, because its value has no meaning.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ignored {
     /// One of [`Request::LENIENT`].
@@ -27,7 +27,7 @@ pub struct Ignored {
     pub reason: String,
 }
 
-/// Parses a JSON object. Also returns the ignored members.
+/// Parses a JSON object. Also returns the ignored fields.
 ///
 /// # Errors
 /// See [`InvalidRequest`].
@@ -42,19 +42,19 @@ pub fn parse<T: Request>(json: &[u8]) -> Result<(T, Vec<Ignored>), InvalidReques
     {
         return Ok((request, Vec::new()));
     }
-    // Finds the invalid member. Only invalid requests pay for that.
-    let UniqueMembers(mut members) = serde_json::from_slice(json)
+    // Finds the invalid field. Only invalid requests pay for that.
+    let UniqueFields(mut fields) = serde_json::from_slice(json)
         .map_err(|error| InvalidRequest { field: None, reason: format!("it is not JSON: {error}") })?;
     let mut ignored = Vec::new();
     loop {
-        let error = match serde_path_to_error::deserialize(&Value::Object(members.clone())) {
+        let error = match serde_path_to_error::deserialize(&Value::Object(fields.clone())) {
             Ok(request) => return Ok((request, ignored)),
             Err(error) => InvalidRequest::from(error),
         };
         let Some(name) = T::LENIENT.iter().find(|name| error.field() == Some(name)) else {
             return Err(error);
         };
-        members.remove(*name);
+        fields.remove(*name);
         ignored.push(Ignored { name, reason: error.reason });
     }
 }
@@ -67,12 +67,12 @@ pub struct InvalidRequest {
 }
 
 impl InvalidRequest {
-    /// An invalid member. `reason` says what to send instead.
+    /// An invalid field. `reason` says what to send instead.
     pub fn new(field: &str, reason: impl Into<String>) -> Self {
         Self { field: Some(field.into()), reason: reason.into() }
     }
 
-    /// The invalid member. `None` if the whole text is invalid.
+    /// The invalid field. `None` if the whole text is invalid.
     pub fn field(&self) -> Option<&str> {
         self.field.as_deref()
     }
@@ -95,7 +95,7 @@ impl<E: fmt::Display> From<serde_path_to_error::Error<E>> for InvalidRequest {
         if let Some(Segment::Map { key }) = error.path().iter().next() {
             return Self::new(key, reason);
         }
-        // The path of a missing member is that of its object.
+        // The path of a missing field is that of its object.
         let missing = reason.strip_prefix("missing field `").and_then(|rest| rest.strip_suffix('`'));
         match missing {
             Some(field) => Self::new(field, "is missing"),
@@ -104,35 +104,35 @@ impl<E: fmt::Display> From<serde_path_to_error::Error<E>> for InvalidRequest {
     }
 }
 
-/// The members of an object that names each of them once.
+/// The fields of an object that names each of them once.
 ///
-/// Parsers disagree about duplicate members: some take the first value, others the last (RFC 8259, 4).
+/// Parsers disagree about duplicate fields: some take the first value, others the last (RFC 8259, 4).
 /// A gateway could check one value, and the node store the other.
-struct UniqueMembers(Map<String, Value>);
+struct UniqueFields(Map<String, Value>);
 
-impl<'de> Deserialize<'de> for UniqueMembers {
+impl<'de> Deserialize<'de> for UniqueFields {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        struct MembersVisitor;
+        struct FieldsVisitor;
 
-        impl<'de> Visitor<'de> for MembersVisitor {
-            type Value = UniqueMembers;
+        impl<'de> Visitor<'de> for FieldsVisitor {
+            type Value = UniqueFields;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("an object")
             }
 
-            fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<UniqueMembers, A::Error> {
-                let mut members = Map::new();
+            fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<UniqueFields, A::Error> {
+                let mut fields = Map::new();
                 while let Some((name, value)) = entries.next_entry::<String, Value>()? {
-                    if members.contains_key(&name) {
-                        return Err(A::Error::custom(format_args!("duplicate member `{name}`")));
+                    if fields.contains_key(&name) {
+                        return Err(A::Error::custom(format_args!("duplicate field `{name}`")));
                     }
-                    members.insert(name, value);
+                    fields.insert(name, value);
                 }
-                Ok(UniqueMembers(members))
+                Ok(UniqueFields(fields))
             }
         }
 
-        from.deserialize_map(MembersVisitor)
+        from.deserialize_map(FieldsVisitor)
     }
 }

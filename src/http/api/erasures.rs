@@ -14,7 +14,7 @@ use playmark_core::{
     crdt::{Dot, ProfileId, ReplicaId, Span, TitleId, Version, WallTime},
     playback::{
         CLOCK_TOLERANCE_MS, CLOCKS_APART_MS_MAX, CloseRequest, Closing, CommandContext, DeletionScope,
-        Generation, ProfileState, TIME_MS_MAX, TitleState, Write, find_lead_ms, members, slot::TOMBSTONE,
+        Generation, ProfileState, TIME_MS_MAX, TitleState, Write, fields, find_lead_ms, slot::TOMBSTONE,
     },
 };
 use playmark_node::{DurabilityLevel, NodeName, ReplicationStatus};
@@ -42,10 +42,10 @@ const TOMBSTONES_MAX: usize = 1_024;
 #[into_params(parameter_in = Query)]
 pub(crate) struct SpanQuery {
     /// Start of the span. Default: the beginning of the history.
-    #[param(value_type = Option<members::Timestamp>)]
+    #[param(value_type = Option<fields::Timestamp>)]
     from_ms: Option<u64>,
     /// End of the span. Default: now.
-    #[param(value_type = Option<members::Timestamp>)]
+    #[param(value_type = Option<fields::Timestamp>)]
     to_ms: Option<u64>,
 }
 
@@ -119,8 +119,8 @@ pub(crate) async fn erase_title(
     description = "Permanent. Erases all titles whose players or marks name the series, also if they report later. What \
         is played later than a few seconds after the request remains.",
     params(
-        ("profile" = members::Profile, Path, description = "The profile of the viewer."),
-        ("series" = members::Series, Path, description = "The series. Encode a slash as %2F."),
+        ("profile" = fields::Profile, Path, description = "The profile of the viewer."),
+        ("series" = fields::Series, Path, description = "The series. Encode a slash as %2F."),
         DurabilityQuery,
     ),
     responses((status = 202, description = "Erased on this node. The others follow.",

@@ -14,7 +14,7 @@ use axum::{
 };
 use playmark_core::{
     crdt::{ContentId, ProfileId, TitleId, VersionVector},
-    playback::{SessionId, members},
+    playback::{SessionId, fields},
 };
 use playmark_node::{ChangeCursor, CursorStatus, ReadError, Subscription, WriteError};
 use playmark_util::fairness::{SLICE_TITLES, next_slice};
@@ -50,7 +50,7 @@ const PIECE_BYTES_MAX: usize = 16 * 1024;
 #[into_params(parameter_in = Query)]
 pub(crate) struct EventsQuery {
     /// Omit changes that this session writes.
-    #[param(value_type = Option<members::Session>)]
+    #[param(value_type = Option<fields::Session>)]
     exclude_session: Option<String>,
     /// Cursor to continue from, for clients that cannot send the header.
     #[param(value_type = Option<schemas::Cursor>)]

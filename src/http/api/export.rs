@@ -26,7 +26,7 @@ use playmark_core::{
     crdt::{ContentId, ProfileId, Register, Slot, TitleId},
     playback::{
         Completion, Deletion, DeletionScope, PlayerState, Sample, SessionId, Settings, SlotKind, TitleState,
-        Watched, members,
+        Watched, fields,
         slot::{OPENING, TOMBSTONE},
     },
 };
@@ -131,7 +131,7 @@ enum RegisterValue {
         length_ms: u64,
     },
     State {
-        #[schema(value_type = members::State)]
+        #[schema(value_type = fields::State)]
         state: Arc<str>,
         state_position_ms: u64,
     },
@@ -152,7 +152,7 @@ enum RegisterValue {
     },
 }
 
-/// A playback sample with all its members.
+/// A playback sample with all its fields.
 #[serde_with::skip_serializing_none]
 #[derive(Serialize, utoipa::ToSchema)]
 #[schema(as = Sample)]
@@ -404,7 +404,7 @@ impl RegisterValue {
 
 impl From<Sample> for SampleView {
     fn from(sample: Sample) -> Self {
-        // Destructured, so that the compiler reports members that are added later.
+        // Destructured, so that the compiler reports fields that are added later.
         let Sample { position_ms, duration_ms, event, rate_thousandths, device, series, row } = sample;
         Self {
             position_ms,

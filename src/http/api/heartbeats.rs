@@ -88,13 +88,13 @@ pub(crate) async fn send_heartbeats(
     Ok(response)
 }
 
-/// Names the members that were ignored because their values have no meaning.
-fn name_ignored<'a>(members: impl IntoIterator<Item = &'a Ignored>) -> Option<HeaderValue> {
-    let mut names: Vec<_> = members.into_iter().map(|member| member.name).collect();
+/// Names the fields that were ignored because their values have no meaning.
+fn name_ignored<'a>(fields: impl IntoIterator<Item = &'a Ignored>) -> Option<HeaderValue> {
+    let mut names: Vec<_> = fields.into_iter().map(|field| field.name).collect();
     if names.is_empty() {
         return None;
     }
     names.sort_unstable();
     names.dedup();
-    Some(HeaderValue::from_str(&names.join(", ")).expect("names of members are ASCII"))
+    Some(HeaderValue::from_str(&names.join(", ")).expect("names of fields are ASCII"))
 }

@@ -11,7 +11,7 @@ use playmark_core::{
     crdt::{ContentId, ProfileId, WallTime},
     playback::{
         ContinueWatchingItem, EndItem, Grouping, HistoryItem, PAGE_DEFAULT, PAGE_MAX, PageBuilder,
-        PageCursor, PageItem, RowEntry, SeriesTitle, TitleFilter, TitleState, continue_watching, members,
+        PageCursor, PageItem, RowEntry, SeriesTitle, TitleFilter, TitleState, continue_watching, fields,
         series_progress,
     },
 };
@@ -51,13 +51,13 @@ struct PageQuery {
     /// Only titles whose id starts with this, such as `film/`.
     prefix: Option<String>,
     /// Only titles of this series.
-    #[param(value_type = Option<members::Series>)]
+    #[param(value_type = Option<fields::Series>)]
     series: Option<String>,
     /// Start of the requested time. Only for `watched`.
-    #[param(value_type = Option<members::Timestamp>)]
+    #[param(value_type = Option<fields::Timestamp>)]
     from_ms: Option<u64>,
     /// End of the requested time. Only for `watched`.
-    #[param(value_type = Option<members::Timestamp>)]
+    #[param(value_type = Option<fields::Timestamp>)]
     to_ms: Option<u64>,
 }
 
@@ -214,8 +214,8 @@ pub(crate) async fn list_continue_watching(
     description = "All that a show's page needs: a check mark and a position for each episode, and where the \
         viewer goes on. A title without a series has that of the title that names it as `next`.",
     params(
-        ("profile" = members::Profile, Path, description = "The profile of the viewer."),
-        ("series" = members::Series, Path, description = "The series. Encode a slash as %2F."),
+        ("profile" = fields::Profile, Path, description = "The profile of the viewer."),
+        ("series" = fields::Series, Path, description = "The series. Encode a slash as %2F."),
         IfNoneMatchHeader,
     ),
     responses((status = 200, description = "The progress.", body = SeriesView<'_>)),

@@ -8,7 +8,7 @@ use axum::{
 };
 use playmark_core::{
     crdt::{ContentId, Dot, ProfileId, Series, TitleId},
-    playback::{TIME_MS_MAX, members},
+    playback::{TIME_MS_MAX, fields},
 };
 use playmark_node::DurabilityLevel;
 use serde::Deserialize;
@@ -29,7 +29,7 @@ pub(super) const DURABILITY: HeaderName = HeaderName::from_static("playmark-dura
 #[into_params(parameter_in = Path)]
 pub(super) struct ProfileParams {
     /// The profile of the viewer.
-    profile: members::Profile,
+    profile: fields::Profile,
 }
 
 /// Path parameters of operations on a title.
@@ -38,9 +38,9 @@ pub(super) struct ProfileParams {
 #[into_params(parameter_in = Path)]
 pub(super) struct TitleParams {
     /// The profile of the viewer.
-    profile: members::Profile,
+    profile: fields::Profile,
     /// The title. Encode a slash as %2F.
-    content: members::Content,
+    content: fields::Content,
 }
 
 /// `?durability=`

@@ -4,7 +4,7 @@ use playmark_core::{
     crdt::WallTime,
     playback::{
         self, Bookmark, HEARTBEATS_MAX, RawHeartbeat, RawRow, Request,
-        members::{
+        fields::{
             self, Content, Count, Device, Length, Milliseconds, Percent, Playhead, Profile, Series, Session,
             Timestamp, Token,
         },
@@ -37,7 +37,7 @@ const _: () = assert!(SYNC_SESSIONS_MAX == 64 && SYNC_COMMANDS_MAX == 64);
 
 /// The schemas that the document needs although no operation refers to them.
 pub(crate) fn additional_schemas() -> Vec<(String, RefOr<Schema>)> {
-    let mut all = [members::schemas(), schemas::all()].concat();
+    let mut all = [fields::schemas(), schemas::all()].concat();
     all.extend(with_dependencies::<OfflineSession>());
     all.extend(with_dependencies::<Command>());
     all

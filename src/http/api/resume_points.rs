@@ -12,7 +12,7 @@ use playmark_core::{
     crdt::{ProfileId, TitleId},
     playback::{
         Claims, Device, Rights, SessionId, TitleState,
-        members::{Content, Profile},
+        fields::{Content, Profile},
     },
 };
 use playmark_node::identity;

@@ -6,7 +6,7 @@ use playmark_core::{
     crdt::{Stamp, TitleId},
     playback::{
         Policy, ResumePoint, RowStatus, Series, SessionExplanation, SessionPosition, Settings, TitleState,
-        explain, members, slot::TOMBSTONE,
+        explain, fields, slot::TOMBSTONE,
     },
 };
 use serde::Serialize;
@@ -34,11 +34,11 @@ pub(super) struct PositionView {
     position_ms: u64,
     duration_ms: Option<u64>,
     series: Option<String>,
-    #[schema(value_type = members::Event)]
+    #[schema(value_type = fields::Event)]
     event: &'static str,
     stamp: StampView,
     /// Text that the player stored.
-    #[schema(value_type = Option<members::State>)]
+    #[schema(value_type = Option<fields::State>)]
     state: Option<Arc<str>>,
     /// Position at which the player sent `state`. Absent if that is inherited from the title before.
     state_position_ms: Option<u64>,
@@ -84,12 +84,12 @@ pub(super) fn to_text(series: Option<&Series>) -> Option<String> {
     series.map(|series| series.as_str().to_owned())
 }
 
-/// Where to resume a title. Without a position, `position_ms` is `null`, and the members of the
+/// Where to resume a title. Without a position, `position_ms` is `null`, and the fields of the
 /// position are absent, except for a `series` that a mark has named.
 #[serde_with::skip_serializing_none]
 #[derive(Serialize, utoipa::ToSchema)]
 #[schema(as = ResumePoint)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a member that players read")]
+#[expect(clippy::struct_excessive_bools, reason = "each is a field that players read")]
 pub(super) struct ResumeView {
     profile: String,
     content: String,
@@ -127,11 +127,11 @@ struct OptionalPosition {
     device: Option<String>,
     duration_ms: Option<u64>,
     series: Option<String>,
-    #[schema(value_type = Option<members::Event>)]
+    #[schema(value_type = Option<fields::Event>)]
     event: Option<String>,
     stamp: Option<StampView>,
     /// Text that the player stored.
-    #[schema(value_type = Option<members::State>)]
+    #[schema(value_type = Option<fields::State>)]
     state: Option<String>,
     state_position_ms: Option<u64>,
 }

@@ -122,7 +122,7 @@ mod tests {
     const ED: &str = r#""kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo""#;
 
     fn set(keys: &[&str]) -> Result<KeySet, String> {
-        let keys: Vec<_> = keys.iter().map(|members| format!("{{{members}}}")).collect();
+        let keys: Vec<_> = keys.iter().map(|fields| format!("{{{fields}}}")).collect();
         KeySet::parse_file(format!("{{\"keys\":[{}]}}", keys.join(",")).as_bytes())
     }
 

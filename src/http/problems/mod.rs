@@ -31,7 +31,7 @@ const RETRY_AFTER_S: u32 = 1;
 pub struct Problem {
     kind: &'static Type,
     detail: Cow<'static, str>,
-    members: Vec<(&'static str, Value)>,
+    fields: Vec<(&'static str, Value)>,
     headers: Vec<(HeaderName, HeaderValue)>,
 }
 
@@ -46,8 +46,8 @@ pub(crate) struct Type {
     pub(crate) name: &'static str,
     pub(crate) status: u16,
     pub(crate) title: &'static str,
-    /// Examples of the members that only this type has, as JSON.
-    members: &'static str,
+    /// Examples of the fields that only this type has, as JSON.
+    fields: &'static str,
     /// What went wrong. Only an example if it depends on the request.
     detail: &'static str,
     meaning: &'static str,
@@ -57,10 +57,10 @@ pub(crate) struct Type {
 
 impl Problem {
     const fn from_type(kind: &'static Type) -> Self {
-        Self { kind, detail: Cow::Borrowed(kind.detail), members: Vec::new(), headers: Vec::new() }
+        Self { kind, detail: Cow::Borrowed(kind.detail), fields: Vec::new(), headers: Vec::new() }
     }
 
-    /// An invalid member, path segment or query parameter. `fix` says what to send instead.
+    /// An invalid field, path segment or query parameter. `fix` says what to send instead.
     pub(crate) fn invalid(field: &'static str, fix: impl std::fmt::Display) -> Self {
         Self::INVALID.because(format!("`{field}`: {fix}")).with("field", field)
     }
@@ -70,10 +70,10 @@ impl Problem {
         Self { detail: detail.into(), ..self }
     }
 
-    /// Adds a member that programs can use. The table must list it.
-    pub(crate) fn with(mut self, member: &'static str, value: impl Into<Value>) -> Self {
-        debug_assert!(self.kind.members().contains_key(member), "{} has no {member}", self.kind.name);
-        self.members.push((member, value.into()));
+    /// Adds a field that programs can use. The table must list it.
+    pub(crate) fn with(mut self, field: &'static str, value: impl Into<Value>) -> Self {
+        debug_assert!(self.kind.fields().contains_key(field), "{} has no {field}", self.kind.name);
+        self.fields.push((field, value.into()));
         self
     }
 
@@ -97,8 +97,8 @@ impl Problem {
             ("status", json!(status)),
             ("detail", json!(self.detail)),
         ];
-        let members = common.into_iter().chain(self.members.iter().cloned());
-        members.map(|(name, value)| (name.to_owned(), value)).collect()
+        let fields = common.into_iter().chain(self.fields.iter().cloned());
+        fields.map(|(name, value)| (name.to_owned(), value)).collect()
     }
 }
 
@@ -129,9 +129,9 @@ impl Type {
         format!("{PROBLEMS}{}", self.name)
     }
 
-    /// Examples of the members that only this type has.
-    pub(crate) fn members(&self) -> Map<String, Value> {
-        serde_json::from_str(self.members).expect("the table has only objects")
+    /// Examples of the fields that only this type has.
+    pub(crate) fn fields(&self) -> Map<String, Value> {
+        serde_json::from_str(self.fields).expect("the table has only objects")
     }
 
     /// The required authentication scheme (RFC 6750, 3). `None` if no other credential would help.
@@ -147,7 +147,7 @@ impl Type {
     pub(crate) fn markdown(&'static self) -> String {
         let Self { name, status, title, meaning, remedy, .. } = self;
         let mut document = Problem::from_type(self).document();
-        document.extend(self.members());
+        document.extend(self.fields());
         let example = serde_json::to_string_pretty(&document).expect("it is JSON");
         format!(
             "## {name}\n\n`{}`, {status}: *{title}*\n\n{meaning}\n\n**What to do:** {remedy}\n\n\
@@ -175,7 +175,7 @@ pub fn markdown() -> String {
 const INTRODUCTION: &str = "# Error types
 
 Errors are `application/problem+json` documents (RFC 9457). They have `type`, `title`, `status`, `detail`
-and the members of their type.
+and the fields of their type.
 
 - Programs should check `type`, or `status` if they do not know the type.
 - `detail` is for people, and its wording may change.

@@ -4,15 +4,15 @@ use super::{Problem, Type};
 
 /// Creates a problem for each row, with its usual detail, and a list of all types.
 ///
-/// A row has the status, name, title and an example of the additional members. Then follow the
+/// A row has the status, name, title and an example of the additional fields. Then follow the
 /// detail, or an example if it depends on the request, the meaning, and what a client should do.
 macro_rules! problems {
-    ($($constant:ident: $status:literal $name:literal $title:literal $members:tt $detail:literal $meaning:literal $remedy:literal;)*) => {
+    ($($constant:ident: $status:literal $name:literal $title:literal $fields:tt $detail:literal $meaning:literal $remedy:literal;)*) => {
         $(const $constant: &Type = &Type {
             name: $name,
             status: $status,
             title: $title,
-            members: stringify!($members),
+            fields: stringify!($fields),
             detail: $detail,
             meaning: $meaning,
             remedy: $remedy,
@@ -62,7 +62,7 @@ problems! {
         "Send it again. On a slow link, split it into smaller requests.";
     INVALID: 422 "invalid" "Invalid request" {"field": "position_ms", "cells": ["a", "b"]}
         "`position_ms`: is missing"
-        "A member of the body, a path segment or a query parameter is missing or invalid. `field` names it. Without \
+        "A field of the body, a path segment or a query parameter is missing or invalid. `field` names it. Without \
          `field`, the whole body is invalid. If it is `cell`, then `cells` has the valid values."
         "Correct it as `detail` says. Retries with the same value fail.";
     INVALID_TOKEN: 401 "invalid-token" "Invalid session token" {"token": "pm1.…", "anchor_ms": 1780000000000}

@@ -433,10 +433,10 @@ class Page {
     });
   }
 
-  /** Waits until the node's resume point has these members, or meets this condition. */
+  /** Waits until the node's resume point has these fields, or meets this condition. */
   async expect(wanted) {
-    const hasMembers = (point) => Object.keys(wanted).every((name) => point[name] === wanted[name]);
-    const isWanted = typeof wanted === "function" ? wanted : hasMembers;
+    const hasFields = (point) => Object.keys(wanted).every((name) => point[name] === wanted[name]);
+    const isWanted = typeof wanted === "function" ? wanted : hasFields;
     let point;
     await until(
       () => `${JSON.stringify(wanted) ?? wanted}, but it is ${JSON.stringify(point)}`,

@@ -10,13 +10,13 @@ const OPENAPI: &str = include_str!("../../../docs/reference/openapi.json");
 /// Interfaces that have the name of their schema.
 const RESPONSES: [&str; 6] =
     ["ResumePoint", "ContinueWatchingItem", "Position", "SeriesProgress", "SeriesTitle", "Stamp"];
-/// Members that nodes send only after a parameter that the SDK never sets.
+/// Fields that nodes send only after a parameter that the SDK never sets.
 const NOT_REQUESTED: [&str; 3] = ["explanation", "token", "anchor_ms"];
-/// The member that marks what the SDK has computed itself.
+/// The field that marks what the SDK has computed itself.
 const LOCAL: &str = "local";
 
 #[derive(Debug)]
-struct Member {
+struct Field {
     /// The type, as TypeScript writes it.
     kind: String,
     is_required: bool,
@@ -27,15 +27,15 @@ fn types_name_what_nodes_send() {
     let document: Value = serde_json::from_str(OPENAPI).expect("it is JSON");
     let schemas = &document["components"]["schemas"];
     for name in RESPONSES {
-        let mut sent = schema_members(schemas, &schemas[name]);
-        sent.retain(|member, _| !NOT_REQUESTED.contains(&member.as_str()));
-        let mut declared = interface_members(name);
+        let mut sent = schema_fields(schemas, &schemas[name]);
+        sent.retain(|field, _| !NOT_REQUESTED.contains(&field.as_str()));
+        let mut declared = interface_fields(name);
         declared.remove(LOCAL);
-        assert_eq!(declared.keys().collect::<Vec<_>>(), sent.keys().collect::<Vec<_>>(), "members of {name}");
-        for (member, declared) in &declared {
-            let sent = &sent[member];
-            assert_eq!(declared.kind, sent.kind, "type of {name}.{member}");
-            assert!(sent.is_required || !declared.is_required, "nodes may omit {name}.{member}");
+        assert_eq!(declared.keys().collect::<Vec<_>>(), sent.keys().collect::<Vec<_>>(), "fields of {name}");
+        for (field, declared) in &declared {
+            let sent = &sent[field];
+            assert_eq!(declared.kind, sent.kind, "type of {name}.{field}");
+            assert!(sent.is_required || !declared.is_required, "nodes may omit {name}.{field}");
         }
     }
 
@@ -44,37 +44,36 @@ fn types_name_what_nodes_send() {
     assert!(TYPES.contains(&format!("type PlayerEvent = {};", events.join(" | "))), "{events:?}");
 }
 
-/// The members of an interface, with those that it inherits.
-fn interface_members(name: &str) -> BTreeMap<String, Member> {
+/// The fields of an interface, with those that it inherits.
+fn interface_fields(name: &str) -> BTreeMap<String, Field> {
     let (_, rest) = TYPES.split_once(&format!("interface {name} ")).expect("it is declared");
     let (head, rest) = rest.split_once("{\n").expect("it has a body");
     let (body, _) = rest.split_once("\n}").expect("its body ends");
     let parent = head.trim().strip_prefix("extends ");
-    let mut members = parent.map(interface_members).unwrap_or_default();
+    let mut fields = parent.map(interface_fields).unwrap_or_default();
     for line in body.lines().map(str::trim).filter(|line| !line.starts_with("/**")) {
-        let (name, kind) = line.split_once(": ").expect("a line has a member");
-        let member =
-            Member { kind: kind.trim_end_matches(';').to_owned(), is_required: !name.ends_with('?') };
-        members.insert(name.trim_end_matches('?').to_owned(), member);
+        let (name, kind) = line.split_once(": ").expect("a line has a field");
+        let field = Field { kind: kind.trim_end_matches(';').to_owned(), is_required: !name.ends_with('?') };
+        fields.insert(name.trim_end_matches('?').to_owned(), field);
     }
-    members
+    fields
 }
 
-/// The members of a schema, with those of its parts.
-fn schema_members(schemas: &Value, schema: &Value) -> BTreeMap<String, Member> {
+/// The fields of a schema, with those of its parts.
+fn schema_fields(schemas: &Value, schema: &Value) -> BTreeMap<String, Field> {
     if let Some(name) = reference(schema) {
-        return schema_members(schemas, &schemas[name]);
+        return schema_fields(schemas, &schemas[name]);
     }
     if let Some(parts) = schema["allOf"].as_array() {
-        return parts.iter().flat_map(|part| schema_members(schemas, part)).collect();
+        return parts.iter().flat_map(|part| schema_fields(schemas, part)).collect();
     }
-    let required = schema["required"].as_array().expect("it has a required member");
-    let mut members = BTreeMap::new();
+    let required = schema["required"].as_array().expect("it has a required field");
+    let mut fields = BTreeMap::new();
     for (name, property) in schema["properties"].as_object().expect("it is an object") {
         let is_required = required.iter().any(|each| each == name);
-        members.insert(name.clone(), Member { kind: to_typescript(property), is_required });
+        fields.insert(name.clone(), Field { kind: to_typescript(property), is_required });
     }
-    members
+    fields
 }
 
 fn to_typescript(schema: &Value) -> String {

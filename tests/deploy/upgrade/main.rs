@@ -15,7 +15,7 @@ fn previous_binary() -> PathBuf {
         .into()
 }
 
-/// Number of established links. The status of the previous build has other members, so only common
+/// Number of established links. The status of the previous build has other fields, so only common
 /// ones are read.
 async fn count_links(node: &Node) -> usize {
     let status = node.status().await;

@@ -54,12 +54,12 @@ impl Story<'_> {
 
     fn report_playing(&mut self, player: &Player, screen: Screen, from_s: u64, to_s: u64) {
         let played_ms = seconds(to_s - from_s);
-        let members = format!(
+        let fields = format!(
             r#""event":"playing","played_ms":{played_ms},"duration_ms":{},"credits_ms":{}"#,
             seconds(FILM_S),
             seconds(CREDITS_S)
         );
-        self.reports.push(player.report(played_ms, seconds(to_s), &members));
+        self.reports.push(player.report(played_ms, seconds(to_s), &fields));
         self.bars.push((screen, from_s, to_s));
         self.now_s += to_s - from_s + BREAK_S;
     }

@@ -101,8 +101,8 @@ fn describe(reply: &HeartbeatReply, node: &Node) -> String {
 fn report(player: &Player, event: &str, elapsed_s: u64, position_s: u64) -> Request {
     let played_ms = seconds(elapsed_s);
     let duration_ms = seconds(FILM_S);
-    let members = format!(r#""event":"{event}","played_ms":{played_ms},"duration_ms":{duration_ms}"#);
-    player.report(seconds(elapsed_s), seconds(position_s), &members)
+    let fields = format!(r#""event":"{event}","played_ms":{played_ms},"duration_ms":{duration_ms}"#);
+    player.report(seconds(elapsed_s), seconds(position_s), &fields)
 }
 
 #[test]

@@ -63,8 +63,8 @@ def before_call(context, case, kwargs):
         return
     for item in items:
         if isinstance(item, dict) and len(json.dumps(item)) % 4:
-            for member in ["profile", "content", "session"]:
-                item.pop(member, None)
+            for field in ["profile", "content", "session"]:
+                item.pop(field, None)
             item["token"] = token(kwargs)
 
 

@@ -17,7 +17,7 @@ from servers import DOCS, TIMEOUT_S, Process, folder, free_port, start_postgresq
 
 PROFILES = [f"viewer {number}" for number in range(12)]
 CONTENTS = [f"film/{number}" for number in range(20)]
-MEMBERS = ["position_ms", "resume_position_ms", "watched", "dismissed"]
+FIELDS = ["position_ms", "resume_position_ms", "watched", "dismissed"]
 
 seed = int(sys.argv[1]) if len(sys.argv) > 1 else random.randrange(10**6)
 print(f"seed {seed}; to repeat: tests/interop/copies/run {Path(sys.argv[0]).stem} {seed}")
@@ -63,8 +63,8 @@ def act(node, profiles=PROFILES):
 
 
 def summarise(points):
-    """The compared members of the titles that have a position or a mark."""
-    rows = {(point["profile"], point["content"]): [point[name] for name in MEMBERS] for point in points}
+    """The compared fields of the titles that have a position or a mark."""
+    rows = {(point["profile"], point["content"]): [point[name] for name in FIELDS] for point in points}
     return {ids: row for ids, row in rows.items() if any(row)}
 
 
@@ -77,7 +77,7 @@ def exported(node, profiles=PROFILES):
 
 def in_postgresql():
     with psycopg.connect() as database:
-        rows = database.execute(f"select profile, content, {', '.join(MEMBERS)} from resume_points")
+        rows = database.execute(f"select profile, content, {', '.join(FIELDS)} from resume_points")
         return {(profile, content): row for profile, content, *row in rows}
 
 

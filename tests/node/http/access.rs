@@ -70,8 +70,8 @@ async fn bearer_tokens_open_exactly_the_cells_of_the_table() {
 struct Row {
     method: &'static str,
     path: &'static str,
-    /// An optional member of the body that needs another scope.
-    member: Option<&'static str>,
+    /// An optional field of the body that needs another scope.
+    field: Option<&'static str>,
     is_for_operators: bool,
     /// Whether each credential is allowed, by the name of its column.
     cells: Vec<(&'static str, bool)>,
@@ -178,7 +178,7 @@ impl Fixture {
 
     /// A valid body for the profile `ada`, or `null` if the operation has none.
     fn body(&self, row: &Row) -> Value {
-        match (row.path, row.member) {
+        match (row.path, row.field) {
             ("/v1/sessions", _) => title_json("ada", "metropolis"),
             ("/v1/heartbeats", _) => anonymous_heartbeat("metropolis", 610_000, "playing"),
             ("/v1/sync", Some("commands")) => json!({"profile": "ada", "commands": []}),
@@ -230,7 +230,7 @@ fn rows() -> Vec<Row> {
         let mut code = operation.split('`').skip(1).step_by(2);
         let (method, path) = code.next().and_then(|text| text.split_once(' ')).expect("a method and a path");
         let cells = columns[2..].iter().zip(marks).map(|(column, mark)| (*column, *mark == "✓")).collect();
-        rows.push(Row { method, path, member: code.next(), is_for_operators: *address == "admin", cells });
+        rows.push(Row { method, path, field: code.next(), is_for_operators: *address == "admin", cells });
     }
     rows
 }

@@ -1,4 +1,4 @@
-//! Invalid members of heartbeats and queries.
+//! Invalid fields of heartbeats and queries.
 
 use harness::{Node, anonymous_heartbeat, expect_invalid, title_json};
 use playmark_core::playback::{DEVICE_CHARS_MAX, TOKEN_CHARS_MAX};

@@ -1,7 +1,7 @@
 //! The `OpenAPI` document against a running node.
 //!
-//! For each member of each body, the tests send values that the document forbids. The node must
-//! reject them and name the member, which proves that it reads it.
+//! For each field of each body, the tests send values that the document forbids. The node must
+//! reject them and name the field, which proves that it reads it.
 
 use harness::{HttpClient, Node, expect_problem, playmark};
 use reqwest::{Response, StatusCode};
@@ -38,7 +38,7 @@ async fn type_of_every_problem_links_to_its_page() {
     expect_problem(node.get("/problems/no-such-problem").await, 404, "not-found", "no such problem").await;
 }
 
-/// Operations that ignore members without a meaning.
+/// Operations that ignore fields without a meaning.
 const LENIENT: [&str; 4] = ["openSession", "sendHeartbeats", "putProgress", "setResumePoint"];
 
 #[tokio::test]
@@ -99,8 +99,8 @@ async fn sync_items_are_validated_as_documented() {
     }
 }
 
-/// Values that the schema of an object forbids: for each member another type, and values out of
-/// bounds. `None` omits a required member.
+/// Values that the schema of an object forbids: for each field another type, and values out of
+/// bounds. `None` omits a required field.
 fn invalid_values(
     document: &Value,
     schema: &Value,

@@ -16,8 +16,8 @@ const HISTORIES: u64 = 4;
 const COPIES: usize = 12;
 const STEPS_BETWEEN_COPIES: usize = 6;
 
-/// The members that name the profile, a write, a response or an erasure, none of which a copy has.
-const OWN_MEMBERS: [&str; 7] = ["erased", "profile", "dot", "cursor", "token", "anchor_ms", "exported_ms"];
+/// The fields that name the profile, a write, a response or an erasure, none of which a copy has.
+const OWN_FIELDS: [&str; 7] = ["erased", "profile", "dot", "cursor", "token", "anchor_ms", "exported_ms"];
 
 #[tokio::test]
 async fn copy_of_a_profile_answers_as_the_original_does() {
@@ -131,7 +131,7 @@ async fn send_rare_request(node: &HttpClient, rng: &mut ChaCha8Rng) {
     assert!(response.status().is_success(), "{response:?}");
 }
 
-/// Returns the name and the response of each read, without [`OWN_MEMBERS`].
+/// Returns the name and the response of each read, without [`OWN_FIELDS`].
 async fn read_all(node: &HttpClient, profile: &str) -> Vec<(String, Value)> {
     let base = format!("/v1/profiles/{profile}");
     let lists =
@@ -166,7 +166,7 @@ async fn read_all(node: &HttpClient, profile: &str) -> Vec<(String, Value)> {
     reads.push(("changes".to_owned(), changes.into()));
 
     for (_, response) in &mut reads {
-        remove_own_members(response);
+        remove_own_fields(response);
     }
     reads
 }
@@ -179,11 +179,11 @@ async fn read_lines(node: &HttpClient, path: &str) -> Vec<Value> {
         .collect()
 }
 
-fn remove_own_members(value: &mut Value) {
+fn remove_own_fields(value: &mut Value) {
     if let Some(object) = value.as_object_mut() {
-        object.retain(|name, _| !OWN_MEMBERS.contains(&name.as_str()));
-        object.values_mut().for_each(remove_own_members);
+        object.retain(|name, _| !OWN_FIELDS.contains(&name.as_str()));
+        object.values_mut().for_each(remove_own_fields);
     } else if let Some(items) = value.as_array_mut() {
-        items.iter_mut().for_each(remove_own_members);
+        items.iter_mut().for_each(remove_own_fields);
     }
 }

@@ -16,7 +16,7 @@ const HISTORIES: u64 = 10;
 const STEPS: usize = 30;
 
 /// What the lists repeat of a resume point, if they have it at all.
-const SHARED_MEMBERS: [&str; 7] =
+const SHARED_FIELDS: [&str; 7] =
     ["resume_position_ms", "watched", "completed", "plays", "dismissed", "next", "series"];
 
 /// The states that the histories must reach together, or they would prove little.
@@ -157,8 +157,8 @@ impl Reads {
         assert_eq!(change.as_ref(), expected.or((point["erased"] == true).then_some(point)), "changes");
 
         if let Some(item) = find(&self.history, content) {
-            for member in SHARED_MEMBERS {
-                assert_eq!(item[member], point[member], "{member} in the history: {item}, {point}");
+            for field in SHARED_FIELDS {
+                assert_eq!(item[field], point[field], "{field} in the history: {item}, {point}");
             }
             assert_eq!(item["position"]["position_ms"], point["position_ms"]);
         } else {
@@ -177,8 +177,8 @@ impl Reads {
         }
         let up_next = (self.up_next["content"] == content).then_some(&self.up_next);
         for item in [episode, card, up_next].into_iter().flatten() {
-            for member in ["resume_position_ms", "watched"] {
-                assert_eq!(item[member], point[member], "{member}: {item}, {point}");
+            for field in ["resume_position_ms", "watched"] {
+                assert_eq!(item[field], point[field], "{field}: {item}, {point}");
             }
         }
         assert!(episode.is_none_or(|episode| episode["completed"] == point["completed"]));
@@ -189,8 +189,8 @@ fn find<'a>(items: &'a [Value], content: &str) -> Option<&'a Value> {
     items.iter().rfind(|item| item["content"] == content)
 }
 
-fn remove(object: &mut Value, members: &[&str]) {
-    object.as_object_mut().expect("an object").retain(|name, _| !members.contains(&name.as_str()));
+fn remove(object: &mut Value, fields: &[&str]) {
+    object.as_object_mut().expect("an object").retain(|name, _| !fields.contains(&name.as_str()));
 }
 
 fn name_state(point: &Value, explanation: &Value, is_known: bool) -> String {

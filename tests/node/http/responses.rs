@@ -1,4 +1,4 @@
-//! Headers and members that accompany a response: tags, dots, durability and tokens.
+//! Headers and fields that accompany a response: tags, dots, durability and tokens.
 
 use harness::{HttpClient, Node, resume_point_path, session_heartbeat};
 use reqwest::{StatusCode, header};
@@ -24,9 +24,9 @@ async fn title_without_a_position_has_a_resume_point_with_an_etag() {
     assert_eq!(response.status(), StatusCode::OK);
     let tag = response.headers()[header::ETAG].to_str().expect("it is ASCII").to_owned();
     let mut point: Value = response.json().await.expect("it is JSON");
-    let members = point.as_object_mut().expect("an object");
-    let token = members.remove("token");
-    let anchor_ms = members.remove("anchor_ms");
+    let fields = point.as_object_mut().expect("an object");
+    let token = fields.remove("token");
+    let anchor_ms = fields.remove("anchor_ms");
     assert!(token.is_some_and(|token| token.is_string()) && anchor_ms.is_some_and(|ms| ms.is_u64()));
     let expected = json!({
         "profile": "ada", "content": "metropolis", "position_ms": null, "resume_position_ms": 0,

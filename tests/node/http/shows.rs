@@ -222,19 +222,19 @@ async fn titles_may_name_each_other_in_a_circle() {
     assert_eq!(node.get_profile_path("series/s").await["titles"][1]["content"], "b");
 }
 
-/// Sends a heartbeat for a title of 45 minutes. `members` add to it, or replace its own.
-async fn play(node: &HttpClient, content: &str, position_ms: u64, members: Value) {
+/// Sends a heartbeat for a title of 45 minutes. `fields` add to it, or replace its own.
+async fn play(node: &HttpClient, content: &str, position_ms: u64, fields: Value) {
     let mut heartbeat =
         json!({"profile": "ada", "content": content, "position_ms": position_ms, "duration_ms": 45 * MINUTE});
-    for (name, value) in members.as_object().expect("an object") {
+    for (name, value) in fields.as_object().expect("an object") {
         heartbeat[name] = value.clone();
     }
     assert!(node.post_heartbeat(&heartbeat).await.status().is_success(), "{heartbeat}");
 }
 
-async fn finish(node: &HttpClient, content: &str, mut members: Value) {
-    members["event"] = json!("ended");
-    play(node, content, 45 * MINUTE, members).await;
+async fn finish(node: &HttpClient, content: &str, mut fields: Value) {
+    fields["event"] = json!("ended");
+    play(node, content, 45 * MINUTE, fields).await;
 }
 
 async fn mark(node: &HttpClient, content: &str, body: Value) {

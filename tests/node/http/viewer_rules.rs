@@ -4,9 +4,9 @@ use harness::{HttpClient, Node, title_path};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
-fn report(members: &Value) -> Value {
+fn report(fields: &Value) -> Value {
     let mut report = json!({"profile": "ada", "content": "metropolis"});
-    report.as_object_mut().expect("an object").extend(members.as_object().expect("an object").clone());
+    report.as_object_mut().expect("an object").extend(fields.as_object().expect("an object").clone());
     report
 }
 
@@ -28,7 +28,7 @@ async fn pause_at_the_stored_position_syncs_it() {
 }
 
 #[tokio::test]
-async fn ignored_members_are_named() {
+async fn ignored_fields_are_named() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let bad = report(&json!({"position_ms": 1, "rate": "fast", "event": "buffering", "duration_ms": -1}));
     let one = node.post_heartbeat(&bad).await;
@@ -58,7 +58,7 @@ async fn unknown_event_is_named_with_the_nearest_one_and_keeps_the_position() {
             let one = report(&json!({"position_ms": position_ms, "event": guess}));
             let response = node.post_heartbeat(&if is_list { json!([one]) } else { one }).await;
             let body: Value = response.json().await.expect("it has results");
-            let reason = body["results"][0]["ignored"]["event"].as_str().expect("it names the member");
+            let reason = body["results"][0]["ignored"]["event"].as_str().expect("it names the field");
             let expected = format!("`{guess}` is not an event; did you mean `{nearest}`?");
             assert!(reason.starts_with(&expected), "{reason}");
             assert_eq!(node.position("metropolis").await, Some(position_ms), "{guess}");
@@ -83,7 +83,7 @@ async fn recording_that_grows_is_not_completed() {
     assert_eq!((&point["completed"], &point["resume_position_ms"]), (&json!(true), &json!(1_740_000)));
     node.post_heartbeat(&at(1_745_000, 3_600_000)).await;
     let point = node.resume_point("metropolis").await;
-    let facts = ["completed", "watched", "plays", "resume_position_ms"].map(|member| point[member].clone());
+    let facts = ["completed", "watched", "plays", "resume_position_ms"].map(|field| point[field].clone());
     assert_eq!(facts, [json!(false), json!(false), json!(0), json!(1_745_000)]);
 }
 
@@ -106,9 +106,9 @@ async fn state_is_returned_with_the_position() {
     send_state(&node, 1_210_000, "playing", None).await;
     send_state(&node, 10_800_000, "playing", None).await;
     let point = node.resume_point("metropolis").await;
-    let members = ["position_ms", "state", "state_position_ms"];
+    let fields = ["position_ms", "state", "state_position_ms"];
     let expected = [json!(10_800_000), json!(state), json!(1_200_000)];
-    assert_eq!(members.map(|member| point[member].clone()), expected);
+    assert_eq!(fields.map(|field| point[field].clone()), expected);
 }
 
 #[tokio::test]
@@ -143,9 +143,9 @@ async fn next_episode_follows_in_continue_watching() {
     node.post_heartbeat(&end).await;
     let row = node.get_profile_path("continue-watching?group=series").await;
     let item = &row["titles"][0];
-    let members =
-        ["content", "resume_position_ms", "series", "follows", "watched"].map(|member| item[member].clone());
-    assert_eq!(members, [json!("e4"), json!(0), json!("dark"), json!("e3"), json!(false)], "{row}");
+    let fields =
+        ["content", "resume_position_ms", "series", "follows", "watched"].map(|field| item[field].clone());
+    assert_eq!(fields, [json!("e4"), json!(0), json!("dark"), json!("e3"), json!(false)], "{row}");
 }
 
 #[tokio::test]
@@ -167,10 +167,10 @@ fn at(position_ms: u64, duration_ms: u64) -> Value {
 }
 
 async fn send_state(node: &HttpClient, position_ms: u64, event: &str, state: Option<&str>) {
-    let members = json!({
+    let fields = json!({
         "position_ms": position_ms, "event": event, "played_ms": 600_000, "state": state,
     });
-    assert_eq!(node.post_heartbeat(&report(&members)).await.status(), StatusCode::NO_CONTENT);
+    assert_eq!(node.post_heartbeat(&report(&fields)).await.status(), StatusCode::NO_CONTENT);
 }
 
 async fn count_listed(node: &HttpClient) -> usize {

@@ -13,8 +13,8 @@ async fn session_continues_at_any_node_and_a_retry_elsewhere_is_idempotent() {
     let before = resume_point_after(&cluster.us, "metropolis", &dot).await;
     let dot = cluster.us.store_heartbeat(&heartbeat).await;
     let after = resume_point_after(&cluster.eu, "metropolis", &dot).await;
-    for member in ["position_ms", "stamp", "session", "event", "alternatives"] {
-        assert_eq!(after[member], before[member], "{member}");
+    for field in ["position_ms", "stamp", "session", "event", "alternatives"] {
+        assert_eq!(after[field], before[field], "{field}");
     }
     let dot = cluster.ap.store_heartbeat(&session_heartbeat(&session, 2, 62_000, "playing")).await;
     let point = resume_point_after(&cluster.eu, "metropolis", &dot).await;
@@ -78,8 +78,8 @@ async fn region_replicates_its_last_writes_before_it_shuts_down() {
     }
 }
 
-fn sync_body(token: &serde_json::Value, member: &str, fields: &serde_json::Value) -> String {
+fn sync_body(token: &serde_json::Value, list: &str, fields: &serde_json::Value) -> String {
     let mut item = json!({"token": token, "seq": 1, "elapsed_ms": 1});
     item.as_object_mut().expect("an object").extend(fields.as_object().expect("an object").clone());
-    json!({"profile": "ada", member: [item]}).to_string()
+    json!({"profile": "ada", list: [item]}).to_string()
 }

@@ -19,7 +19,7 @@ use super::{
     table::{Record, Table},
     times::{format_time, parse_time, parse_zone},
     values::{
-        Members, NULLS, Unit, format_position, looks_damaged, parse_flag, parse_length, parse_text, to_number,
+        Fields, NULLS, Unit, format_position, looks_damaged, parse_flag, parse_length, parse_text, to_number,
     },
 };
 
@@ -70,8 +70,8 @@ pub(super) struct Rows {
 pub(super) struct Row {
     /// Its line number in the file, from 1.
     pub(super) line: u64,
-    /// Its members in the file.
-    pub(super) members: Members,
+    /// Its fields in the file.
+    pub(super) fields: Fields,
     /// The parsed row, or the reason why it is not imported.
     pub(super) parsed: Result<Parsed, String>,
 }
@@ -145,53 +145,53 @@ impl Rows {
     fn read(&mut self) -> io::Result<Option<Row>> {
         while self.rest.is_empty() {
             let record = self.table.read()?;
-            if !matches!(record, Some(Record { members: Ok(_), .. })) {
+            if !matches!(record, Some(Record { fields: Ok(_), .. })) {
                 // An export that was cut within a line also spoils the line after it.
                 self.export.check_complete()?;
             }
-            let Some(Record { line, members }) = record else { return Ok(None) };
-            match members {
-                Ok(members) => {
-                    for members in self.export.read(members)? {
-                        let row = self.parse_row(line, members);
+            let Some(Record { line, fields }) = record else { return Ok(None) };
+            match fields {
+                Ok(fields) => {
+                    for fields in self.export.read(fields)? {
+                        let row = self.parse_row(line, fields);
                         self.rest.push_back(row);
                     }
                 }
                 Err(error) => {
                     let parsed = Err(format!("{error:#}"));
-                    self.rest.push_back(Row { line, members: Members::new(), parsed });
+                    self.rest.push_back(Row { line, fields: Fields::new(), parsed });
                 }
             }
         }
         Ok(self.rest.pop_front())
     }
 
-    fn parse_row(&mut self, line: u64, mut members: Members) -> Row {
+    fn parse_row(&mut self, line: u64, mut fields: Fields) -> Row {
         // A node wrote these, so they are in the form of the request already.
-        let request = if members.get(REGISTER).is_some_and(Value::is_object) {
-            Ok(members.clone())
+        let request = if fields.get(REGISTER).is_some_and(Value::is_object) {
+            Ok(fields.clone())
         } else {
             if self.table.header().is_none() {
-                members = self.columns.flatten(members);
+                fields = self.columns.flatten(fields);
             }
-            self.convert(line, &members)
+            self.convert(line, &fields)
         };
         let parsed = request.and_then(|request| self.parse_request(line, request));
-        Row { line, members, parsed: parsed.map_err(|error| format!("{error:#}")) }
+        Row { line, fields, parsed: parsed.map_err(|error| format!("{error:#}")) }
     }
 
-    /// Converts the columns of a row to the members of `POST /v1/import`.
-    fn convert(&mut self, line: u64, members: &Members) -> anyhow::Result<Members> {
-        let mut request = Members::new();
+    /// Converts the columns of a row to the fields of `POST /v1/import`.
+    fn convert(&mut self, line: u64, fields: &Fields) -> anyhow::Result<Fields> {
+        let mut request = Fields::new();
         let mut first_error = None;
         // Continues after an error, so that the survey sees all columns.
-        for (column, value) in members {
+        for (column, value) in fields {
             let meaning = self.columns.meaning(column);
             self.survey.add_column(column, meaning);
             let Some(meaning) = meaning else { continue };
             let error = match self.convert_cell(&Cell { line, column, value }, meaning) {
                 Ok(None) => continue,
-                Ok(Some(new)) => match request.insert(meaning.field.member(), new.clone()) {
+                Ok(Some(new)) => match request.insert(meaning.field.json_name(), new.clone()) {
                     Some(old) if old != new => anyhow!("another column differs: choose one with `--column`"),
                     Some(_) | None => continue,
                 },
@@ -209,7 +209,7 @@ impl Rows {
         ] {
             let name = field.name();
             ensure!(
-                new_id.is_some() || request.contains_key(&field.member()),
+                new_id.is_some() || request.contains_key(&field.json_name()),
                 "`{name}` is missing or null: see `--column {name}=COLUMN` and `--null`"
             );
         }
@@ -282,10 +282,10 @@ impl Rows {
     }
 
     /// Reads a request as the node will.
-    fn parse_request(&mut self, line: u64, mut request: Members) -> anyhow::Result<Parsed> {
-        for (member, new_id) in [("profile", &self.options.profile), ("content", &self.options.content)] {
+    fn parse_request(&mut self, line: u64, mut request: Fields) -> anyhow::Result<Parsed> {
+        for (field, new_id) in [("profile", &self.options.profile), ("content", &self.options.content)] {
             if let Some(id) = new_id {
-                request.insert(member.into(), id.clone().into());
+                request.insert(field.into(), id.clone().into());
             }
         }
         let json = serde_json::to_string(&request)?;
@@ -302,7 +302,7 @@ impl Rows {
     }
 
     /// Notes values that are valid alone, but do not fit together.
-    fn check_progress(&mut self, line: u64, request: &Members, progress: &Progress) {
+    fn check_progress(&mut self, line: u64, request: &Fields, progress: &Progress) {
         let position_ms = progress.sample.position_ms;
         if progress.sample.duration_ms.is_some() {
             return;

@@ -48,7 +48,7 @@ fn columns_can_have_other_names_and_be_nested() {
 
 #[test]
 fn error_names_the_value_and_the_remedy() {
-    for (member, value, expected) in [
+    for (field, value, expected) in [
         ("profile", json!(null), "`profile` is missing or null: see `--column profile=COLUMN`"),
         ("profile", json!(1.2e21), "send a text or a whole number"),
         ("time", json!(""), "`time` is missing"),
@@ -71,7 +71,7 @@ fn error_names_the_value_and_the_remedy() {
     ] {
         let mut row =
             json!({"profile": "ada", "content": "film", "time": 1_400_000_000, "position": "0:00:05"});
-        row[member] = value;
+        row[field] = value;
         let error = read(&row.to_string(), "").expect_err("it is invalid");
         assert!(error.contains(expected), "{error}");
     }

@@ -64,13 +64,13 @@ export class Nodes {
    *
    * - `createBody` is called for each attempt, because bodies contain clock readings. Without it, the
    *   request is a `GET`.
-   * - `member` names a member that the body of each success has. A proxy's response lacks it.
+   * - `field` names a field that the body of each success has. A proxy's response lacks it.
    * - `hasPreflight` says that a browser sends a CORS preflight for each new URL of this request.
    *
    * The response has a `body`, and a `status` that is 0 if no node responded. `start` has the clock
    * readings when the request was sent. `wait_ms` is the time until a node accepts requests again.
    */
-  async request(path, { createBody, headers, member, hasPreflight }) {
+  async request(path, { createBody, headers, field, hasPreflight }) {
     await this.#measured;
     // Such a request keeps its first URL. Another preflight would take longer than the hop that a hint saves.
     if (hasPreflight && !this.#cell) this.#pathsWithoutHint.add(path);
@@ -87,7 +87,7 @@ export class Nodes {
       }
       response = await fetchJson(node.url + path, request, timeout_ms);
       this.#cell = response.cell ?? this.#cell;
-      if (!isFromNode(response, member)) {
+      if (!isFromNode(response, field)) {
         response = { ...response, status: 0, body: { detail: `${response.status} from a proxy` } };
       }
       if (!isTransient(response.status)) {
@@ -177,14 +177,14 @@ async function fetchJson(url, request, timeout_ms) {
 }
 
 /** Whether a node sent this response, and not a proxy or a login page. */
-function isFromNode({ status, body, isWrite }, member) {
+function isFromNode({ status, body, isWrite }, field) {
   // The sender does not matter for these. The caller retries after a temporary error, and a request
   // that is too large for a proxy would fail again.
   if (isTransient(status) || status === 413) return true;
   // A node's response without a body has the header `Playmark-Durability`.
   if (status === 204) return isWrite;
   // A node's errors have a type.
-  return Boolean(body?.type || body?.[member]);
+  return Boolean(body?.type || body?.[field]);
 }
 
 /** Whether the same request may succeed later or at another node. */

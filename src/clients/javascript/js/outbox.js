@@ -203,7 +203,7 @@ export class Outbox {
     // Without `sent_elapsed_ms`, the node compares its clock with the time of the sample. So it renews
     // the token of an old sample, whatever the device's clock has done since.
     const heartbeat = { ...toHeartbeat(sample), sent_elapsed_ms: undefined };
-    const request = { createBody: () => heartbeat, headers: TEXT_TYPE, member: "results" };
+    const request = { createBody: () => heartbeat, headers: TEXT_TYPE, field: "results" };
     const response = await this.nodes.request("/v1/heartbeats", request);
     return { ...response, body: response.body.results?.[0] ?? response.body };
   }
@@ -367,14 +367,14 @@ export class Outbox {
     // A delayed sample may be the last of its session, so no later one would repair its loss.
     const isDelayed = (sample) => sample.isRetry || sample.hasDerivedToken || isRestored(sample);
     const query = samples.some(isDelayed) ? "?durability=synced" : "";
-    const request = { createBody: () => toHeartbeats(samples), headers: TEXT_TYPE, member: "results" };
+    const request = { createBody: () => toHeartbeats(samples), headers: TEXT_TYPE, field: "results" };
     return this.nodes.request(`/v1/heartbeats${query}`, request);
   }
 
-  /** Posts to `/v1/sync`. A successful response has `member`. */
-  async #sync(createBody, member, profile = this.#context.profile) {
+  /** Posts to `/v1/sync`. A successful response has `field`. */
+  async #sync(createBody, field, profile = this.#context.profile) {
     const createRequest = () => ({ profile, ...createBody() });
-    const response = await this.#requestAuthorized("/v1/sync", createRequest, member);
+    const response = await this.#requestAuthorized("/v1/sync", createRequest, field);
     if (response.status === 200) this.#recordServerTime(response.body.now_ms);
     return response;
   }
@@ -386,7 +386,7 @@ export class Outbox {
   }
 
   /** Sends a request with the page's credential. */
-  async #requestAuthorized(path, createBody, member) {
+  async #requestAuthorized(path, createBody, field) {
     let token = this.#context.credential;
     try {
       if (typeof token === "function") token = await withTimeout(token(), CREDENTIAL_TIMEOUT_MS);
@@ -396,7 +396,7 @@ export class Outbox {
       return { status: 0, body: { detail } }; // as an outage, because the function may recover
     }
     const headers = token ? { ...JSON_TYPE, Authorization: `Bearer ${token}` } : JSON_TYPE;
-    return this.nodes.request(path, { createBody, headers, member, hasPreflight: true });
+    return this.nodes.request(path, { createBody, headers, field, hasPreflight: true });
   }
 
   /** Remembers the latest time of a node. Nodes use it as a lower bound for offline sessions. */

@@ -45,7 +45,7 @@ export function toHeartbeats(samples) {
   return heartbeats;
 }
 
-/** Converts a sample to a heartbeat that is sent now. JSON omits the undefined members. */
+/** Converts a sample to a heartbeat that is sent now. JSON omits the undefined fields. */
 export function toHeartbeat(sample) {
   return {
     token: sample.token,

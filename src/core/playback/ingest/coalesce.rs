@@ -29,7 +29,7 @@ pub fn coalesce<E>(
     let mut groups = HashMap::with_capacity_and_hasher(writes.len(), DefaultHashBuilder::default());
     // For each group, the index of its greatest write, or of the first of equal ones.
     let mut greatest = Vec::<usize>::new();
-    let mut members = Vec::with_capacity(writes.len());
+    let mut grouped = Vec::with_capacity(writes.len());
     for (index, write) in writes.iter().enumerate() {
         let Key { title, slot } = &write.key;
         let group = *groups.entry((title, slot.id, slot.kind)).or_insert(greatest.len());
@@ -39,19 +39,19 @@ pub fn coalesce<E>(
         } else if is_greater {
             greatest[group] = index;
         }
-        members.push(Member { group, was_greatest: is_greater });
+        grouped.push(GroupedWrite { group, was_greatest: is_greater });
     }
 
     // In the order of the writes, not of the groups: a heartbeat's position must get its greatest dot.
     let mut applied = vec![None; greatest.len()];
-    for (index, &Member { group, .. }) in members.iter().enumerate() {
+    for (index, &GroupedWrite { group, .. }) in grouped.iter().enumerate() {
         if greatest[group] == index {
             applied[group] = Some(write_one(writes[index])?);
         }
     }
 
     let mut results = Vec::with_capacity(writes.len());
-    for Member { group, was_greatest } in members {
+    for GroupedWrite { group, was_greatest } in grouped {
         let result = applied[group].expect("the greatest write was applied");
         // A write that a later one replaced has its result. One that came too late has changed nothing.
         let is_late = result == WriteResult::Stored && !was_greatest;
@@ -65,7 +65,7 @@ pub fn coalesce<E>(
 }
 
 /// What is known about a write after the first pass.
-struct Member {
+struct GroupedWrite {
     group: usize,
     /// Whether it was greater than all writes of its group before it.
     was_greatest: bool,

@@ -10,7 +10,7 @@ use crate::{
     crdt::{RegisterValue, Slot, Stamp, WallTime},
     playback::{
         Completion, Imported, InvalidRequest, PlayerState, Sample, SessionId, Settings, SlotKind, Watched,
-        members::{Content, Count, Device, Event, Length, Percent, Playhead, Rate, Series, Session, State},
+        fields::{Content, Count, Device, Event, Length, Percent, Playhead, Rate, Series, Session, State},
     },
 };
 
@@ -112,6 +112,6 @@ impl RawRegister {
     }
 }
 
-fn require<T>(member: Option<T>, name: &str) -> Result<T, InvalidRequest> {
-    member.ok_or_else(|| InvalidRequest::new("exported_register", format!("lacks `{name}`")))
+fn require<T>(field: Option<T>, name: &str) -> Result<T, InvalidRequest> {
+    field.ok_or_else(|| InvalidRequest::new("exported_register", format!("lacks `{name}`")))
 }

@@ -8,11 +8,12 @@ use utoipa::ToSchema;
 use crate::{
     crdt::{ContentId, ProfileId, TitleId},
     playback::{
-        self, Device, Event, InvalidRequest, POSITION_MIN_MS, Request, SessionId, json,
-        members::{
+        self, Device, Event, InvalidRequest, POSITION_MIN_MS, Request, SessionId,
+        fields::{
             self, Content, Count, Length, Milliseconds, Playhead, Profile, Rate, Series, Session, State,
             Token,
         },
+        json,
     },
 };
 
@@ -70,7 +71,7 @@ pub struct Heartbeat {
     pub ignored: Vec<json::Ignored>,
 }
 
-/// A heartbeat. Needs `profile` and `content`, or a `token`. Other members are ignored if their values
+/// A heartbeat. Needs `profile` and `content`, or a `token`. Other fields are ignored if their values
 /// have no meaning.
 #[derive(Default, Deserialize, ToSchema, Debug)]
 #[schema(as = Heartbeat, example = json!({
@@ -79,14 +80,14 @@ pub struct Heartbeat {
     "credits_ms": 9_000_000, "event": "playing", "rate": 1.0, "played_ms": 60_000, "deliberate": false,
     "series": "silent films",
 }))]
-#[expect(missing_docs, reason = "their types describe some members")]
+#[expect(missing_docs, reason = "their types describe some fields")]
 pub struct RawHeartbeat {
     /// The token under which the sample was taken, even if the session has a newer one.
     pub token: Option<Token>,
     pub profile: Option<Profile>,
     pub content: Option<Content>,
     pub session: Option<Session>,
-    pub device: Option<members::Device>,
+    pub device: Option<fields::Device>,
     pub seq: Option<Count>,
     /// Time from requesting the token to taking the sample.
     pub elapsed_ms: Option<Milliseconds>,
@@ -99,7 +100,7 @@ pub struct RawHeartbeat {
     /// Where the credits begin.
     pub credits_ms: Option<Length>,
     /// By default `playing`.
-    pub event: Option<members::Event>,
+    pub event: Option<fields::Event>,
     pub rate: Option<Rate>,
     /// Total playing time of this session.
     pub played_ms: Option<Milliseconds>,
@@ -176,7 +177,7 @@ impl Heartbeat {
     /// Parses a JSON object.
     ///
     /// # Errors
-    /// See [`InvalidRequest`]. It names the member and what to send instead.
+    /// See [`InvalidRequest`]. It names the field and what to send instead.
     pub fn from_json(json: &[u8]) -> Result<Self, InvalidRequest> {
         let (raw, ignored) = json::parse::<RawHeartbeat>(json)?;
         Ok(Self { ignored, ..raw.into() })

@@ -13,12 +13,12 @@ use crate::{
     playback::{
         COUNTS_FROM_MS, Completion, Event, InvalidRequest, PlayerState, Request, SPAN_MS_MAX, Sample,
         SessionId, Watched, Write,
+        fields::{Content, Device, Length, Playhead, Profile, Series, State, Timestamp},
         ingest::{
             accept::{write_end, write_position},
             copy::RawRegister,
         },
         json,
-        members::{Content, Device, Length, Playhead, Profile, Series, State, Timestamp},
         policy::{find_end, has_own_credits},
         slot,
     },
@@ -114,7 +114,7 @@ pub struct RawRow {
     next: Option<Content>,
     device: Option<Device>,
     state: Option<State>,
-    /// A register of an export, instead of the other optional members.
+    /// A register of an export, instead of the other optional fields.
     #[schema(inline)]
     exported_register: Option<RawRegister>,
 }
@@ -127,7 +127,7 @@ impl ImportRow {
     /// Parses a JSON object.
     ///
     /// # Errors
-    /// See [`InvalidRequest`]. It names the member and what to send instead.
+    /// See [`InvalidRequest`]. It names the field and what to send instead.
     pub fn from_json(json: &[u8]) -> Result<Self, InvalidRequest> {
         let (mut raw, _) = json::parse::<RawRow>(json)?;
         let time = WallTime::from_ms(raw.time_ms.0);

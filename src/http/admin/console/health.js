@@ -98,7 +98,7 @@ function dataProblems({ viewers, divergence, nodes, conditions }) {
 function describe({ nodes, viewers }, cells) {
   const count = (number, word) => `${formatNumber(number)} ${word}${number === 1 ? "" : "s"}`;
   if (cells.length > 1 && !viewers) {
-    const total = (member) => cells.reduce((sum, cell) => sum + cell[member], 0);
+    const total = (field) => cells.reduce((sum, cell) => sum + cell[field], 0);
     return `${count(total("nodes"), "node")} in ${cells.length} cells, ${count(total("heartbeats_per_s"), "heartbeat")} per second`;
   }
   if (nodes.length === 1 && nodes[0].is_empty) return "1 node, no data yet";

@@ -34,7 +34,7 @@ use futures_util::{
 use playmark_core::{
     cells::{Cell, CellRouter, CellState, Destination, Hop, home_shard},
     crdt::ProfileId,
-    playback::{self, json, members::Profile},
+    playback::{self, fields::Profile, json},
 };
 use serde::Deserialize;
 
@@ -118,7 +118,7 @@ struct Part<'a, T> {
     items: Vec<T>,
 }
 
-/// The body of a request for one profile, without its other members.
+/// The body of a request for one profile, without its other fields.
 #[derive(Deserialize)]
 struct WithProfile {
     profile: Profile,

@@ -51,7 +51,7 @@ pub(in crate::api) struct ItemResult {
     /// The resume point, if another session won or the token changes.
     #[schema(value_type = Option<ResumeView>)]
     resume: Option<Box<ResumeView>>,
-    /// The members that were ignored because their values have no meaning, each with what to send instead.
+    /// The fields that were ignored because their values have no meaning, each with what to send instead.
     #[schema(value_type = Option<BTreeMap<String, String>>)]
     ignored: Option<BTreeMap<&'static str, String>>,
     /// Why the item was refused.
@@ -146,8 +146,8 @@ fn build_result(
         }
     }
     let mut result = ItemResult::new(status, dot);
-    for member in &heartbeat.ignored {
-        result.ignored.get_or_insert_default().insert(member.name, member.reason.clone());
+    for field in &heartbeat.ignored {
+        result.ignored.get_or_insert_default().insert(field.name, field.reason.clone());
     }
     // Only the last result of a session has the renewed token and the resume point.
     let has_news = reply.renewed.is_some() || reply.resume_point.is_some();

@@ -4,7 +4,7 @@ use playmark_core::{
     crdt::{ProfileId, WriteResult},
     playback::{
         CommandKind, Heartbeat, InvalidRequest, OfflineCommand, RawHeartbeat, RejectReason, Watched,
-        bookmark_event, members,
+        bookmark_event, fields,
     },
 };
 use playmark_node::DurabilityLevel;
@@ -59,7 +59,7 @@ impl TryFrom<requests::Command> for SyncCommand {
                     position_ms: position.position_ms,
                     duration_ms: position.duration_ms,
                     credits_ms: position.credits_ms,
-                    event: Some(members::Event(event)),
+                    event: Some(fields::Event(event)),
                     deliberate: Some(true),
                     series: position.series,
                     ..RawHeartbeat::default()

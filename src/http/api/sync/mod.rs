@@ -24,8 +24,8 @@ use axum::{
 use playmark_core::{
     crdt::{ProfileId, TitleId, WallTime},
     playback::{
-        Claims, HEARTBEATS_MAX, Heartbeat, InvalidRequest, OfflineSession, Rights, TokenKeys, json,
-        members::Profile, requested_at, slot::TOMBSTONE,
+        Claims, HEARTBEATS_MAX, Heartbeat, InvalidRequest, OfflineSession, Rights, TokenKeys,
+        fields::Profile, json, requested_at, slot::TOMBSTONE,
     },
 };
 use playmark_node::{DurabilityLevel, ReadError};

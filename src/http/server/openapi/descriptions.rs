@@ -1,4 +1,4 @@
-//! Descriptions of headers and members that mean the same everywhere.
+//! Descriptions of headers and fields that mean the same everywhere.
 
 use utoipa::openapi::{
     Header, Ref, RefOr,
@@ -24,7 +24,7 @@ const HEADERS: &[(&str, Option<&str>, &str)] = &[
         Some("Milliseconds"),
         "Interval at which the player should send heartbeats.",
     ),
-    ("Playmark-Ignored", None, "Names of members that were ignored, because their values have no meaning."),
+    ("Playmark-Ignored", None, "Names of fields that were ignored, because their values have no meaning."),
     ("Location", None, "Path that shows which replicas have confirmed the erasure."),
     ("RateLimit", None, "Remaining requests (none), and seconds until the next one is allowed."),
     ("RateLimit-Policy", None, "Maximum number of requests, and the window in seconds."),
@@ -37,8 +37,8 @@ const HEADERS: &[(&str, Option<&str>, &str)] = &[
     ("WWW-Authenticate", None, "The required authentication scheme."),
 ];
 
-/// Descriptions of members that have none where they are declared.
-const MEMBERS: &[(&str, &str)] = &[
+/// Descriptions of fields that have none where they are declared.
+const FIELDS: &[(&str, &str)] = &[
     ("anchor_ms", "Time from which `elapsed_ms` counts under the token."),
     ("commands", "Commands, each with the token under which the viewer gave it."),
     (
@@ -91,7 +91,7 @@ const MEMBERS: &[(&str, &str)] = &[
     ("titles", "The titles of the page."),
     ("to_ms", "End of the deleted span."),
     ("token", "Token for the session's heartbeats."),
-    ("value_base64url", "The raw value of a slot that has no members of its own."),
+    ("value_base64url", "The raw value of a slot that has no fields of its own."),
     ("verdict", "Why the session won or lost."),
     ("watched", "Whether the viewer has watched the title."),
     ("whole_profile", "Always true. Read the whole profile again."),
@@ -116,20 +116,20 @@ pub(super) fn describe_headers(response: &mut RefOr<Response>) {
     }
 }
 
-/// Adds the missing descriptions of members.
-pub(super) fn describe_members(object: &mut Object) {
-    for (name, member) in &mut object.properties {
+/// Adds the missing descriptions of fields.
+pub(super) fn describe_fields(object: &mut Object) {
+    for (name, field) in &mut object.properties {
         if let (Some(description), Some((_, default))) =
-            (description_mut(member), MEMBERS.iter().find(|item| item.0 == name))
+            (description_mut(field), FIELDS.iter().find(|item| item.0 == name))
         {
             description.get_or_insert_with(|| (*default).to_owned());
         }
     }
 }
 
-/// The description of a member, or `None` if the member refers to a type with its own description.
-fn description_mut(member: &mut RefOr<Schema>) -> Option<&mut Option<String>> {
-    let RefOr::T(schema) = member else { return None };
+/// The description of a field, or `None` if the field refers to a type with its own description.
+fn description_mut(field: &mut RefOr<Schema>) -> Option<&mut Option<String>> {
+    let RefOr::T(schema) = field else { return None };
     match schema {
         Schema::Object(item) => Some(&mut item.description),
         Schema::Array(item) => Some(&mut item.description),

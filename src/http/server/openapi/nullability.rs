@@ -1,6 +1,6 @@
 //! Removes `null` from the schemas of responses.
 //!
-//! Responses omit absent members and never send `null`. Requests may do either.
+//! Responses omit absent fields and never send `null`. Requests may do either.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ pub(super) fn remove_nulls(document: &mut OpenApi) {
         if !request_schemas.contains(name) {
             for_each_object(schema, &mut |Object { properties, required, .. }| {
                 let optional = properties.iter_mut().filter(|(name, _)| !required.contains(name));
-                optional.for_each(|(_, member)| strip_null(member));
+                optional.for_each(|(_, field)| strip_null(field));
             });
         }
     }
@@ -51,8 +51,8 @@ fn collect_references(schema: &RefOr<Schema>, components: &Components, reference
     }
 }
 
-fn strip_null(member: &mut RefOr<Schema>) {
-    let RefOr::T(schema) = member else { return };
+fn strip_null(field: &mut RefOr<Schema>) {
+    let RefOr::T(schema) = field else { return };
     match schema {
         Schema::Object(Object { schema_type, .. }) => strip_null_type(schema_type),
         Schema::Array(array) => strip_null_type(&mut array.schema_type),
@@ -61,8 +61,8 @@ fn strip_null(member: &mut RefOr<Schema>) {
             if let [only] = composite.items.as_slice() {
                 let only = only.clone();
                 let description = composite.description.take();
-                *member = only;
-                if let (RefOr::Ref(reference), Some(description)) = (member, description) {
+                *field = only;
+                if let (RefOr::Ref(reference), Some(description)) = (field, description) {
                     reference.description = description;
                 }
             }

@@ -9,7 +9,7 @@ use utoipa::openapi::{
 };
 
 use super::{
-    descriptions::{describe_headers, describe_members},
+    descriptions::{describe_fields, describe_headers},
     errors, nullability,
 };
 use crate::{
@@ -45,7 +45,7 @@ pub(crate) fn complete(document: &mut OpenApi, find_policy: impl Fn(&Method, &st
     }
     components.responses.values_mut().for_each(describe_headers);
     for schema in components.schemas.values_mut() {
-        for_each_object(schema, &mut describe_members);
+        for_each_object(schema, &mut describe_fields);
         let RefOr::T(Schema::OneOf(composite)) = schema else { continue };
         if composite.items.iter().any(is_empty) {
             let any = composite.items.drain(..).fold(AnyOfBuilder::new(), AnyOfBuilder::item);
@@ -61,8 +61,8 @@ fn refer_to_items(components: &mut Components) {
     let named = components.schemas.clone();
     for schema in components.schemas.values_mut() {
         for_each_object(schema, &mut |object| {
-            for member in object.properties.values_mut() {
-                let RefOr::T(Schema::Array(array)) = member else { continue };
+            for field in object.properties.values_mut() {
+                let RefOr::T(Schema::Array(array)) = field else { continue };
                 let ArrayItems::RefOrSchema(item) = &mut array.items else { continue };
                 if let Some((name, _)) = named.iter().find(|(_, schema)| *schema == &**item) {
                     **item = Ref::from_schema_name(name).into();

@@ -5,7 +5,7 @@ use utoipa::ToSchema;
 
 use crate::auth::Scope;
 
-/// An error (RFC 9457). Its type determines which of the optional members it has.
+/// An error (RFC 9457). Its type determines which of the optional fields it has.
 #[derive(ToSchema, Serialize)]
 #[schema(as = Problem)]
 pub(crate) struct ProblemDocument {
@@ -16,7 +16,7 @@ pub(crate) struct ProblemDocument {
     status: u16,
     /// What went wrong with this request.
     detail: String,
-    /// The invalid member, path segment or query parameter.
+    /// The invalid field, path segment or query parameter.
     field: Option<String>,
     /// A session token to continue with.
     token: Option<String>,

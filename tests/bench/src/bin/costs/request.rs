@@ -110,7 +110,7 @@ async fn connect(node: Handle, keys: TokenKeys) -> net::TcpStream {
     stream
 }
 
-/// A list of one heartbeat, with the members of `toHeartbeat` in `src/clients/javascript/js/sample.js`.
+/// A list of one heartbeat, with the fields of `toHeartbeat` in `src/clients/javascript/js/sample.js`.
 fn request(token: &str, round: u64) -> String {
     let position_ms = 2_467_000 + round;
     let body = format!(
