@@ -132,15 +132,15 @@ pub enum Bug {
     OtherShardsAccepted,
     /// A node of a filling cell serves with a layout that lacks the old cell.
     MissingPredecessorAccepted,
-    /// The driver answers the writes of a commit before it publishes the mark of that commit.
-    MarkPublishedAfterAnswers,
-    /// The driver does not publish that a cell with a mark is retired.
+    /// The driver answers the writes of a commit before it publishes the descriptor of that commit.
+    DescriptorPublishedAfterAnswers,
+    /// The driver does not publish that a cell with a descriptor is retired.
     RetirementNotPublished,
     /// A filling cell handles the requests of clients itself, even before the switch.
     FillingCellServesClients,
     /// A member without a link counts as drained.
     CutOffMemberDrained,
-    /// A member counts as drained by a vector from before the mark.
+    /// A member counts as drained by a vector from before the descriptor.
     DrainedByOldVector,
     /// A member counts as drained although its vector does not cover all of its registers.
     DrainedWithUncoveredWrites,

@@ -12,7 +12,7 @@ use std::{
 };
 
 use playmark_core::{
-    cells::CellMark,
+    cells::CellDescriptor,
     crdt::{
         ContentId, Dot, Key, Origin, ProfileId, Register, Slot, Span, Stamp, TitleId, Version, VersionVector,
         WallTime,
@@ -175,8 +175,8 @@ impl DiskImage {
         read_title_state(&self.store, title)
     }
 
-    pub(crate) fn mark(&self) -> CellMark {
-        CellMark::read(&self.store).expect("memory can be read")
+    pub(crate) fn descriptor(&self) -> CellDescriptor {
+        CellDescriptor::read(&self.store).expect("memory can be read")
     }
 
     pub(crate) fn deletion_bounds(&self, title: &TitleId) -> DeletionBounds {

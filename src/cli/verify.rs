@@ -191,7 +191,7 @@ fn compare(one: &ShardView, other: &ShardView) -> (Vec<String>, usize) {
         }
         let separator = if content.is_empty() { "" } else { " / " };
         let register = if profile == ProfileId::of_cell().as_str() {
-            "the mark of the cell".to_owned()
+            "the descriptor of the cell".to_owned()
         } else {
             format!("{profile}{separator}{content}, {slot}")
         };

@@ -1,10 +1,10 @@
-//! The node as a member of a cell: its mark, and its part in a change of cells.
+//! The node as a member of a cell: its descriptor, and its part in a change of cells.
 
 use std::sync::Arc;
 
 use arc_swap::Guard;
 use playmark_core::{
-    cells::{CellMark, CellStatus, CopyPage, Merged, PAGE_BYTES_MAX, ReadFrom},
+    cells::{CellDescriptor, CellStatus, CopyPage, Merged, PAGE_BYTES_MAX, ReadFrom},
     crdt::{VersionVector, WallTime, WriteResult},
     playback::Write,
 };
@@ -13,17 +13,17 @@ use tokio::task::spawn_blocking;
 use crate::{CellNote, DurabilityLevel, Handle, ReadError, WriteError};
 
 impl Handle {
-    /// The mark of the node's cell. After the answer to a write, it is at least as new as that write.
-    pub fn mark(&self) -> Guard<Arc<CellMark>> {
-        self.shared.context.mark.load()
+    /// The descriptor of the node's cell. After the answer to a write, it is at least as new as that write.
+    pub fn descriptor(&self) -> Guard<Arc<CellDescriptor>> {
+        self.shared.context.descriptor.load()
     }
 
-    /// Advances the mark of the cell, and syncs it.
+    /// Advances the descriptor of the cell, and syncs it.
     ///
     /// # Errors
     /// See [`WriteError`].
-    pub async fn write_mark(&self, mark: &CellMark) -> Result<(), WriteError> {
-        self.write_unchecked(vec![mark.to_write()], DurabilityLevel::Synced).await.map(|_| ())
+    pub async fn write_descriptor(&self, descriptor: &CellDescriptor) -> Result<(), WriteError> {
+        self.write_unchecked(vec![descriptor.to_write()], DurabilityLevel::Synced).await.map(|_| ())
     }
 
     /// Says whether other cells are about to replace this one. The node then uses the reserve of its disk.

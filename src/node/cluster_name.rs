@@ -2,12 +2,13 @@
 //!
 //! Nodes of different clusters have the same names, and so have their volumes and backups. A node with the data of
 //! another cluster would send it to all its peers, and no erasure would reach these copies. With cells, it would
-//! also replace their mark. So the name is checked before the store is opened, which leaves refused data unchanged.
+//! also replace their descriptor. So the name is checked before the store is opened, which leaves refused
+//! data unchanged.
 
 use std::{fs, io, path::Path};
 
 use playmark_core::{
-    cells::CellMark,
+    cells::CellDescriptor,
     membership::may_open,
     store::{Read, StoreError},
 };
@@ -41,7 +42,7 @@ pub(super) fn adopt(options: &Options, store: &dyn Read) -> Result<(), StoreErro
     let own = options.name.cluster();
     match read(&options.store)? {
         Some(found) if found == own => return Ok(()),
-        Some(found) if !CellMark::read(store)?.is_whole_service() => {
+        Some(found) if !CellDescriptor::read(store)?.is_whole_service() => {
             return Err(StoreError::CannotOpen(format!(
                 "{} has the data of the cell {found:?}, and a cell cannot be renamed: replace it with `playmark reshard`",
                 options.store.display()

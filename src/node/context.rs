@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use playmark_core::{
-    cells::{CellMark, CellState},
+    cells::{CellDescriptor, CellState},
     crdt::Origin,
 };
 use playmark_util::clock::Clock;
 
 use super::{
     Counters, arrivals::Arrivals, backup::ErasureLog, changes::Subscribers, damage::DamageNotice,
-    health::Health, mark::PublishedMark, members::MembersFile, purge_schedule::PurgeSchedule,
+    descriptor::PublishedDescriptor, health::Health, members::MembersFile, purge_schedule::PurgeSchedule,
 };
 
 /// State that all incarnations, and all handles, share.
@@ -28,15 +28,15 @@ pub(super) struct NodeContext {
     pub(super) subscribers: Arc<Subscribers>,
     /// The origin of the replica's writes.
     pub(super) origin: Mutex<Origin>,
-    pub(super) mark: PublishedMark,
+    pub(super) descriptor: PublishedDescriptor,
     pub(super) members_file: MembersFile,
 }
 
 impl NodeContext {
-    /// Publishes the mark of the cell, as it is committed.
-    pub(super) fn publish_mark(&self, mark: CellMark) {
-        let is_retired = mark.state == CellState::Retired;
-        self.mark.store(mark);
+    /// Publishes the descriptor of the cell, as it is committed.
+    pub(super) fn publish_descriptor(&self, descriptor: CellDescriptor) {
+        let is_retired = descriptor.state == CellState::Retired;
+        self.descriptor.store(descriptor);
         if is_retired {
             // Nothing changes here any more. Clients connect again, and reach the successor.
             self.subscribers.close();

@@ -1,4 +1,4 @@
-//! The mark of the node's cell, for threads other than the driver's.
+//! The descriptor of the node's cell, for threads other than the driver's.
 
 use std::sync::{
     Arc,
@@ -7,39 +7,39 @@ use std::sync::{
 
 use arc_swap::{ArcSwap, Guard};
 use playmark_core::{
-    cells::{CellMark, ShardRange},
+    cells::{CellDescriptor, ShardRange},
     crdt::ProfileId,
 };
 
-/// The mark as of the last commit.
+/// The descriptor as of the last commit.
 #[derive(Debug)]
-pub(super) struct PublishedMark {
-    mark: ArcSwap<CellMark>,
+pub(super) struct PublishedDescriptor {
+    descriptor: ArcSwap<CellDescriptor>,
     /// Its first and last shard, in two halves. Each read and write checks them, and this is ten times as cheap.
     shards: AtomicU32,
 }
 
-impl Default for PublishedMark {
+impl Default for PublishedDescriptor {
     fn default() -> Self {
-        Self { mark: ArcSwap::default(), shards: pack(CellMark::default().shards).into() }
+        Self { descriptor: ArcSwap::default(), shards: pack(CellDescriptor::default().shards).into() }
     }
 }
 
-impl PublishedMark {
-    pub(super) fn load(&self) -> Guard<Arc<CellMark>> {
-        self.mark.load()
+impl PublishedDescriptor {
+    pub(super) fn load(&self) -> Guard<Arc<CellDescriptor>> {
+        self.descriptor.load()
     }
 
-    /// Replaces the mark, and logs a change.
-    pub(super) fn store(&self, mark: CellMark) {
-        if **self.load() == mark {
+    /// Replaces the descriptor, and logs a change.
+    pub(super) fn store(&self, descriptor: CellDescriptor) {
+        if **self.load() == descriptor {
             return;
         }
-        let mark = Arc::new(mark);
-        // First, so that a request that was routed by the mark is checked by the same shards.
-        self.shards.store(pack(mark.shards), Ordering::Release);
-        self.mark.store(Arc::clone(&mark));
-        tracing::info!(state = mark.state.as_str(), shards = %mark.shards, "cell has a new mark");
+        let descriptor = Arc::new(descriptor);
+        // First, so that a request that was routed by the descriptor is checked by the same shards.
+        self.shards.store(pack(descriptor.shards), Ordering::Release);
+        self.descriptor.store(Arc::clone(&descriptor));
+        tracing::info!(state = descriptor.state.as_str(), shards = %descriptor.shards, "cell has a new descriptor");
     }
 
     /// Whether the cell stores this profile.

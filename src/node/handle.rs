@@ -163,7 +163,7 @@ impl Handle {
         read: impl FnOnce(&CachedReader<RocksReader>) -> Result<T, StoreError>,
     ) -> Result<T, ReadError> {
         // The store would answer that the viewer has watched nothing.
-        if !self.shared.context.mark.has_profile(profile) {
+        if !self.shared.context.descriptor.has_profile(profile) {
             return Err(ReadError::ForeignProfile);
         }
         self.read(read)

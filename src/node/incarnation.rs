@@ -4,7 +4,7 @@ use std::{sync::Arc, thread, time::Duration};
 
 use parking_lot::Mutex;
 use playmark_core::{
-    cells::CellMark,
+    cells::CellDescriptor,
     crdt::{ReplicaId, Version, VersionVector},
     membership::Members,
     replica::{Readiness, Replica, StartMode, forget_origin, is_restored},
@@ -114,7 +114,7 @@ impl RunningIncarnation {
         let log = store.tables().share_reader();
         let (vector, published) = watch::channel(store.reader().vector()?);
         context.subscribers.start_incarnation(&store.reader().vector()?);
-        context.publish_mark(CellMark::read(store.reader())?);
+        context.publish_descriptor(CellDescriptor::read(store.reader())?);
         let now = context.clock.now();
         let mut replica_options = options.replica_options(id, &members);
         if replica_options.start_mode == StartMode::Standalone && is_restored(store.reader())? {

@@ -33,9 +33,9 @@ use crate::{
     backup::ErasureLog,
     context::NodeContext,
     damage::{self, DamageNotice},
+    descriptor::PublishedDescriptor,
     health::{start_watchdog, watch_disk},
     incarnation::{PreviousIncarnation, RunningIncarnation},
-    mark::PublishedMark,
     members,
     purge::{run_purges, watch_damaged_store},
     purge_schedule::PurgeSchedule,
@@ -79,7 +79,7 @@ impl Node {
             purges: PurgeSchedule::default(),
             subscribers: Arc::default(),
             origin: Mutex::default(),
-            mark: PublishedMark::default(),
+            descriptor: PublishedDescriptor::default(),
             members_file: members::MembersFile::new(options.members.clone()),
         });
         let running = match RunningIncarnation::start(&options, &context, None) {

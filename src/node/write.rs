@@ -31,7 +31,7 @@ impl Handle {
         writes: Vec<Write>,
         durability: DurabilityLevel,
     ) -> Result<WriteResponse, WriteError> {
-        if writes.iter().any(|write| !self.shared.context.mark.has_profile(&write.key.title.profile)) {
+        if writes.iter().any(|write| !self.shared.context.descriptor.has_profile(&write.key.title.profile)) {
             return Err(WriteError::ForeignProfile);
         }
         self.write_unchecked(writes, durability).await

@@ -132,7 +132,7 @@ impl LocalCluster {
             return Ok(());
         }
         for name in self.topology.nodes() {
-            // A new cell writes its mark after it has become ready.
+            // A new cell writes its descriptor after it has become ready.
             let deadline = Instant::now() + READY_TIMEOUT;
             while !self.api.are_all_cells_serving(&self.admin_url(&name)).await {
                 ensure!(

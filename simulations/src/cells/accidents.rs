@@ -99,7 +99,7 @@ impl Service {
         if disaster != Disaster::DiskRestore {
             self.cells[place.cell].members[place.node] = Members::default();
         }
-        // A node without the mark of its cell cannot know that a file is wrong.
+        // A node without the descriptor of its cell cannot know that a file is wrong.
         self.places_of(place.cell).try_for_each(|place| self.give_right_file(place))
     }
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use playmark_core::{
     cells::{
-        Cell, CellMark, CellRouter, CellState, CellStatus, CopyPage, Layout, Merged, MissingWrites, Pass,
-        ReadFrom, ReshardError, ReshardHost, ReshardProgress, reshard,
+        Cell, CellDescriptor, CellRouter, CellState, CellStatus, CopyPage, Layout, Merged, MissingWrites,
+        Pass, ReadFrom, ReshardError, ReshardHost, ReshardProgress, reshard,
     },
     crdt::{Monotonic, VersionVector, WallTime, WriteResult},
     driver::WriteResponse,
@@ -191,10 +191,10 @@ impl ReshardHost for Command<'_> {
             if layout.fingerprint() != fingerprint || layout.successors(own).next().is_none() {
                 return Err(StepError::Interrupted);
             }
-            let mark = service.running(process)?.mark.retired(&layout, own);
-            // The mark is synced with this horizon, so each drained node has heard of it.
+            let descriptor = service.running(process)?.descriptor.retired(&layout, own);
+            // The descriptor is synced with this horizon, so each drained node has heard of it.
             let horizon = service.node(process.place).disk.image().horizon();
-            service.write_mark(process, &mark)?;
+            service.write_descriptor(process, &descriptor)?;
             let cell = &mut service.cells[process.place.cell];
             if cell.horizon == WallTime::default() {
                 cell.horizon = horizon;
@@ -205,8 +205,8 @@ impl ReshardHost for Command<'_> {
 
     fn serve(&mut self, cell: &str) -> Result<(), StepError> {
         self.call(cell, StepKind::Serve, |service, process| {
-            let mark = service.running(process)?.mark.serving();
-            service.write_mark(process, &mark)
+            let descriptor = service.running(process)?.descriptor.serving();
+            service.write_descriptor(process, &descriptor)
         })
     }
 
@@ -236,7 +236,7 @@ impl Service {
         let process = process.ok_or(StepError::Unavailable)?;
         let layout = self.layout_of(process).ok_or(StepError::Interrupted)?;
         let incarnation = self.running(process)?;
-        let router = CellRouter::new(&layout, &self.cells[cell].entry.name, &incarnation.mark);
+        let router = CellRouter::new(&layout, &self.cells[cell].entry.name, &incarnation.descriptor);
         if router.is_err() || !incarnation.replica().readiness().is_caught_up() {
             return Err(StepError::Unavailable);
         }
@@ -275,7 +275,7 @@ impl Service {
     ) -> Result<Merged, StepError> {
         let place = process.place;
         let incarnation = self.running(process)?;
-        if incarnation.mark.state == CellState::Retired {
+        if incarnation.descriptor.state == CellState::Retired {
             return Err(StepError::Interrupted);
         }
         let now = self.node(place).now(self.now, incarnation);
@@ -294,9 +294,9 @@ impl Service {
         Ok(Merged::new(self.running(process)?.replica(), stored))
     }
 
-    fn write_mark(&mut self, process: Process, mark: &CellMark) -> Result<(), StepError> {
-        self.record(|service| format!("{} writes {mark:?}", service.name_of(process.place)));
-        self.write_synced(process, vec![mark.to_write()]).map(drop)
+    fn write_descriptor(&mut self, process: Process, descriptor: &CellDescriptor) -> Result<(), StepError> {
+        self.record(|service| format!("{} writes {descriptor:?}", service.name_of(process.place)));
+        self.write_synced(process, vec![descriptor.to_write()]).map(drop)
     }
 
     fn write_synced(&mut self, process: Process, writes: Vec<Write>) -> Result<WriteResponse, StepError> {

@@ -3,7 +3,7 @@
 use std::{rc::Rc, time::Duration};
 
 use playmark_core::{
-    cells::{Cell, CellMark, CellRouter, Layout, ShardRange},
+    cells::{Cell, CellDescriptor, CellRouter, Layout, ShardRange},
     crdt::SHARDS,
     replica::CellNote,
 };
@@ -49,8 +49,8 @@ impl Service {
         let incarnation = self.incarnation(process).expect("it runs");
         let name = &self.cells[place.cell].entry.name;
         let is_fitting = match self.layout_of(process) {
-            Some(layout) => CellRouter::new(&layout, name, &incarnation.mark).is_ok(),
-            None => incarnation.mark.is_whole_service(),
+            Some(layout) => CellRouter::new(&layout, name, &incarnation.descriptor).is_ok(),
+            None => incarnation.descriptor.is_whole_service(),
         };
         is_fitting && incarnation.replica().readiness().is_caught_up()
     }
@@ -60,7 +60,7 @@ impl Service {
         layout.is_some_and(|layout| layout == self.cells[place.cell].layout)
     }
 
-    /// Lets each node reload its file, write the first mark of its cell, and set its note.
+    /// Lets each node reload its file, write the first descriptor of its cell, and set its note.
     pub(super) fn tick(&mut self) {
         self.schedule(TICK_INTERVAL, Event::Tick);
         self.take_backups();
@@ -77,9 +77,9 @@ impl Service {
             if replica.readiness().is_caught_up()
                 && replica.vector().is_empty()
                 && let Some(own) = layout.find(&cell.entry.name)
-                && let Some(mark) = CellMark::for_new_cell(&layout, own)
+                && let Some(descriptor) = CellDescriptor::for_new_cell(&layout, own)
             {
-                self.submit_synced(place, vec![mark.to_write()]);
+                self.submit_synced(place, vec![descriptor.to_write()]);
             }
         }
     }
@@ -89,12 +89,12 @@ impl Service {
         let mut layout = self.layout_of(process);
         let incarnation = self.incarnation(process).expect("it runs");
         let replica = incarnation.replica();
-        let knows_mark = replica.readiness().is_caught_up() && !replica.vector().is_empty();
+        let knows_descriptor = replica.readiness().is_caught_up() && !replica.vector().is_empty();
         let cell = &self.cells[process.place.cell];
         let name = &cell.entry.name;
         if let Some(new) = &cell.files[process.place.node].on_disk
             && new.find(name).is_some()
-            && (!knows_mark || CellRouter::new(new, name, &incarnation.mark).is_ok())
+            && (!knows_descriptor || CellRouter::new(new, name, &incarnation.descriptor).is_ok())
         {
             layout = Some(Rc::clone(new));
         }
@@ -144,14 +144,14 @@ impl Service {
         self.give_file(place, layout)
     }
 
-    /// Whether a node has synced its mark, or the data of a cluster without one.
+    /// Whether a node has synced its descriptor, or the data of a cluster without one.
     ///
-    /// An empty node takes the mark of its cell from its file. So it cannot know that this is wrong.
+    /// An empty node takes the descriptor of its cell from its file. So it cannot know that this is wrong.
     fn knows_its_cell(&self, place: Place) -> bool {
         let cell = &self.cells[place.cell];
         let image = self.node(place).disk.image();
-        if let Some(mark) = image.register(&CellMark::key()) {
-            return image.synced().covers(mark.dot);
+        if let Some(descriptor) = image.register(&CellDescriptor::key()) {
+            return image.synced().covers(descriptor.dot);
         }
         cell.predecessors.is_empty() && cell.entry.shards == ShardRange::ALL && !image.synced().is_empty()
     }

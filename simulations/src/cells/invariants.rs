@@ -6,13 +6,13 @@
 //! |---|---|---|---|
 //! | 1 | `one_home` | 5 | `reached_its_cell`, `no_failed_request` |
 //! | 2 | `own_profiles` | 6 | `complete_copy` |
-//! | 3 | `layout_fits_mark` | 7 | `two_hops` |
+//! | 3 | `layout_fits_descriptor` | 7 | `two_hops` |
 //! | 4 | `no_ack_when_retired` | progress | `change_ends` |
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use playmark_core::{
-    cells::{Cell, CellMark, CellState, Layout, ShardRange, home_shard},
+    cells::{Cell, CellDescriptor, CellState, Layout, ShardRange, home_shard},
     crdt::{ProfileId, SHARDS, Stamp, Version},
     driver::DurabilityLevel,
     playback::{Write, slot::TOMBSTONE},
@@ -83,7 +83,7 @@ impl Service {
     /// 3: a node that routes a request has a layout that agrees with its cell.
     pub(super) fn check_layout(&self, place: Place, layout: Option<&Layout>) -> Result<(), Violation> {
         let cell = &self.cells[place.cell];
-        let state = self.node(place).disk.image().mark().state;
+        let state = self.node(place).disk.image().descriptor().state;
         let is_fitting = match layout {
             None => cell.entry.shards == ShardRange::ALL && state == CellState::Serving,
             Some(layout) => self.fits(layout, place.cell, state),
@@ -92,7 +92,7 @@ impl Service {
             return Ok(());
         }
         let details = format!("{} is {state:?}, and serves with {}", self.name_of(place), describe(layout));
-        Err(Violation::new("layout_fits_mark", details))
+        Err(Violation::new("layout_fits_descriptor", details))
     }
 
     fn fits(&self, layout: &Layout, index: usize, state: CellState) -> bool {
@@ -113,25 +113,25 @@ impl Service {
         (0..self.cells.len()).filter(move |&other| self.cells[other].predecessors.contains(&index))
     }
 
-    /// 3 and 6: looks at the marks of a cell after each of its events.
-    pub(super) fn observe_marks(&mut self, index: usize) -> Result<(), Violation> {
-        let key = CellMark::key();
+    /// 3 and 6: looks at the descriptors of a cell after each of its events.
+    pub(super) fn observe_descriptors(&mut self, index: usize) -> Result<(), Violation> {
+        let key = CellDescriptor::key();
         for place in self.places_of(index) {
             let cell = &self.cells[index];
             let Some(register) = self.node(place).disk.image().register(&key) else { continue };
-            // The counter of the stamp is the state. Decoding each mark each time would be too slow.
+            // The counter of the stamp is the state. Decoding each descriptor each time would be too slow.
             if cell.state.is_some_and(|state| register.stamp.counter <= state as u32) {
                 continue;
             }
-            let mark = self.node(place).disk.image().mark();
-            if mark.shards != cell.entry.shards {
+            let descriptor = self.node(place).disk.image().descriptor();
+            if descriptor.shards != cell.entry.shards {
                 return Err(Violation::new(
-                    "layout_fits_mark",
-                    format!("{} has {mark:?}", self.name_of(place)),
+                    "layout_fits_descriptor",
+                    format!("{} has {descriptor:?}", self.name_of(place)),
                 ));
             }
-            self.cells[index].state = Some(mark.state);
-            if mark.state == CellState::Serving {
+            self.cells[index].state = Some(descriptor.state);
+            if descriptor.state == CellState::Serving {
                 self.check_copy(index)?;
             }
         }
@@ -331,7 +331,7 @@ impl Service {
         items: &[Item],
     ) -> Result<(), Violation> {
         let name = &self.cells[to].entry.name;
-        let is_retired = self.node(call.place).disk.image().mark().state == CellState::Retired;
+        let is_retired = self.node(call.place).disk.image().descriptor().state == CellState::Retired;
         let is_passed_on = is_retired && self.cells[to].predecessors.contains(&call.place.cell);
         let is_first = items.iter().all(|item| {
             let first = layout.cells().iter().find(|cell| has_profile(cell, &item.write.key.title.profile));
@@ -349,9 +349,9 @@ impl Service {
     /// Progress: when the command is done, no node needs the old cells any more.
     pub(super) fn check_done(&self, cells: &[Cell]) -> Result<(), Violation> {
         for place in self.places().into_iter().filter(|&place| !self.is_casualty(place)) {
-            let mark = self.node(place).disk.image().mark();
-            if cells.contains(&self.cells[place.cell].entry) && mark.state != CellState::Serving {
-                let details = format!("the command is done, but {} has {mark:?}", self.name_of(place));
+            let descriptor = self.node(place).disk.image().descriptor();
+            if cells.contains(&self.cells[place.cell].entry) && descriptor.state != CellState::Serving {
+                let details = format!("the command is done, but {} has {descriptor:?}", self.name_of(place));
                 return Err(Violation::new("change_ends", details));
             }
         }

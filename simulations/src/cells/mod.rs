@@ -1,8 +1,8 @@
 //! Worlds of several cells, which an operator splits and merges while viewers write.
 //!
 //! Each cell is a whole [`World`], with its faults and all invariants of a cluster. The service runs their events
-//! in one order of time. The core decides on layouts, marks, routes, pages and the steps of a change. What a node
-//! does around that is asynchronous, so this module repeats it:
+//! in one order of time. The core decides on layouts, descriptors, routes, pages and the steps of a change.
+//! What a node does around that is asynchronous, so this module repeats it:
 //!
 //! | here | in a node |
 //! |---|---|
@@ -96,7 +96,7 @@ struct SimulatedCell {
     casualty: Option<Casualty>,
     /// The cells that it replaces.
     predecessors: Vec<usize>,
-    /// The latest state that any of its disks has had. `None` until one has a mark.
+    /// The latest state that any of its disks has had. `None` until one has a descriptor.
     state: Option<CellState>,
     /// The GC horizon of the node that retired it.
     horizon: WallTime,
@@ -225,7 +225,7 @@ impl Service {
         let answers = cell.world.step();
         self.trace.take_lines(cell.world.trace_mut(), &cell.entry.name);
         let answers = answers.map_err(|violation| self.within(index, violation))?;
-        self.observe_marks(index)?;
+        self.observe_descriptors(index)?;
         for answer in answers {
             if self.local_parts.contains_key(&answer.number) {
                 self.handle_answer(&answer)?;

@@ -124,7 +124,7 @@ impl Service {
 
     fn start_cell(&mut self, entry: &Cell, layout: &Rc<Layout>) -> Result<(), Violation> {
         let profile = self.plan.profile.with_nodes(pick(&mut self.rng, self.plan.cell_sizes));
-        // A cluster from before the cells has no mark. Its nodes get their first file with a restart.
+        // A cluster from before the cells has no descriptor. Its nodes get their first file with a restart.
         let is_plain =
             layout.cells().len() == 1 && self.plan.failures == Failures::Any && chance(&mut self.rng, 50);
         let files = vec![NodeFile::new((!is_plain).then(|| Rc::clone(layout))); profile.nodes];

@@ -154,15 +154,15 @@ impl Service {
         let Some(process) = process.filter(|&process| self.incarnation(process).is_some()) else {
             return Ok(Some("the node cannot be reached".into()));
         };
-        let mark = self.incarnation(process).expect("it runs").mark.clone();
+        let descriptor = self.incarnation(process).expect("it runs").descriptor.clone();
         let Some(layout) = self.layout_of(process) else {
-            if !mark.is_whole_service() {
+            if !descriptor.is_whole_service() {
                 return Ok(Some("the node needs a file".into()));
             }
             self.check_layout(process.place, None)?;
             return self.start_local_part(number, process, items);
         };
-        let router = match CellRouter::new(&layout, &self.cells[process.place.cell].entry.name, &mark) {
+        let router = match CellRouter::new(&layout, &self.cells[process.place.cell].entry.name, &descriptor) {
             Ok(router) => router,
             Err(contradiction) => return Ok(Some(contradiction.to_string())),
         };
@@ -258,7 +258,7 @@ impl Service {
 
     /// The check of a node below all routing, before it reads or writes a profile.
     pub(super) fn may_access(&self, process: Process, profile: &ProfileId) -> Result<bool, Violation> {
-        let is_allowed = self.incarnation(process).expect("it runs").mark.shards.has_profile(profile);
+        let is_allowed = self.incarnation(process).expect("it runs").descriptor.shards.has_profile(profile);
         super::invariants::check_home(profile)?;
         if is_allowed {
             self.check_own_profile(process.place, profile)?;
@@ -287,7 +287,7 @@ impl Service {
     pub(super) fn handle_answer(&mut self, answer: &BatchAnswer) -> Result<(), Violation> {
         let part = self.local_parts.remove(&answer.number).expect("the caller has found it");
         self.record_commit(&part, answer);
-        // After the commit. Only the routing looks at the mark again, and a node without a file has none.
+        // After the commit. Only the routing looks at the descriptor again, and a node without a file has none.
         if part.has_layout && answer.published == CellState::Retired {
             return self.route(part.call, part.items);
         }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use playmark_core::{
-    cells::CellMark,
+    cells::CellDescriptor,
     crdt::{Monotonic, Now, Origin, Region, ReplicaId, Version},
     driver::{Driver, WriteResponse},
     playback::{retain, slot::TOMBSTONE},
@@ -99,8 +99,8 @@ pub(crate) struct Incarnation {
     pub(crate) start_state: StartState,
     /// Whether it has caught up, as of the last turn.
     pub(crate) is_serving: bool,
-    /// The mark of its cell, as the driver has published it.
-    pub(crate) mark: CellMark,
+    /// The descriptor of its cell, as the driver has published it.
+    pub(crate) descriptor: CellDescriptor,
     /// When its memory was last restored, which ended the connections of all clients.
     clients_since: SimTime,
     /// Time that the simulation has skipped since it started.
@@ -256,7 +256,7 @@ impl Node {
             started: at,
             start_state,
             is_serving,
-            mark: self.disk.image().mark(),
+            descriptor: self.disk.image().descriptor(),
             clients_since: at,
             skipped: Duration::ZERO,
             version_bounds,
@@ -316,7 +316,7 @@ impl Node {
             acknowledgements: &mut self.acknowledgements,
             origins: &mut self.origins,
             connections: &mut incarnation.connections,
-            mark: &mut incarnation.mark,
+            descriptor: &mut incarnation.descriptor,
             version_bounds: &mut incarnation.version_bounds,
             ledger,
             check_mode: self.check_mode,

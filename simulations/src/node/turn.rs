@@ -6,7 +6,7 @@ use std::{
 };
 
 use playmark_core::{
-    cells::CellMark,
+    cells::CellDescriptor,
     crdt::{Now, Origin, ReplicaId, Version, VersionVector, WriteResult},
     driver::{Driver, DriverPhase, DurabilityLevel, Host, PeerEvent, WriteRequest, WriteResponse},
     playback,
@@ -46,7 +46,7 @@ pub(super) struct TurnHost<'a> {
     /// See [`Node`](super::Node). The last one is the current one.
     pub(super) origins: &'a mut Vec<(Origin, Version)>,
     pub(super) connections: &'a mut BTreeMap<ReplicaId, Connection>,
-    pub(super) mark: &'a mut CellMark,
+    pub(super) descriptor: &'a mut CellDescriptor,
     pub(super) version_bounds: &'a mut VersionBounds,
     pub(super) ledger: &'a mut Ledger,
     pub(super) check_mode: CheckMode,
@@ -382,8 +382,8 @@ impl Host for TurnHost<'_> {
         self.record_commit();
     }
 
-    fn marked(&mut self, mark: CellMark) {
-        *self.mark = mark;
+    fn descriptor_committed(&mut self, descriptor: CellDescriptor) {
+        *self.descriptor = descriptor;
     }
 
     fn respond(&mut self, reply: Reply, response: WriteResponse) {
@@ -391,8 +391,8 @@ impl Host for TurnHost<'_> {
             return;
         }
         if let Response::Batch(number) = reply.response {
-            let published = self.mark.state;
-            let stored = self.disk.image().mark().state;
+            let published = self.descriptor.state;
+            let stored = self.disk.image().descriptor().state;
             self.state.outcome.answers.push(BatchAnswer { number, written: response, published, stored });
             return;
         }

@@ -33,7 +33,7 @@ pub enum ReadFrom {
     Changes(VersionVector),
 }
 
-/// Registers of a cell, without its mark.
+/// Registers of a cell, without its descriptor.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CopyPage {
     /// The registers.
@@ -122,7 +122,7 @@ impl PageWrites {
 
     fn push(&mut self, key: Key, Register { stamp, value, .. }: Register) {
         let TitleId { profile, content } = &key.title;
-        // Each cell has its own mark.
+        // Each cell has its own descriptor.
         if profile.is_of_cell() {
             return;
         }

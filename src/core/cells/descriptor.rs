@@ -1,10 +1,10 @@
-//! The mark: the register with the shards and the state of a cell.
+//! The descriptor: the register with the shards and the state of a cell.
 //!
 //! ```text
 //! filling ──▶ serving ──▶ retired
 //! ```
 //!
-//! The state is the stamp of the register. So the mark only advances, whichever node writes it and whenever.
+//! The state is the stamp of the register. So the descriptor only advances, whichever node writes it and whenever.
 
 use serde::{Deserialize, Serialize};
 
@@ -42,7 +42,7 @@ impl CellState {
 
 /// What a cell knows about itself.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct CellMark {
+pub struct CellDescriptor {
     /// Its shards, for life.
     #[serde(rename = "1")]
     pub shards: ShardRange,
@@ -57,8 +57,8 @@ pub struct CellMark {
     pub successors: Vec<String>,
 }
 
-/// A cluster without a mark has all shards, and serves.
-impl Default for CellMark {
+/// A cluster without a descriptor has all shards, and serves.
+impl Default for CellDescriptor {
     fn default() -> Self {
         Self {
             shards: ShardRange::ALL,
@@ -69,25 +69,25 @@ impl Default for CellMark {
     }
 }
 
-impl CellMark {
+impl CellDescriptor {
     /// The key of the register. No client can name its profile, and as settings it never expires.
     pub fn key() -> Key {
         ProfileId::of_cell().profile_entry().key(SETTINGS)
     }
 
-    /// Reads the mark from a store.
+    /// Reads the descriptor from a store.
     ///
     /// # Errors
-    /// The store cannot be read, or only a later build can decode the mark.
+    /// The store cannot be read, or only a later build can decode the descriptor.
     pub fn read(store: &dyn Read) -> Result<Self, StoreError> {
         let Some(Register { value, .. }) = store.register(&Self::key())? else { return Ok(Self::default()) };
         decode(FORMAT, &value).map_err(|error| StoreError::CannotDecode {
-            kind: "the mark of the cell".into(),
+            kind: "the descriptor of the cell".into(),
             error: error.to_string(),
         })
     }
 
-    /// The first mark of a cluster that has never stored anything. `None` if it must not write one.
+    /// The first descriptor of a cluster that has never stored anything. `None` if it must not write one.
     pub fn for_new_cell(layout: &Layout, cell: &Cell) -> Option<Self> {
         // Nobody creates a cell in order to replace it. The operator has listed the new cells before the old one,
         // and they would serve without its data.
@@ -99,13 +99,13 @@ impl CellMark {
         Some(Self { shards: cell.shards, state, predecessors, successors: Vec::new() })
     }
 
-    /// The mark after the copy is complete.
+    /// The descriptor after the copy is complete.
     #[must_use]
     pub fn serving(&self) -> Self {
         Self { state: self.state.max(CellState::Serving), ..self.clone() }
     }
 
-    /// The mark after the switch to the successors of `cell`.
+    /// The descriptor after the switch to the successors of `cell`.
     #[must_use]
     pub fn retired(&self, layout: &Layout, cell: &Cell) -> Self {
         // Without the predecessors, which no layout can list any more.
@@ -122,7 +122,7 @@ impl CellMark {
         self.shards == ShardRange::ALL && self.state == CellState::Serving
     }
 
-    /// The write that stores this mark, unless the cell has a later state.
+    /// The write that stores this descriptor, unless the cell has a later state.
     pub fn to_write(&self) -> Write {
         let stamp = Stamp { counter: self.state as u32, ..Stamp::default() };
         Write { key: Self::key(), stamp, value: encode_named(FORMAT, self).into() }
@@ -147,20 +147,21 @@ mod tests {
             ("a=0-2047 b=2048-4095 demo=0-4095", None),
         ] {
             let layout = layout(text).expect("it is valid");
-            let mark = CellMark::for_new_cell(&layout, layout.find("a").expect("it is listed"));
-            assert_eq!(mark.map(|mark| mark.state), expected, "{text}");
+            let descriptor = CellDescriptor::for_new_cell(&layout, layout.find("a").expect("it is listed"));
+            assert_eq!(descriptor.map(|descriptor| descriptor.state), expected, "{text}");
         }
     }
 
     #[test]
-    fn mark_never_expires() {
-        let Write { key, stamp, .. } = CellMark::default().to_write();
+    fn descriptor_never_expires() {
+        let Write { key, stamp, .. } = CellDescriptor::default().to_write();
         assert_eq!(retain(&[(key.slot, stamp)], None, WallTime::from_ms(TIME_MS_MAX)), []);
     }
 
     #[test]
-    fn largest_mark_fits_into_a_register() {
-        let mark = CellMark { predecessors: vec!["x".repeat(32); OVERLAPS_MAX], ..CellMark::default() };
-        assert!(mark.to_write().value.len() <= VALUE_BYTES_MAX);
+    fn largest_descriptor_fits_into_a_register() {
+        let descriptor =
+            CellDescriptor { predecessors: vec!["x".repeat(32); OVERLAPS_MAX], ..CellDescriptor::default() };
+        assert!(descriptor.to_write().value.len() <= VALUE_BYTES_MAX);
     }
 }

@@ -5,7 +5,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::ShardRange;
 use crate::crdt::{Region, SHARDS};
 
-/// Maximum number of cells that one cell replaces, or is replaced by. Their names must fit into its mark.
+/// Maximum number of cells that one cell replaces, or is replaced by. Their names must fit into its descriptor.
 pub(super) const OVERLAPS_MAX: usize = 16;
 
 /// An entry of a [`Layout`].

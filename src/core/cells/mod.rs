@@ -6,14 +6,14 @@
 //! ranges. Replication only carries the state of the cell, and what each member says about it. The driver reads that
 //! state, and the node checks it before each read and commit.
 //!
-//! The [`Layout`] is the operator's list of cells, and can differ between nodes for a while. The [`CellMark`]
+//! The [`Layout`] is the operator's list of cells, and can differ between nodes for a while. The [`CellDescriptor`]
 //! is the state of one cell, and is replicated within it. A [`CellRouter`] combines both. [`reshard()`] replaces cells.
 //!
 //! # Invariants
 //!
 //! 1. The cell of a profile depends only on its name, which all its generations share ([`home_shard`]).
 //! 2. A node never reads or writes a profile of another cell. It checks that below all routing.
-//! 3. A cell keeps its shards for life. A node never serves with a layout that contradicts its mark.
+//! 3. A cell keeps its shards for life. A node never serves with a layout that contradicts its descriptor.
 //! 4. A node acknowledges a write only if its cell is not retired *after* the commit. Otherwise it passes the
 //!    request on. A node without a layout cannot do that, so the last copy waits until it has one.
 //! 5. A success means that every item has reached its cell. A failed cell fails only requests with its profiles.
@@ -25,16 +25,16 @@
 //! `docs/design/decisions/33-cells.md` has the rejected alternatives.
 
 mod copy;
+mod descriptor;
 mod layout;
-mod mark;
 mod reshard;
 mod router;
 mod shards;
 mod status;
 
 pub use copy::{CopyPage, PAGE_BYTES_MAX, ReadFrom};
+pub use descriptor::{CellDescriptor, CellState};
 pub use layout::{Cell, Layout, LayoutError};
-pub use mark::{CellMark, CellState};
 pub use reshard::{
     Merged, MissingWrites, Obstacle, Pass, ReshardError, ReshardHost, ReshardProgress, abandon, reshard,
 };

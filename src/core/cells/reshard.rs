@@ -9,9 +9,9 @@
 //!
 //! Correctness rests on the last pass alone. The steps before it keep reads fresh at the switch.
 //!
-//! The marks are the only state. Each step can be repeated, so after an interruption the procedure starts
-//! again, and leaves out what the marks show as done. Only the last pass always runs: a node that was given up
-//! can return, and hand its writes to the retired cell.
+//! The descriptors are the only state. Each step can be repeated, so after an interruption the procedure starts
+//! again, and leaves out what the descriptors show as done. Only the last pass always runs: a node that was
+//! given up can return, and hand its writes to the retired cell.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -129,7 +129,7 @@ pub enum Obstacle {
     #[error("{0}: it may hold reports that no other node has")]
     NotDrained(String),
     #[error("{0}: it does not know yet that its cell serves")]
-    LacksMark(String),
+    LacksDescriptor(String),
 }
 
 /// Why the procedure has ended early.
@@ -181,7 +181,7 @@ pub fn reshard<H: ReshardHost>(
     host: &mut H,
 ) -> Result<Vec<String>, ReshardError<H::Error>> {
     let mut run = Run::plan(layout, from, host)?;
-    run.read_marks()?;
+    run.read_descriptors()?;
     run.check_given_up(missing)?;
     // After an interruption, the old cells can be drained already.
     if !run.find_undrained()?.is_empty() {
@@ -269,20 +269,21 @@ impl<'a, H: ReshardHost> Run<'a, H> {
     }
 
     /// Finds out what earlier runs have done.
-    fn read_marks(&mut self) -> Result<(), ReshardError<H::Error>> {
+    fn read_descriptors(&mut self) -> Result<(), ReshardError<H::Error>> {
         let nothing = VersionVector::default();
         let mut serving = None;
         for Target { cell, .. } in &self.targets {
-            let mark = self.host.status(&cell.name, &nothing)?.mark;
+            let descriptor = self.host.status(&cell.name, &nothing)?.descriptor;
             // Then an earlier run has retired the sources. A node with a restored disk may not know that.
-            let was_filled = self.sources.iter().any(|source| mark.predecessors.contains(&source.cell.name));
-            if mark.state != CellState::Filling && !was_filled {
+            let was_filled =
+                self.sources.iter().any(|source| descriptor.predecessors.contains(&source.cell.name));
+            if descriptor.state != CellState::Filling && !was_filled {
                 serving = serving.or(Some(cell));
             }
         }
         for source in &mut self.sources {
             let status = self.host.status(&source.cell.name, &nothing)?;
-            source.is_retired = status.mark.state == CellState::Retired;
+            source.is_retired = status.descriptor.state == CellState::Retired;
             self.given_up.extend(status.given_up);
         }
         if let Some(cell) = serving
@@ -371,7 +372,7 @@ impl<'a, H: ReshardHost> Run<'a, H> {
                 return Some(Obstacle::Down);
             }
             match member.note {
-                // It would not store the mark, and the procedure would wait after the switch.
+                // It would not store the descriptor, and the procedure would wait after the switch.
                 Some(note) if note.is_disk_full => Some(Obstacle::DiskFull),
                 Some(note) if note.layout == fingerprint => {
                     note.misses_successor.then_some(Obstacle::NoRoute)
@@ -393,7 +394,7 @@ impl<'a, H: ReshardHost> Run<'a, H> {
             let mut obstacles = Vec::from_iter((lag > LAG_MAX).then_some(Obstacle::Lag));
             for source in &mut self.sources {
                 let status = self.host.status(&source.cell.name, &nothing)?;
-                source.is_retired |= status.mark.state == CellState::Retired;
+                source.is_retired |= status.descriptor.state == CellState::Retired;
                 obstacles.extend(find_obstacles(&status, check_member));
                 self.given_up.extend(status.given_up);
             }
@@ -434,7 +435,7 @@ impl<'a, H: ReshardHost> Run<'a, H> {
         let mut obstacles = Vec::new();
         for Source { cell, .. } in &self.sources {
             let status = self.host.status(&cell.name, &VersionVector::default())?;
-            let is_retired = status.mark.state == CellState::Retired;
+            let is_retired = status.descriptor.state == CellState::Retired;
             obstacles.extend(find_obstacles(&status, |member| {
                 if member.is_up && member.note.is_none() {
                     return Some(Obstacle::OtherLayout);
@@ -452,8 +453,8 @@ impl<'a, H: ReshardHost> Run<'a, H> {
         }
         // A node that still considers its cell as filling needs the old cells.
         self.wait_for_targets(|status, member| {
-            let knows = status.mark.state != CellState::Filling && member.has_mark;
-            (!knows).then_some(Obstacle::LacksMark)
+            let knows = status.descriptor.state != CellState::Filling && member.has_descriptor;
+            (!knows).then_some(Obstacle::LacksDescriptor)
         })
     }
 

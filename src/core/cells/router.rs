@@ -1,6 +1,6 @@
 //! Decides which cell handles a request.
 
-use super::{Cell, CellMark, CellState, Layout, ShardRange};
+use super::{Cell, CellDescriptor, CellState, Layout, ShardRange};
 
 /// How a request has reached a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr, strum::EnumString)]
@@ -23,12 +23,12 @@ pub enum Destination<'a> {
     Cell(&'a Cell, Hop),
 }
 
-/// A layout and a mark that agree.
+/// A layout and a descriptor that agree.
 #[derive(Clone, Copy, Debug)]
 pub struct CellRouter<'a> {
     layout: &'a Layout,
     own: &'a Cell,
-    mark: &'a CellMark,
+    descriptor: &'a CellDescriptor,
 }
 
 impl<'a> CellRouter<'a> {
@@ -36,26 +36,32 @@ impl<'a> CellRouter<'a> {
     ///
     /// # Errors
     /// See [`Contradiction`].
-    pub fn new(layout: &'a Layout, name: &str, mark: &'a CellMark) -> Result<Self, Contradiction> {
+    pub fn new(
+        layout: &'a Layout,
+        name: &str,
+        descriptor: &'a CellDescriptor,
+    ) -> Result<Self, Contradiction> {
         let Some(own) = layout.find(name) else { return Err(Contradiction::NotListed(name.to_owned())) };
-        if own.shards != mark.shards {
-            return Err(Contradiction::OtherShards { listed: own.shards, stored: mark.shards });
+        if own.shards != descriptor.shards {
+            return Err(Contradiction::OtherShards { listed: own.shards, stored: descriptor.shards });
         }
-        if let Some(earlier) = layout.predecessors(own).find(|cell| !mark.predecessors.contains(&cell.name)) {
+        if let Some(earlier) =
+            layout.predecessors(own).find(|cell| !descriptor.predecessors.contains(&cell.name))
+        {
             return Err(Contradiction::NoSuccessorOf(earlier.name.clone()));
         }
-        if mark.state == CellState::Filling {
+        if descriptor.state == CellState::Filling {
             let is_listed = |name: &String| layout.predecessors(own).any(|cell| cell.name == *name);
-            if let Some(missing) = mark.predecessors.iter().find(|name| !is_listed(name)) {
+            if let Some(missing) = descriptor.predecessors.iter().find(|name| !is_listed(name)) {
                 return Err(Contradiction::PredecessorMissing(missing.clone()));
             }
         }
-        if mark.state == CellState::Retired
-            && !layout.successors(own).map(|cell| &cell.name).eq(&mark.successors)
+        if descriptor.state == CellState::Retired
+            && !layout.successors(own).map(|cell| &cell.name).eq(&descriptor.successors)
         {
-            return Err(Contradiction::OtherSuccessors(mark.successors.clone()));
+            return Err(Contradiction::OtherSuccessors(descriptor.successors.clone()));
         }
-        Ok(Self { layout, own, mark })
+        Ok(Self { layout, own, descriptor })
     }
 
     /// The cell of this node.
@@ -75,7 +81,7 @@ impl<'a> CellRouter<'a> {
         if !self.own.shards.contains(shard) {
             return if hop == Hop::Client { Ok(to_first()) } else { Err(Misrouted::OtherShard(shard)) };
         }
-        match (self.mark.state, hop) {
+        match (self.descriptor.state, hop) {
             (CellState::Serving, _) | (CellState::Filling, Hop::PassedOn) => Ok(Destination::Here),
             // Only the predecessor knows whether the switch has happened.
             (CellState::Filling, Hop::Client) => Ok(to_first()),
@@ -138,26 +144,27 @@ mod tests {
     fn requests_follow_the_switch_within_two_hops() {
         let layout = layout(SPLIT).expect("it is valid");
         let [demo, a, b] = layout.cells() else { panic!("there are three") };
-        let filling = [a, b].map(|cell| CellMark::for_new_cell(&layout, cell).expect("it needs one"));
-        let serving = filling.clone().map(|mark| mark.serving());
-        let retired = CellMark::default().retired(&layout, demo);
-        for (old, [mark_a, mark_b], expected) in [
-            (&CellMark::default(), &filling, ["demo", "a demo", "b demo"]),
+        let filling = [a, b].map(|cell| CellDescriptor::for_new_cell(&layout, cell).expect("it needs one"));
+        let serving = filling.clone().map(|descriptor| descriptor.serving());
+        let retired = CellDescriptor::default().retired(&layout, demo);
+        for (old, [descriptor_a, descriptor_b], expected) in [
+            (&CellDescriptor::default(), &filling, ["demo", "a demo", "b demo"]),
             (&retired, &filling, ["demo a", "a demo a", "b demo a"]),
             (&retired, &serving, ["demo a", "a", "b demo a"]),
         ] {
-            let marks = [("demo", old), ("a", mark_a), ("b", mark_b)];
-            assert_eq!(["demo", "a", "b"].map(|entry| follow(&layout, &marks, entry)), expected);
+            let descriptors = [("demo", old), ("a", descriptor_a), ("b", descriptor_b)];
+            assert_eq!(["demo", "a", "b"].map(|entry| follow(&layout, &descriptors, entry)), expected);
         }
     }
 
     /// The cells that a request for shard 0 passes.
-    fn follow(layout: &Layout, marks: &[(&str, &CellMark)], entry: &str) -> String {
+    fn follow(layout: &Layout, descriptors: &[(&str, &CellDescriptor)], entry: &str) -> String {
         let mut path = vec![entry];
         let mut hop = Hop::Client;
         loop {
-            let (name, mark) = marks.iter().find(|(name, _)| Some(name) == path.last()).expect("it exists");
-            let router = CellRouter::new(layout, name, mark).expect("they agree");
+            let (name, descriptor) =
+                descriptors.iter().find(|(name, _)| Some(name) == path.last()).expect("it exists");
+            let router = CellRouter::new(layout, name, descriptor).expect("they agree");
             let Destination::Cell(next, next_hop) = router.route(0, hop).expect("all have one layout") else {
                 return path.join(" ");
             };
@@ -170,32 +177,32 @@ mod tests {
     fn forwarded_request_is_never_sent_back() {
         let layout = layout(SPLIT).expect("it is valid");
         let [demo, a, _] = layout.cells() else { panic!("there are three") };
-        let filling = CellMark::for_new_cell(&layout, a).expect("it needs one");
+        let filling = CellDescriptor::for_new_cell(&layout, a).expect("it needs one");
         let router = CellRouter::new(&layout, "a", &filling).expect("they agree");
         assert_eq!(router.route(0, Hop::Forwarded), Err(Misrouted::StillFilling));
         assert_eq!(router.route(4_000, Hop::PassedOn), Err(Misrouted::OtherShard(4_000)));
-        let retired = CellMark::default().retired(&layout, demo);
+        let retired = CellDescriptor::default().retired(&layout, demo);
         let router = CellRouter::new(&layout, "demo", &retired).expect("they agree");
         assert_eq!(router.route(0, Hop::PassedOn), Err(Misrouted::RetiredAgain));
     }
 
     #[test]
-    fn layout_must_agree_with_the_mark() {
+    fn layout_must_agree_with_the_descriptor() {
         let split = layout(SPLIT).expect("it is valid");
         let [demo, a, _] = split.cells() else { panic!("there are three") };
-        let unmarked = CellMark::default();
-        let filling = CellMark::for_new_cell(&split, a).expect("it needs one");
-        let retired = unmarked.retired(&split, demo);
-        for (text, name, mark, reason) in [
-            ("a=0-2047 b=2048-4095", "demo", &unmarked, "no cell has the name"),
-            ("demo=0-2047 b=2048-4095", "demo", &unmarked, "it gives this cell the shards 0-2047"),
-            ("a=0-2047 b=2048-4095 demo=0-4095", "demo", &unmarked, "it lists a before this cell"),
+        let whole = CellDescriptor::default();
+        let filling = CellDescriptor::for_new_cell(&split, a).expect("it needs one");
+        let retired = whole.retired(&split, demo);
+        for (text, name, descriptor, reason) in [
+            ("a=0-2047 b=2048-4095", "demo", &whole, "no cell has the name"),
+            ("demo=0-2047 b=2048-4095", "demo", &whole, "it gives this cell the shards 0-2047"),
+            ("a=0-2047 b=2048-4095 demo=0-4095", "demo", &whole, "it lists a before this cell"),
             ("a=0-2047 b=2048-4095", "a", &filling, "this cell has not received all data of demo"),
             ("demo=0-4095", "demo", &retired, "this cell is retired"),
             ("demo=0-4095 x=0-4095", "demo", &retired, "this cell is retired"),
         ] {
             let layout = layout(text).expect("it is valid");
-            let error = CellRouter::new(&layout, name, mark).expect_err(text).to_string();
+            let error = CellRouter::new(&layout, name, descriptor).expect_err(text).to_string();
             assert!(error.starts_with(reason), "{text}: {error}");
         }
     }

@@ -1,10 +1,12 @@
 //! What one node knows about all members of its cell.
 //!
 //! The address of a cell leads to any of its nodes. So no step of a change may need a certain one.
+//!
+//! Statuses travel between cells with the names of their fields, so these names must not change on the wire.
 
 use serde::{Deserialize, Serialize};
 
-use super::CellMark;
+use super::CellDescriptor;
 use crate::{
     crdt::{ReplicaId, VersionVector},
     replica::{CellNote, Replica},
@@ -14,8 +16,9 @@ use crate::{
 /// The state of a cell, as one of its nodes sees it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CellStatus {
-    /// The mark that this node has.
-    pub mark: CellMark,
+    /// The descriptor that this node has.
+    #[serde(rename = "mark")]
+    pub descriptor: CellDescriptor,
     /// This node first, then all other members.
     pub members: Vec<MemberStatus>,
     /// The names of nodes that were removed, or that had an earlier disk. Only these may have some writes.
@@ -32,11 +35,13 @@ pub struct MemberStatus {
     pub is_up: bool,
     /// What it has said last. `None` if it has no layout.
     pub note: Option<CellNote>,
-    /// Whether it has synced the mark.
-    pub has_mark: bool,
+    /// Whether it has synced the descriptor.
+    #[serde(rename = "has_mark")]
+    pub has_descriptor: bool,
     /// Whether it has synced the writes that the caller asks about.
     pub has_writes: bool,
-    /// Whether it has a layout and has synced the mark, and this node holds all that it held before the mark.
+    /// Whether it has a layout and has synced the descriptor, and this node holds all that it held before the
+    /// descriptor.
     pub is_drained: bool,
 }
 
@@ -52,46 +57,51 @@ impl CellStatus {
         others: Vec<(String, Option<ReplicaId>)>,
         writes: &VersionVector,
     ) -> Result<Self, StoreError> {
-        let mark_dot = replica.current_dot(&CellMark::key())?;
-        let covers_mark = |vector: &VersionVector| mark_dot.is_none_or(|dot| vector.covers(dot));
+        let descriptor_dot = replica.current_dot(&CellDescriptor::key())?;
+        let covers_descriptor = |vector: &VersionVector| descriptor_dot.is_none_or(|dot| vector.covers(dot));
         let is_up = replica.readiness().is_caught_up();
-        let has_mark = covers_mark(replica.synced());
+        let has_descriptor = covers_descriptor(replica.synced());
         let mut members = vec![MemberStatus {
             name,
             is_up,
             note: replica.note(),
-            has_mark,
+            has_descriptor,
             has_writes: replica.synced().covers_all(writes),
-            is_drained: is_up && has_mark,
+            is_drained: is_up && has_descriptor,
         }];
         for (name, id) in others {
             let Some(peer) = id.and_then(|id| replica.peers().get(&id)) else {
                 members.push(MemberStatus { name, ..MemberStatus::default() });
                 continue;
             };
-            let has_mark = covers_mark(&peer.synced);
+            let has_descriptor = covers_descriptor(&peer.synced);
             members.push(MemberStatus {
                 name,
                 is_up: !peer.is_catching_up,
                 note: peer.note,
-                has_mark,
+                has_descriptor,
                 has_writes: peer.synced.covers_all(writes),
-                is_drained: has_mark
-                    // Acks raise `synced` between two statuses. So the vector may be from before the mark.
-                    && covers_mark(&peer.vector)
+                is_drained: has_descriptor
+                    // Acks raise `synced` between two statuses. So the vector may be from before the descriptor.
+                    && covers_descriptor(&peer.vector)
                     // It acknowledges a write that it already holds, even if its vector does not cover that. And
-                    // without a layout, it acknowledges a stalled write after the mark.
+                    // without a layout, it acknowledges a stalled write after the descriptor.
                     && peer.is_covered
                     && replica.vector().covers_all(&peer.vector),
             });
         }
-        Ok(Self { mark: CellMark::read(replica.store().reader())?, members, given_up: Vec::new() })
+        Ok(Self {
+            descriptor: CellDescriptor::read(replica.store().reader())?,
+            members,
+            given_up: Vec::new(),
+        })
     }
 
     /// Whether the cell is retired, and this node holds every write that its members have ever acknowledged.
     ///
-    /// A member with a layout acknowledges only what it has committed before the mark.
+    /// A member with a layout acknowledges only what it has committed before the descriptor.
     pub fn is_drained(&self) -> bool {
-        self.mark.state == super::CellState::Retired && self.members.iter().all(|member| member.is_drained)
+        self.descriptor.state == super::CellState::Retired
+            && self.members.iter().all(|member| member.is_drained)
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::WriteResponse;
 use crate::{
-    cells::CellMark,
+    cells::CellDescriptor,
     crdt::{Origin, Region, ReplicaId, VersionVector, WriteResult},
     playback::Write,
     replica::{ForkDetected, HandleError, Message, Readiness, Replica, Transmit},
@@ -35,9 +35,9 @@ pub trait Host {
     /// clients that then ask for changes find their own writes.
     fn committed(&mut self, advanced: VersionVector, readiness: Readiness);
 
-    /// Called with the mark of the cell after a commit that may have changed it. It comes before the answers, so
-    /// that a write which is committed after the cell was retired is never acknowledged.
-    fn marked(&mut self, _mark: CellMark) {}
+    /// Called with the descriptor of the cell after a commit that may have changed it. It comes before the
+    /// answers, so that a write which is committed after the cell was retired is never acknowledged.
+    fn descriptor_committed(&mut self, _descriptor: CellDescriptor) {}
 
     /// Answers a client.
     fn respond(&mut self, reply: Self::Reply, response: WriteResponse);

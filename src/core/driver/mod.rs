@@ -21,7 +21,7 @@ pub use waiters::{REPLICATION_TIMEOUT, WAITERS_MAX};
 use std::time::Duration;
 
 use crate::{
-    cells::CellMark,
+    cells::CellDescriptor,
     crdt::{Monotonic, Now, ReplicaId, VersionVector, WriteResult},
     playback::{Write, coalesce, slot::TOMBSTONE},
     replica::{ClockCheck, ForkDetected, HandleError, Message, Replica, StageError},
@@ -42,8 +42,8 @@ pub struct Driver<S, R> {
     sync_interval: Duration,
     sync_due: Option<Monotonic>,
     has_unsent: bool,
-    /// [`Replica::profile_changes`] when the mark was last read.
-    mark_read_at: u64,
+    /// [`Replica::profile_changes`] when the descriptor was last read.
+    descriptor_read_at: u64,
 }
 
 impl<S: Store, R> Driver<S, R> {
@@ -57,7 +57,7 @@ impl<S: Store, R> Driver<S, R> {
             sync_interval,
             sync_due: None,
             has_unsent: false,
-            mark_read_at: 0,
+            descriptor_read_at: 0,
         }
     }
 
@@ -224,9 +224,9 @@ impl<S: Store, R> Driver<S, R> {
         let mut results = coalesce(&writes, |write| self.stage_write(write, now, host))?.into_iter();
         host.enter(DriverPhase::Committing);
         let advanced = self.replica.commit(CommitMode::Buffered, now)?;
-        if self.mark_read_at != self.replica.profile_changes() {
-            self.mark_read_at = self.replica.profile_changes();
-            host.marked(CellMark::read(self.replica.store().reader())?);
+        if self.descriptor_read_at != self.replica.profile_changes() {
+            self.descriptor_read_at = self.replica.profile_changes();
+            host.descriptor_committed(CellDescriptor::read(self.replica.store().reader())?);
         }
         host.committed(advanced, self.replica.readiness());
         host.enter(DriverPhase::Responding);

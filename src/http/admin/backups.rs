@@ -107,8 +107,9 @@ pub async fn run_backup_schedule(app: App) {
         let is_due = options.interval.is_some_and(|interval| age >= interval);
         // If peers know that the clock is wrong, the backup would get a wrong name and displace a good one.
         let is_clock_wrong = app.node.health().clock_offset_ms.is_some();
-        // A new cell has its mark when it opens that address. While it fills, its backup would be useless.
-        let lacks_data = !*app.is_open_to_players.borrow() || app.node.mark().state == CellState::Filling;
+        // A new cell has its descriptor when it opens that address. While it fills, its backup would be useless.
+        let lacks_data =
+            !*app.is_open_to_players.borrow() || app.node.descriptor().state == CellState::Filling;
         if !is_due || is_clock_wrong || lacks_data || check_caught_up(&app.node).is_err() {
             sleep(SCHEDULE_INTERVAL).await;
             continue;

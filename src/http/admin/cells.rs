@@ -101,7 +101,7 @@ async fn fetch_status(
 ) -> Result<CellStatus, String> {
     let writes = VersionVector::default();
     if cell.name == app.node.name().cluster() {
-        // Before that, the node may lack the mark.
+        // Before that, the node may lack the descriptor.
         check_caught_up(&app.node).and_then(|()| app.check_cell()).map_err(|problem| problem.to_string())?;
         return app.node.cell_status(writes).await.map_err(|error| error.to_string());
     }
@@ -135,7 +135,7 @@ fn view(cell: &Cell, status: &Result<CellStatus, String>, fingerprint: u64) -> C
     CellView {
         name: cell.name.clone(),
         shards: cell.shards,
-        state: status.as_ref().ok().map(|status| status.mark.state),
+        state: status.as_ref().ok().map(|status| status.descriptor.state),
         error: status.as_ref().err().cloned(),
         nodes: members.len(),
         nodes_up: up().count(),
@@ -185,14 +185,14 @@ pub(crate) async fn run_cell_step(State(app): State<App>, body: Body) -> Result<
     let node = &app.node;
     check_caught_up(node)?;
     let directory = cells.directory();
-    let mark = node.mark().clone();
-    let own = directory.router(node, &mark)?.own();
+    let descriptor = node.descriptor().clone();
+    let own = directory.router(node, &descriptor)?.own();
     match step {
         CellStep::Status { writes } => Ok(respond(&node.cell_status(writes).await?)),
         CellStep::Read { from, pass } => Ok(respond(&read_page(&app, from, pass).await?)),
         CellStep::Merge { writes, horizon } => {
             // A serving cell takes the late writes of a retired one, as long as that is listed.
-            if mark.state == CellState::Retired || directory.layout.predecessors(own).next().is_none() {
+            if descriptor.state == CellState::Retired || directory.layout.predecessors(own).next().is_none() {
                 return Err(Problem::CONFLICT.because(format!("the cell {} replaces no other", own.name)));
             }
             if node.health().is_disk_full {
@@ -208,9 +208,9 @@ pub(crate) async fn run_cell_step(State(app): State<App>, body: Body) -> Result<
                 let detail = format!("the cells_file of {} has changed; run the command again", node.name());
                 return Err(Problem::CONFLICT.because(detail));
             }
-            Ok(respond(&node.write_mark(&mark.retired(&directory.layout, own)).await?))
+            Ok(respond(&node.write_descriptor(&descriptor.retired(&directory.layout, own)).await?))
         }
-        CellStep::Serve => Ok(respond(&node.write_mark(&mark.serving()).await?)),
+        CellStep::Serve => Ok(respond(&node.write_descriptor(&descriptor.serving()).await?)),
     }
 }
 

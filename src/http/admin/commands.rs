@@ -88,11 +88,12 @@ pub(crate) async fn init_cluster(
                       all other nodes are lost, restore a backup with `--last-copy`";
         return Err(Problem::CONFLICT.because(detail));
     }
-    // By then, a new cell has its mark.
+    // By then, a new cell has its descriptor.
     let _ = app.is_open_to_players.subscribe().wait_for(|is_open| *is_open).await;
     let name = app.node.name();
-    let mark = app.node.mark();
-    let replaces = if mark.state == CellState::Filling { mark.predecessors.clone() } else { Vec::new() };
+    let descriptor = app.node.descriptor();
+    let replaces =
+        if descriptor.state == CellState::Filling { descriptor.predecessors.clone() } else { Vec::new() };
     Ok(Json(InitializedClusterView { cluster: name.cluster().to_owned(), node: short_name(name), replaces }))
 }
 

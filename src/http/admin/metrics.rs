@@ -278,9 +278,10 @@ impl CellFacts {
         let directory = app.cells.as_ref()?.directory();
         let layout = &directory.layout;
         let own = layout.find(&status.cluster)?;
-        // Before the node has caught up, its mark can be old or missing.
-        let mark = Some(app.node.mark()).filter(|_| status.readiness == Readiness::CaughtUp.as_str());
-        let state = mark.as_ref().map(|mark| mark.state);
+        // Before the node has caught up, its descriptor can be old or missing.
+        let descriptor =
+            Some(app.node.descriptor()).filter(|_| status.readiness == Readiness::CaughtUp.as_str());
+        let state = descriptor.as_ref().map(|descriptor| descriptor.state);
         let mut others = Vec::new();
         for cell in layout.cells().iter().filter(|cell| *cell != own) {
             let role = if layout.predecessors(cell).next().is_none() {
@@ -300,7 +301,7 @@ impl CellFacts {
             });
         }
         Some(Self {
-            shards: mark.map_or(own.shards, |mark| mark.shards).to_string(),
+            shards: descriptor.map_or(own.shards, |descriptor| descriptor.shards).to_string(),
             state: state.map_or("unknown", CellState::as_str),
             layout: format!("{:016x}", directory.fingerprint),
             others,

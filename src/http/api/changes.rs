@@ -91,10 +91,10 @@ fn check_cell(app: &App, cell: Option<&str>) -> Result<(), Problem> {
     if cell.is_some_and(|cell| cell != own) {
         return Err(no_such_cell(vec![own.to_owned()]));
     }
-    let mark = app.node.mark();
-    match mark.state {
+    let descriptor = app.node.descriptor();
+    match descriptor.state {
         CellState::Serving => Ok(()),
-        CellState::Retired => Err(Problem::CELL_RETIRED.with("cells", mark.successors.clone())),
+        CellState::Retired => Err(Problem::CELL_RETIRED.with("cells", descriptor.successors.clone())),
         // It may list a title whose erasure the reader has already received from the old cell.
         CellState::Filling => Err(Problem::UNAVAILABLE.because(format!(
             "the cell {own} does not have all its data until `playmark reshard` is done; retry later"

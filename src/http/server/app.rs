@@ -103,7 +103,7 @@ impl App {
             auth.wait_for_first_fetch().await;
         }
         if let Some(cells) = &self.cells {
-            cells.wait_until_marked(&self.node).await;
+            cells.wait_for_descriptor(&self.node).await;
         }
     }
 

@@ -25,7 +25,7 @@ use std::{
 
 use parking_lot::Mutex;
 use playmark_core::{
-    cells::CellMark,
+    cells::CellDescriptor,
     crdt::{
         ContentId, Dot, Key, Monotonic, Now, ProfileId, Register, RegisterValue, Span, Stamp, TitleId,
         VersionVector, WallTime, decode, encode,
@@ -306,8 +306,8 @@ impl ErasureLog {
         };
         // A time from before the last mark has waited for the lock.
         if let Some(now) = mark.filter(|now| Some(now.mono) >= *marked_at) {
-            let CellMark { predecessors, successors, .. } =
-                CellMark::read(store).map_err(io::Error::other)?;
+            let CellDescriptor { predecessors, successors, .. } =
+                CellDescriptor::read(store).map_err(io::Error::other)?;
             let mark =
                 LogMark { cluster: self.cluster.clone(), complete_ms: now.wall, predecessors, successors };
             log.write_all(encode_line(&JsonLine::Mark(mark)).as_bytes())?;

@@ -9,7 +9,7 @@ use std::{
 };
 
 use playmark_core::{
-    cells::CellMark,
+    cells::CellDescriptor,
     crdt::{WallTime, WriteResult},
     playback::Write,
     replica::{GcOptions, Linger, Replica, ReplicaOptions, StartMode},
@@ -277,7 +277,7 @@ fn apply_erasures(mut store: RocksStore, logs: &[PathBuf]) -> anyhow::Result<usi
         solo_timeout: Duration::MAX,
         gc: GcOptions::default(),
     };
-    let CellMark { shards, .. } = CellMark::read(store.reader())?;
+    let CellDescriptor { shards, .. } = CellDescriptor::read(store.reader())?;
     let mut replica = Replica::open(options, store, now)?;
     let mut applied = 0;
     for log in logs {

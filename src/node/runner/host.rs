@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use playmark_core::{
-    cells::CellMark,
+    cells::CellDescriptor,
     crdt::{Origin, ReplicaId, VersionVector},
     driver::{DriverPhase, Host, PeerEvent, WriteResponse},
     replica::{ForkDetected, HandleError, Message, Readiness, Transmit},
@@ -100,8 +100,8 @@ impl Host for NodeHost {
         }
     }
 
-    fn marked(&mut self, mark: CellMark) {
-        self.context.publish_mark(mark);
+    fn descriptor_committed(&mut self, descriptor: CellDescriptor) {
+        self.context.publish_descriptor(descriptor);
     }
 
     fn respond(&mut self, reply: Reply, response: WriteResponse) {

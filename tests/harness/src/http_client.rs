@@ -223,7 +223,7 @@ impl HttpClient {
     /// Whether no incarnation of the node has ever written anything for a viewer.
     pub async fn is_empty(&self) -> bool {
         if is_through_wrong_cell() {
-            // Its vector has the mark of the cell.
+            // Its vector has the descriptor of the cell.
             return self.get_text("/v1/changes").await.is_empty();
         }
         self.status().await["vector"] == json!([])

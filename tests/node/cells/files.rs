@@ -6,7 +6,7 @@ use harness::{
     Node, ServeCommand, Service, cell_entry, expect_problem, playmark, start_in_process, wait_until,
 };
 use playmark_core::{
-    cells::{CellMark, ShardRange},
+    cells::{CellDescriptor, ShardRange},
     crdt::{Stamp, TitleId},
     playback::{Write, slot::TOMBSTONE},
 };
@@ -78,7 +78,7 @@ async fn new_cell_that_is_listed_before_the_old_ones_does_not_serve() {
     expect_problem(node.post_heartbeat(&heartbeat("ada", 70_000)).await, 503, "unavailable", "ab").await;
     assert!(node.get_text("/readyz").await.contains("list old cells first"));
     node.reload(&service.file(), &file_for("a=0-2047 b=2048-4095 ab=0-4095", node), "cells.toml").await;
-    node.wait_until_logged(&["cell has a new mark", "filling"]).await;
+    node.wait_until_logged(&["cell has a new descriptor", "filling"]).await;
 }
 
 #[tokio::test]
@@ -153,7 +153,10 @@ async fn node_refuses_foreign_profiles_below_all_routing() {
     let title = TitleId::parse("ada", "film").expect("both are ids");
     let shard = title.profile.shard();
     let shards = ShardRange::new(shard + 1, 4_095).expect("it is not the last shard");
-    handle.write_mark(&CellMark { shards, ..CellMark::default() }).await.expect("the store works");
+    handle
+        .write_descriptor(&CellDescriptor { shards, ..CellDescriptor::default() })
+        .await
+        .expect("the store works");
     let write = Write { key: title.key(TOMBSTONE), stamp: Stamp::default(), value: [].into() };
     assert_eq!(handle.write(vec![write], DurabilityLevel::Process).await, Err(WriteError::ForeignProfile));
     assert!(matches!(handle.title(&title), Err(ReadError::ForeignProfile)));

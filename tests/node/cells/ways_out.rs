@@ -21,7 +21,7 @@ async fn cell_with_full_disks_is_split() {
     service.cell("demo").store_position("film", 70_000).await;
     let old = service.cell_mut("demo");
     old.nodes.remove(1).stop().await;
-    // The second node lacks it, and later the mark.
+    // The second node lacks it, and later the descriptor.
     old.store_position("other film", 80_000).await;
     let full = old.commands[1].clone().with_variable("PLAYMARK_DISK_RESERVE_MB", "1000000");
     old.nodes.push(full.start().await);

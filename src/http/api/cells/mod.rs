@@ -105,7 +105,8 @@ pub(crate) fn enter(admitted: Admitted<'_>) -> Result<Option<Routing<'_>>, Probl
         return Ok((policy.to_cell != ToCell::Never).then_some(routing));
     }
     // The store itself refuses the profiles of other cells.
-    let is_for_copy = policy.to_cell == ToCell::ByPathOrCopy && app.node.mark().state == CellState::Serving;
+    let is_for_copy =
+        policy.to_cell == ToCell::ByPathOrCopy && app.node.descriptor().state == CellState::Serving;
     if policy.purpose != Purpose::Operate && !is_for_copy {
         check_whole_service(&app.node)?;
     }
@@ -185,11 +186,11 @@ impl Routing<'_> {
 
     async fn try_route(&self, request: Outgoing) -> Result<Response, Problem> {
         let directory = self.cells.directory();
-        let mark = self.app.node.mark().clone();
-        let router = match directory.router(&self.app.node, &mark) {
+        let descriptor = self.app.node.descriptor().clone();
+        let router = match directory.router(&self.app.node, &descriptor) {
             Ok(router) => router,
             Err(contradiction) => {
-                // A node that has not caught up may only lack its mark.
+                // A node that has not caught up may only lack its descriptor.
                 check_caught_up(&self.app.node)?;
                 return Err(contradiction.into());
             }
@@ -232,7 +233,7 @@ impl Routing<'_> {
     }
 }
 
-/// The routing of a request with one version of the file and the mark.
+/// The routing of a request with one version of the file and the descriptor.
 struct Delivery<'a> {
     routing: &'a Routing<'a>,
     directory: &'a Directory,
@@ -276,9 +277,9 @@ impl<'a> Delivery<'a> {
     async fn deliver(&self, destination: Destination<'_>, request: Outgoing) -> Response {
         let Destination::Cell(cell, hop) = destination else {
             let response = self.answer_here(&request).await;
-            // After the commit. If the mark came first, the copy to the successor may have ended without this
+            // After the commit. If the descriptor came first, the copy to the successor may have ended without this
             // write. To store it twice is harmless, like a retry.
-            if self.routing.app.node.mark().state == CellState::Retired {
+            if self.routing.app.node.descriptor().state == CellState::Retired {
                 return self.routing.route(request).await;
             }
             return response;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use axum::http::Uri;
-use playmark_core::cells::{CellMark, CellRouter, Contradiction, Layout};
+use playmark_core::cells::{CellDescriptor, CellRouter, Contradiction, Layout};
 use playmark_node::{Counter, Handle};
 use rand::seq::SliceRandom;
 use thread_local::ThreadLocal;
@@ -88,14 +88,15 @@ impl Directory {
         Ok(Self { fingerprint: layout.fingerprint(), layout, remotes })
     }
 
-    /// Creates the router of a node with this mark.
+    /// Creates the router of a node with this descriptor.
     pub(crate) fn router<'a>(
         &'a self,
         node: &Handle,
-        mark: &'a CellMark,
+        descriptor: &'a CellDescriptor,
     ) -> Result<CellRouter<'a>, Contradiction> {
-        let router = CellRouter::new(&self.layout, node.name().cluster(), mark)?;
-        // A new cell with all shards has the default mark. If it is listed first by mistake, that mark fits.
+        let router = CellRouter::new(&self.layout, node.name().cluster(), descriptor)?;
+        // A new cell with all shards has the default descriptor. If it is listed first by mistake, that
+        // descriptor fits.
         if self.layout.successors(router.own()).next().is_some() && node.is_empty() {
             return Err(Contradiction::NewBeforeOld);
         }

@@ -26,7 +26,7 @@ use std::{
 use axum::{http::HeaderName, response::Response};
 use futures_util::{FutureExt, future::join_all};
 use playmark_core::{
-    cells::{CellMark, Contradiction},
+    cells::{CellDescriptor, Contradiction},
     playback::to_ms,
 };
 use playmark_node::{CellNote, Handle, Readiness, WriteError};
@@ -68,7 +68,7 @@ pub struct Cells {
     client: CellClient,
     /// The forwarded requests of viewers.
     waiting: Places,
-    /// Set when the node has started. From then on, a new file must agree with its mark.
+    /// Set when the node has started. From then on, a new file must agree with its descriptor.
     node: Arc<OnceLock<Handle>>,
 }
 
@@ -132,25 +132,26 @@ impl Cells {
         result
     }
 
-    /// Waits until a cluster that has just been initialised has its mark.
-    pub(crate) async fn wait_until_marked(&self, node: &Handle) {
-        while let Err(error) = self.mark_new_cell(node).await {
-            tracing::warn!(%error, "cannot write the mark of the new cell: retrying");
+    /// Waits until a cluster that has just been initialised has its descriptor.
+    pub(crate) async fn wait_for_descriptor(&self, node: &Handle) {
+        while let Err(error) = self.write_first_descriptor(node).await {
+            tracing::warn!(%error, "cannot write the descriptor of the new cell: retrying");
             sleep(INTERVAL).await;
         }
     }
 
-    /// Writes the mark of a cluster that has just been initialised. Does nothing for any other.
-    async fn mark_new_cell(&self, node: &Handle) -> Result<(), WriteError> {
-        // The mark is the first write of a new cell, so a cluster with writes was whole before it had the file.
+    /// Writes the descriptor of a cluster that has just been initialised. Does nothing for any other.
+    async fn write_first_descriptor(&self, node: &Handle) -> Result<(), WriteError> {
+        // The descriptor is the first write of a new cell, so a cluster with writes was whole before it had
+        // the file.
         if !node.health().readiness.is_some_and(Readiness::is_caught_up) || !node.is_empty() {
             return Ok(());
         }
         let directory = self.directory();
         if let Some(own) = directory.layout.find(node.name().cluster())
-            && let Some(mark) = CellMark::for_new_cell(&directory.layout, own)
+            && let Some(descriptor) = CellDescriptor::for_new_cell(&directory.layout, own)
         {
-            node.write_mark(&mark).await?;
+            node.write_descriptor(&descriptor).await?;
         }
         Ok(())
     }
@@ -185,7 +186,7 @@ impl Cells {
         let mut logged = None;
         loop {
             // The file may have been wrong at first.
-            self.wait_until_marked(node).await;
+            self.wait_for_descriptor(node).await;
             let contradiction = self.contradiction(node);
             if let Some(error) = contradiction.as_ref().filter(|_| contradiction != logged) {
                 tracing::error!(%error, "cells_file contradicts the data of this cell: rejecting requests");
@@ -225,15 +226,15 @@ impl Cells {
 
     /// Why the file does not fit the cell of a node that has caught up.
     pub(crate) fn contradiction(&self, node: &Handle) -> Option<Contradiction> {
-        if !knows_mark(node) {
+        if !knows_descriptor(node) {
             return None;
         }
-        self.directory().router(node, &node.mark()).err()
+        self.directory().router(node, &node.descriptor()).err()
     }
 }
 
-/// Whether the mark of a node is that of its cell. Before it has caught up, it can be old or missing.
-fn knows_mark(node: &Handle) -> bool {
+/// Whether the descriptor of a node is that of its cell. Before it has caught up, it can be old or missing.
+fn knows_descriptor(node: &Handle) -> bool {
     node.health().readiness.is_some_and(Readiness::is_caught_up)
 }
 
@@ -242,14 +243,14 @@ fn read_directory(file: &Path, cluster: &str, node: Option<&Handle>) -> anyhow::
     if directory.layout.find(cluster).is_none() {
         return Err(Contradiction::NotListed(cluster.to_owned()).into());
     }
-    // An empty cluster takes its mark from the file.
-    if let Some(node) = node.filter(|node| knows_mark(node) && !node.is_empty()) {
-        directory.router(node, &node.mark())?;
+    // An empty cluster takes its descriptor from the file.
+    if let Some(node) = node.filter(|node| knows_descriptor(node) && !node.is_empty()) {
+        directory.router(node, &node.descriptor())?;
     }
     Ok(directory)
 }
 
-/// The error of a node whose file contradicts its mark.
+/// The error of a node whose file contradicts its descriptor.
 impl From<Contradiction> for Problem {
     fn from(error: Contradiction) -> Self {
         Self::UNAVAILABLE.because(format!("the cells_file of this node is wrong; use another node: {error}"))
@@ -258,13 +259,13 @@ impl From<Contradiction> for Problem {
 
 /// Returns an error if a node without `cells_file` needs one.
 pub(crate) fn check_whole_service(node: &Handle) -> Result<(), Problem> {
-    let mark = node.mark();
-    if mark.is_whole_service() {
+    let descriptor = node.descriptor();
+    if descriptor.is_whole_service() {
         return Ok(());
     }
     Err(Problem::UNAVAILABLE.because(format!(
         "this node has no cells_file, but its cluster is a {} cell with the shards {}; use another node",
-        mark.state.as_str(),
-        mark.shards
+        descriptor.state.as_str(),
+        descriptor.shards
     )))
 }
