@@ -10,7 +10,7 @@ use playmark_core::{
 };
 use tokio::task::spawn_blocking;
 
-use crate::{CellNote, DurabilityLevel, Handle, ReadError, WriteError};
+use crate::{DurabilityLevel, Handle, MemberInfo, ReadError, WriteError};
 
 impl Handle {
     /// The descriptor of the node's cell. After the answer to a write, it is at least as new as that write.
@@ -35,9 +35,9 @@ impl Handle {
     ///
     /// # Errors
     /// The driver is not running.
-    pub async fn set_note(&self, note: CellNote) -> Result<(), WriteError> {
+    pub async fn set_member_info(&self, info: MemberInfo) -> Result<(), WriteError> {
         self.upkeep(move |replica| {
-            replica.set_note(note);
+            replica.set_member_info(info);
             Ok(())
         })
         .await

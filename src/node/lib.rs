@@ -67,7 +67,7 @@ pub use health::{HealthFlags, RESERVE_BYTES, STALL_TIMEOUT, Stall};
 pub use incarnation::{EVENTS_MAX, StartError};
 pub use metrics::{Counter, Counters, DURATION_BOUNDS_US, DurationCounts, Histogram};
 pub use options::{LINGER, Options, Replication};
-pub use playmark_core::replica::{AntiEntropyStats, CellNote, GcOptions, GcState, Readiness, SOLO_TIMEOUT};
+pub use playmark_core::replica::{AntiEntropyStats, GcOptions, GcState, MemberInfo, Readiness, SOLO_TIMEOUT};
 pub use playmark_transport::{NodeName, PeerState, PeerStatus, RemovalMode, RemovalReceipt, RemoveError};
 pub use purge_schedule::{PURGE_INTERVAL, PurgeStatus};
 pub use runner::{

@@ -5,7 +5,7 @@ use std::{rc::Rc, time::Duration};
 use playmark_core::{
     cells::{Cell, CellDescriptor, CellRouter, Layout, ShardRange},
     crdt::SHARDS,
-    replica::CellNote,
+    replica::MemberInfo,
 };
 use rand::Rng;
 
@@ -60,7 +60,7 @@ impl Service {
         layout.is_some_and(|layout| layout == self.cells[place.cell].layout)
     }
 
-    /// Lets each node reload its file, write the first descriptor of its cell, and set its note.
+    /// Lets each node reload its file, write the first descriptor of its cell, and set its member info.
     pub(super) fn tick(&mut self) {
         self.schedule(TICK_INTERVAL, Event::Tick);
         self.take_backups();
@@ -73,7 +73,7 @@ impl Service {
             let cell = &mut self.cells[place.cell];
             let incarnation = cell.world.node_mut(place.node).incarnation.as_mut().expect("it runs");
             let replica = incarnation.driver.replica_mut();
-            replica.set_note(CellNote { layout: layout.fingerprint(), ..CellNote::default() });
+            replica.set_member_info(MemberInfo { layout: layout.fingerprint(), ..MemberInfo::default() });
             if replica.readiness().is_caught_up()
                 && replica.vector().is_empty()
                 && let Some(own) = layout.find(&cell.entry.name)

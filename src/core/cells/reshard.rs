@@ -371,11 +371,11 @@ impl<'a, H: ReshardHost> Run<'a, H> {
             if !member.is_up {
                 return Some(Obstacle::Down);
             }
-            match member.note {
+            match member.info {
                 // It would not store the descriptor, and the procedure would wait after the switch.
-                Some(note) if note.is_disk_full => Some(Obstacle::DiskFull),
-                Some(note) if note.layout == fingerprint => {
-                    note.misses_successor.then_some(Obstacle::NoRoute)
+                Some(info) if info.is_disk_full => Some(Obstacle::DiskFull),
+                Some(info) if info.layout == fingerprint => {
+                    info.misses_successor.then_some(Obstacle::NoRoute)
                 }
                 Some(_) | None => Some(Obstacle::OtherLayout),
             }
@@ -437,7 +437,7 @@ impl<'a, H: ReshardHost> Run<'a, H> {
             let status = self.host.status(&cell.name, &VersionVector::default())?;
             let is_retired = status.descriptor.state == CellState::Retired;
             obstacles.extend(find_obstacles(&status, |member| {
-                if member.is_up && member.note.is_none() {
+                if member.is_up && member.info.is_none() {
                     return Some(Obstacle::OtherLayout);
                 }
                 (!is_retired || !member.is_drained).then_some(or_full_disk(member, Obstacle::NotDrained))
@@ -513,7 +513,7 @@ fn merge_page<H: ReshardHost>(
 
 /// A full disk is the cause of whatever a node lacks.
 fn or_full_disk(member: &MemberStatus, obstacle: NodeObstacle) -> NodeObstacle {
-    if member.note.is_some_and(|note| note.is_disk_full) { Obstacle::DiskFull } else { obstacle }
+    if member.info.is_some_and(|info| info.is_disk_full) { Obstacle::DiskFull } else { obstacle }
 }
 
 fn find_obstacles(

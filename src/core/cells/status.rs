@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::CellDescriptor;
 use crate::{
     crdt::{ReplicaId, VersionVector},
-    replica::{CellNote, Replica},
+    replica::{MemberInfo, Replica},
     store::{Store, StoreError},
 };
 
@@ -34,7 +34,8 @@ pub struct MemberStatus {
     /// Whether it has a link, and has caught up.
     pub is_up: bool,
     /// What it has said last. `None` if it has no layout.
-    pub note: Option<CellNote>,
+    #[serde(rename = "note")]
+    pub info: Option<MemberInfo>,
     /// Whether it has synced the descriptor.
     #[serde(rename = "has_mark")]
     pub has_descriptor: bool,
@@ -64,7 +65,7 @@ impl CellStatus {
         let mut members = vec![MemberStatus {
             name,
             is_up,
-            note: replica.note(),
+            info: replica.member_info(),
             has_descriptor,
             has_writes: replica.synced().covers_all(writes),
             is_drained: is_up && has_descriptor,
@@ -78,7 +79,7 @@ impl CellStatus {
             members.push(MemberStatus {
                 name,
                 is_up: !peer.is_catching_up,
-                note: peer.note,
+                info: peer.info,
                 has_descriptor,
                 has_writes: peer.synced.covers_all(writes),
                 is_drained: has_descriptor

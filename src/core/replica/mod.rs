@@ -69,6 +69,6 @@ pub use safety::{AGREEMENT_TOLERANCE, CLOCK_JUMP_MIN, ClockCheck, ForkDetected, 
 pub use stage::STAGED_REGISTERS_MAX;
 pub use status::STATUS_INTERVAL;
 pub use wire::{
-    Ack, CellNote, Chunk, ChunkRange, ChunkRequest, Comparison, Delta, InvalidMessage, Item, Leaf, Message,
+    Ack, Chunk, ChunkRange, ChunkRequest, Comparison, Delta, InvalidMessage, Item, Leaf, MemberInfo, Message,
     Part, SetDigest, ShardSet, Status, Step, Subscribe, Transmit, fragment,
 };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::wire::{CellNote, Status};
+use super::wire::{MemberInfo, Status};
 use crate::crdt::{Origin, Region, ReplicaId, Version, VersionVector, WallTime};
 
 /// The peers with a link.
@@ -27,9 +27,9 @@ pub struct RemoteReplica {
     pub is_catching_up: bool,
     /// Its GC horizon.
     pub horizon: WallTime,
-    /// The note of its last status.
-    pub note: Option<CellNote>,
-    /// Whether it has a note, and `vector` covers all registers that it held at its latest status.
+    /// The member info of its last status.
+    pub info: Option<MemberInfo>,
+    /// Whether it has sent member info, and `vector` covers all registers that it held at its latest status.
     pub is_covered: bool,
     /// The number of that status.
     status_number: u64,
@@ -50,7 +50,7 @@ impl RemoteReplica {
             remote_links,
             is_catching_up: true,
             horizon,
-            note: None,
+            info: None,
             is_covered: false,
             status_number: 0,
         }
@@ -62,7 +62,7 @@ impl RemoteReplica {
         self.wall = Some(status.wall);
         self.remote_links = status.remote_links;
         self.is_catching_up = status.is_catching_up;
-        self.note = status.note;
+        self.info = status.info;
         // A status that was overtaken says nothing about the vector of a later one.
         if status.number >= self.status_number {
             self.status_number = status.number;

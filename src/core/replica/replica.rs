@@ -15,7 +15,7 @@ use super::{
     safety::{ForkDetected, ForkDetector, UncoveredWrites},
     status::Statuses,
     unpruned::UnprunedProfiles,
-    wire::{CellNote, InvalidMessage, Message, Transmit},
+    wire::{InvalidMessage, MemberInfo, Message, Transmit},
 };
 use crate::{
     crdt::{
@@ -135,14 +135,14 @@ impl<S: Store> Replica<S> {
         self.core.stage.profile_changes
     }
 
-    /// The note that statuses carry.
-    pub fn note(&self) -> Option<CellNote> {
-        self.statuses.note
+    /// The member info that statuses carry.
+    pub fn member_info(&self) -> Option<MemberInfo> {
+        self.statuses.info
     }
 
-    /// Sets the note of the next statuses.
-    pub fn set_note(&mut self, note: CellNote) {
-        self.statuses.note = Some(note);
+    /// Sets the member info of the next statuses.
+    pub fn set_member_info(&mut self, info: MemberInfo) {
+        self.statuses.info = Some(info);
     }
 
     /// The peers with a link.

@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::{
-    CellNote, Message, Status, Transmit,
+    MemberInfo, Message, Status, Transmit,
     core::{Committed, Core},
     peers::Peers,
     readiness::{Readiness, has_caught_up},
@@ -33,7 +33,7 @@ pub(super) struct Statuses {
     round: usize,
     links: BTreeMap<ReplicaId, StatusLink>,
     /// What the next statuses carry.
-    pub(super) note: Option<CellNote>,
+    pub(super) info: Option<MemberInfo>,
 }
 
 /// The statuses that were exchanged over one link.
@@ -130,9 +130,9 @@ impl Statuses {
             unsynced: Some(unsynced.into_iter().map(|span| (span.origin, span.after)).collect()),
             number: link.sent,
             received: link.received,
-            note: self.note,
+            info: self.info,
             // Only cells need it, so other clusters save the reads.
-            is_covered: self.note.is_some() && !core.has_uncovered_writes()?,
+            is_covered: self.info.is_some() && !core.has_uncovered_writes()?,
         };
         link.unconfirmed.get_or_insert_with(|| status.clone());
         Ok(Some(Transmit { to, message: Message::Status(status) }))

@@ -130,8 +130,8 @@ async fn fetch_status(
 fn view(cell: &Cell, status: &Result<CellStatus, String>, fingerprint: u64) -> CellView {
     let members = status.as_ref().map_or(&[][..], |status| &status.members);
     let up = || members.iter().filter(|member| member.is_up);
-    let notes = || up().filter_map(|member| member.note);
-    let with_other_file = up().filter(|member| member.note.is_none_or(|note| note.layout != fingerprint));
+    let infos = || up().filter_map(|member| member.info);
+    let with_other_file = up().filter(|member| member.info.is_none_or(|info| info.layout != fingerprint));
     CellView {
         name: cell.name.clone(),
         shards: cell.shards,
@@ -140,8 +140,8 @@ fn view(cell: &Cell, status: &Result<CellStatus, String>, fingerprint: u64) -> C
         nodes: members.len(),
         nodes_up: up().count(),
         nodes_with_other_file: with_other_file.map(|member| member.name.clone()).collect(),
-        heartbeats_per_s: notes().map(|note| note.heartbeats_per_s).sum(),
-        driver_percent: notes().map(|note| note.driver_percent).max().unwrap_or_default(),
+        heartbeats_per_s: infos().map(|info| info.heartbeats_per_s).sum(),
+        driver_percent: infos().map(|info| info.driver_percent).max().unwrap_or_default(),
     }
 }
 

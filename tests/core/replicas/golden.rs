@@ -67,7 +67,7 @@ fn every_message() -> Vec<(&'static str, Message)> {
         unsynced: Some([(origin(8), Version::from_u64(4))].into()),
         number: 12,
         received: 11,
-        note: None,
+        info: None,
         is_covered: false,
     };
     let after = [(origin(7), Version::from_u64(3))];

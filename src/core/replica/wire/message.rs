@@ -79,15 +79,15 @@ pub struct Status {
     pub received: u64,
     /// What the sender says about itself as a member of a cell. Absent if it knows no other cells.
     #[serde(rename = "10", default, skip_serializing_if = "Option::is_none")]
-    pub note: Option<CellNote>,
-    /// Whether the sender has a note, and its vector covers all of its registers.
+    pub info: Option<MemberInfo>,
+    /// Whether the status has member info, and its vector covers all of its registers.
     #[serde(rename = "11", default, skip_serializing_if = "std::ops::Not::not")]
     pub is_covered: bool,
 }
 
 /// What a member of a cell tells the others, so that each of them can speak for all. Replicas only carry it.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
-pub struct CellNote {
+pub struct MemberInfo {
     /// The fingerprint of its list of cells.
     #[serde(rename = "1")]
     pub layout: u64,

@@ -13,4 +13,4 @@ pub use codec::{FRAME_BYTES_MAX, decode, encode};
 pub use comparison::{Comparison, Leaf, SetDigest, ShardSet, Step};
 pub(super) use item::verify_checksums;
 pub use item::{InvalidMessage, Item};
-pub use message::{Ack, CellNote, Delta, Message, Part, Status, Subscribe, Transmit};
+pub use message::{Ack, Delta, MemberInfo, Message, Part, Status, Subscribe, Transmit};

@@ -29,7 +29,7 @@ use playmark_core::{
     cells::{CellDescriptor, Contradiction},
     playback::to_ms,
 };
-use playmark_node::{CellNote, Handle, Readiness, WriteError};
+use playmark_node::{Handle, MemberInfo, Readiness, WriteError};
 use playmark_util::file_watch::Reloaded;
 use tokio::time::{Instant, sleep};
 
@@ -45,7 +45,7 @@ use crate::{
 /// Names the cell that has answered a request.
 pub(crate) const CELL: HeaderName = HeaderName::from_static("playmark-cell");
 
-/// Interval between two notes to the members of the own cell.
+/// Interval between two updates of the info for the members of the own cell.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of requests of one viewer that wait for other cells. Some wait for seconds, so a few viewers could
@@ -194,7 +194,7 @@ impl Cells {
             logged = contradiction;
             let directory = self.directory();
             node.set_being_replaced(self.has_successors(node));
-            let latest = CellNote {
+            let latest = MemberInfo {
                 layout: directory.fingerprint,
                 heartbeats_per_s,
                 driver_percent: node.driver_load_percent(),
@@ -202,7 +202,7 @@ impl Cells {
                 is_disk_full: node.health().drops_peer_data(),
             };
             // It fails while the store is reopened.
-            let _ = node.set_note(latest).await;
+            let _ = node.set_member_info(latest).await;
             sleep(INTERVAL).await;
             let total = node.counters().heartbeats.total();
             let elapsed_ms = to_ms(counted_at.elapsed());
