@@ -35,7 +35,7 @@ use crate::{
     changes::Subscribers,
     context::NodeContext,
     incarnation::Incarnation,
-    runner::{Command, PLAYER_PLACES, PLAYER_WRITES_MAX, Queued},
+    runner::{Command, PLAYER_PERMITS, PLAYER_WRITES_MAX, Queued},
 };
 
 /// Timeout of a write: far longer than a slow sync. After it, the outcome is unknown.
@@ -80,7 +80,7 @@ pub struct LastFailure {
     pub at: WallTime,
 }
 
-/// Places in the queue for the writes of a request that is still being read.
+/// Permits of the queue for the writes of a request that is still being read.
 #[derive(Debug)]
 pub struct Reservation(pub(super) OwnedSemaphorePermit);
 
@@ -296,13 +296,13 @@ impl Handle {
         self.shared.context.subscribers.close();
     }
 
-    /// Reserves places in the queue, or returns [`WriteError::Full`] if it has not so many.
+    /// Reserves permits of the queue, or returns [`WriteError::Full`] if it has not so many.
     ///
     /// Call it before all other work, so that rejected requests cost little under overload. Drop
     /// the reservation right before [`Handle::write`]. Batches leave a part of them free.
     pub fn reserve(&self, writes: usize) -> Result<Reservation, WriteError> {
         let permits = &self.shared.write_permits;
-        let headroom = if writes > PLAYER_WRITES_MAX { PLAYER_PLACES } else { 0 };
+        let headroom = if writes > PLAYER_WRITES_MAX { PLAYER_PERMITS } else { 0 };
         if writes + headroom <= permits.available_permits()
             && let Ok(count) = u32::try_from(writes)
             && let Ok(permit) = Arc::clone(permits).try_acquire_many_owned(count)

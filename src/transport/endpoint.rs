@@ -225,7 +225,7 @@ async fn accept(shared: Arc<Shared>) {
     while let Some(incoming) = shared.endpoint.accept().await {
         // Remove finished tasks, so that the set does not outgrow the open links.
         while connections.try_join_next().is_some() {}
-        // Under load, clients must prove their address, and half of the places are for peers.
+        // Under load, clients must prove their address, and half of the permits are for peers.
         if handshakes.available_permits() < HANDSHAKES_MAX / 2 {
             if !incoming.remote_address_validated() {
                 let _ = incoming.retry();

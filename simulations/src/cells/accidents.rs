@@ -10,7 +10,7 @@ use playmark_core::{
     membership::{Member, Members, may_open},
 };
 
-use super::{Place, Service};
+use super::{NodeIndex, Service};
 use crate::{Violation, network::chance, profile::pick, world::Disaster};
 
 /// Time for which a removed node is cut off. A change can end meanwhile.
@@ -63,69 +63,73 @@ impl Service {
         }
         let running: Vec<_> = self.running_cells().collect();
         let cell = pick(&mut self.rng, &running);
-        let places: Vec<_> = self.places_of(cell).collect();
-        let place = pick(&mut self.rng, &places);
+        let nodes: Vec<_> = self.nodes_of(cell).collect();
+        let node_index = pick(&mut self.rng, &nodes);
         let accident = pick(&mut self.rng, &Accident::ALL);
-        self.apply_accident(place, accident)
+        self.apply_accident(node_index, accident)
     }
 
     /// Does nothing in a cell that has had an accident, or has no other node.
-    pub(super) fn apply_accident(&mut self, place: Place, accident: Accident) -> Result<(), Violation> {
-        let cell = &mut self.cells[place.cell];
+    pub(super) fn apply_accident(
+        &mut self,
+        node_index: NodeIndex,
+        accident: Accident,
+    ) -> Result<(), Violation> {
+        let cell = &mut self.cells[node_index.cell];
         if cell.casualty.is_some() || cell.files.len() == 1 {
             return Ok(());
         }
         let is_retired = cell.state == Some(CellState::Retired);
         let may_lack_retirement = is_retired && accident == Accident::Disk(Disaster::DiskRestore);
         cell.casualty =
-            Some(Casualty { node: place.node, accident, may_lack_retirement, is_given_up: false });
-        self.record(|service| format!("{} has the accident {accident:?}", service.name_of(place)));
+            Some(Casualty { node: node_index.node, accident, may_lack_retirement, is_given_up: false });
+        self.record(|service| format!("{} has the accident {accident:?}", service.name_of(node_index)));
         match accident {
-            Accident::Disk(disaster) => self.lose_disk(place, disaster),
-            Accident::ForeignBackup => self.restore_foreign_backup(place),
-            Accident::Removal => self.remove_node(place),
+            Accident::Disk(disaster) => self.lose_disk(node_index, disaster),
+            Accident::ForeignBackup => self.restore_foreign_backup(node_index),
+            Accident::Removal => self.remove_node(node_index),
         }
     }
 
-    fn lose_disk(&mut self, place: Place, disaster: Disaster) -> Result<(), Violation> {
+    fn lose_disk(&mut self, node_index: NodeIndex, disaster: Disaster) -> Result<(), Violation> {
         self.extend_faults(RESTART_DELAY);
         self.restart_at = Some(self.now.plus(RESTART_DELAY));
-        self.void_acknowledgements(place);
-        let cell = &mut self.cells[place.cell];
+        self.void_acknowledgements(node_index);
+        let cell = &mut self.cells[node_index.cell];
         // Only the lost disk may have had it.
         cell.horizon = WallTime::default();
-        let result = cell.world.strike(place.node, disaster);
-        result.map_err(|violation| self.within(place.cell, violation))?;
+        let result = cell.world.strike(node_index.node, disaster);
+        result.map_err(|violation| self.within(node_index.cell, violation))?;
         if disaster != Disaster::DiskRestore {
-            self.cells[place.cell].members[place.node] = Members::default();
+            self.cells[node_index.cell].members[node_index.node] = Members::default();
         }
         // A node without the descriptor of its cell cannot know that a file is wrong.
-        self.places_of(place.cell).try_for_each(|place| self.give_right_file(place))
+        self.nodes_of(node_index.cell).try_for_each(|node_index| self.give_right_file(node_index))
     }
 
     /// If the node refuses the backup, it starts with an empty disk.
-    fn restore_foreign_backup(&mut self, place: Place) -> Result<(), Violation> {
-        self.lose_disk(place, Disaster::MachineLoss)?;
-        let others: Vec<_> = (0..self.cells.len()).filter(|&cell| cell != place.cell).collect();
+    fn restore_foreign_backup(&mut self, node_index: NodeIndex) -> Result<(), Violation> {
+        self.lose_disk(node_index, Disaster::MachineLoss)?;
+        let others: Vec<_> = (0..self.cells.len()).filter(|&cell| cell != node_index.cell).collect();
         if others.is_empty() {
             return Ok(());
         }
         let other = pick(&mut self.rng, &others);
-        if !may_open(&self.cells[other].entry.name, &self.cells[place.cell].entry.name, None) {
+        if !may_open(&self.cells[other].entry.name, &self.cells[node_index.cell].entry.name, None) {
             return Ok(());
         }
-        let backup = self.node(Place { cell: other, node: 0 }).disk.copy();
-        let result = self.cells[place.cell].world.restore_backup(place.node, &backup);
-        result.map_err(|violation| self.within(place.cell, violation))
+        let backup = self.node(NodeIndex { cell: other, node: 0 }).disk.copy();
+        let result = self.cells[node_index.cell].world.restore_backup(node_index.node, &backup);
+        result.map_err(|violation| self.within(node_index.cell, violation))
     }
 
-    fn remove_node(&mut self, place: Place) -> Result<(), Violation> {
+    fn remove_node(&mut self, node_index: NodeIndex) -> Result<(), Violation> {
         self.extend_faults(ABSENCE);
-        self.cells[place.cell].world.cut_off(place.node, ABSENCE);
+        self.cells[node_index.cell].world.cut_off(node_index.node, ABSENCE);
         self.advance(REMOVAL_DELAY)?;
-        let replica = self.node(place).id;
-        let members = &mut self.cells[place.cell].members;
-        let other = (place.node + 1) % members.len();
+        let replica = self.node(node_index).id;
+        let members = &mut self.cells[node_index.cell].members;
+        let other = (node_index.node + 1) % members.len();
         members[other].remove(replica);
         Ok(())
     }
@@ -133,7 +137,7 @@ impl Service {
     /// Sometimes backs up all nodes.
     pub(super) fn take_backups(&mut self) {
         if self.plan.is_careless && chance(&mut self.rng, 10) {
-            for Place { cell, node } in self.places() {
+            for NodeIndex { cell, node } in self.nodes() {
                 self.cells[cell].world.node_mut(node).back_up(self.now);
             }
         }
@@ -141,10 +145,10 @@ impl Service {
 
     /// Lets the linked nodes of a cell exchange their lists of members, as the transport does.
     pub(super) fn exchange_members(&mut self, cell: usize) {
-        for place in self.places_of(cell) {
-            let Some(incarnation) = &self.node(place).incarnation else { continue };
-            let mut members = self.cells[cell].members[place.node].clone();
-            for other in self.places_of(cell) {
+        for node_index in self.nodes_of(cell) {
+            let Some(incarnation) = &self.node(node_index).incarnation else { continue };
+            let mut members = self.cells[cell].members[node_index.node].clone();
+            for other in self.nodes_of(cell) {
                 let node = self.node(other);
                 let has_link = incarnation.connections.contains_key(&node.id);
                 if has_link {
@@ -153,13 +157,13 @@ impl Service {
                 // The configuration names the nodes with which the cell begins.
                 let is_configured = members.find(&self.name_of(other), &node.region).is_empty()
                     && members.get(node.id).is_none();
-                if has_link || is_configured || other == place {
+                if has_link || is_configured || other == node_index {
                     members.admit(node.id, self.member_at(other), true).expect("the name counts as free");
                 }
             }
-            let others = members.others(&self.name_of(place), &self.node(place).region);
-            self.cells[cell].members[place.node] = members;
-            let node = self.cells[cell].world.node_mut(place.node);
+            let others = members.others(&self.name_of(node_index), &self.node(node_index).region);
+            self.cells[cell].members[node_index.node] = members;
+            let node = self.cells[cell].world.node_mut(node_index.node);
             if node.members != others {
                 node.members.clone_from(&others);
                 node.incarnation.as_mut().expect("it runs").driver.replica_mut().handle_members(others);
@@ -167,14 +171,14 @@ impl Service {
         }
     }
 
-    fn member_at(&self, place: Place) -> Member {
-        let region = self.node(place).region.clone();
+    fn member_at(&self, node_index: NodeIndex) -> Member {
+        let region = self.node(node_index).region.clone();
         // Only the order of the disks of a name matters here.
-        let is_replaced = self.cells[place.cell].casualty.is_some_and(|casualty| {
-            casualty.node == place.node
+        let is_replaced = self.cells[node_index.cell].casualty.is_some_and(|casualty| {
+            casualty.node == node_index.node
                 && !matches!(casualty.accident, Accident::Removal | Accident::Disk(Disaster::DiskRestore))
         });
         let started_at = Version::new(WallTime::from_ms(1 + u64::from(is_replaced)), 0);
-        Member { started_at, is_removed: false, name: self.name_of(place), region, address: None }
+        Member { started_at, is_removed: false, name: self.name_of(node_index), region, address: None }
     }
 }

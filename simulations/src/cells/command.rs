@@ -193,9 +193,9 @@ impl ReshardHost for Command<'_> {
             }
             let descriptor = service.running(process)?.descriptor.retired(&layout, own);
             // The descriptor is synced with this horizon, so each drained node has heard of it.
-            let horizon = service.node(process.place).disk.image().horizon();
+            let horizon = service.node(process.node_index).disk.image().horizon();
             service.write_descriptor(process, &descriptor)?;
-            let cell = &mut service.cells[process.place.cell];
+            let cell = &mut service.cells[process.node_index.cell];
             if cell.horizon == WallTime::default() {
                 cell.horizon = horizon;
             }
@@ -230,9 +230,9 @@ impl ReshardHost for Command<'_> {
 impl Service {
     /// Reaches a random node of a cell, which must accept steps.
     fn reach_node(&mut self, cell: usize) -> Result<Process, StepError> {
-        let places: Vec<_> = self.places_of(cell).collect();
-        let place = if self.plan.reaches_all_nodes { pick(&mut self.rng, &places) } else { places[0] };
-        let process = self.process_at(place).filter(|_| self.is_reachable(cell));
+        let nodes: Vec<_> = self.nodes_of(cell).collect();
+        let node_index = if self.plan.reaches_all_nodes { pick(&mut self.rng, &nodes) } else { nodes[0] };
+        let process = self.process_at(node_index).filter(|_| self.is_reachable(cell));
         let process = process.ok_or(StepError::Unavailable)?;
         let layout = self.layout_of(process).ok_or(StepError::Interrupted)?;
         let incarnation = self.running(process)?;
@@ -248,12 +248,12 @@ impl Service {
     }
 
     fn read_status(&mut self, process: Process, writes: &VersionVector) -> Result<CellStatus, StepError> {
-        let place = process.place;
-        self.exchange_members(place.cell);
-        let members = &self.cells[place.cell].members[place.node];
-        let name = self.name_of(place);
+        let node_index = process.node_index;
+        self.exchange_members(node_index.cell);
+        let members = &self.cells[node_index.cell].members[node_index.node];
+        let name = self.name_of(node_index);
         let mut others = Vec::new();
-        for replica in members.others(&name, &self.node(place).region) {
+        for replica in members.others(&name, &self.node(node_index).region) {
             others.push((members.get(replica).expect("it is a member").name.clone(), Some(replica)));
         }
         others.sort();
@@ -273,21 +273,21 @@ impl Service {
         horizon: WallTime,
         kind: StepKind,
     ) -> Result<Merged, StepError> {
-        let place = process.place;
+        let node_index = process.node_index;
         let incarnation = self.running(process)?;
         if incarnation.descriptor.state == CellState::Retired {
             return Err(StepError::Interrupted);
         }
-        let now = self.node(place).now(self.now, incarnation);
+        let now = self.node(node_index).now(self.now, incarnation);
         for write in writes {
             if !self.may_access(process, &write.key.title.profile)? {
                 return Err(StepError::Unavailable);
             }
         }
-        let incarnation = self.cells[place.cell].world.node_mut(place.node).incarnation.as_mut();
+        let incarnation = self.cells[node_index.cell].world.node_mut(node_index.node).incarnation.as_mut();
         incarnation.expect("it runs").driver.replica_mut().inherit_horizon(horizon, now);
         let written = self.write_synced(process, writes.to_vec())?;
-        self.record_merge(place);
+        self.record_merge(node_index);
         // The thread of the request runs again a little later.
         self.advance_up_to(if kind == StepKind::LastMerge { self.plan.merge_delay_ms_max } else { 1 })?;
         let stored = written.outcomes.iter().filter(|outcome| outcome.result == WriteResult::Stored).count();
@@ -295,13 +295,13 @@ impl Service {
     }
 
     fn write_descriptor(&mut self, process: Process, descriptor: &CellDescriptor) -> Result<(), StepError> {
-        self.record(|service| format!("{} writes {descriptor:?}", service.name_of(process.place)));
+        self.record(|service| format!("{} writes {descriptor:?}", service.name_of(process.node_index)));
         self.write_synced(process, vec![descriptor.to_write()]).map(drop)
     }
 
     fn write_synced(&mut self, process: Process, writes: Vec<Write>) -> Result<WriteResponse, StepError> {
         self.answers.clear();
-        let number = self.submit_synced(process.place, writes);
+        let number = self.submit_synced(process.node_index, writes);
         let deadline = self.now.plus(STEP_TIMEOUT);
         while self.incarnation(process).is_some() && self.handle_next_event(deadline)? {
             if let Some(answer) = self.answers.remove(&number) {

@@ -9,7 +9,7 @@ use playmark_core::{
 };
 use rand::Rng;
 
-use super::{Event, Place, Process, Service};
+use super::{Event, NodeIndex, Process, Service};
 use crate::{Violation, network::chance, profile::pick};
 
 /// Interval at which a node reloads its file, and tells the members of its cell.
@@ -36,7 +36,7 @@ impl NodeFile {
 impl Service {
     /// The layout with which a process serves.
     pub(super) fn layout_of(&self, process: Process) -> Option<Rc<Layout>> {
-        let file = &self.cells[process.place.cell].files[process.place.node];
+        let file = &self.cells[process.node_index.cell].files[process.node_index.node];
         match &file.loaded {
             Some((reader, layout)) if *reader == process => layout.clone(),
             Some(_) | None => file.on_disk.clone(),
@@ -44,10 +44,10 @@ impl Service {
     }
 
     /// Whether a node passes `/readyz`.
-    pub(super) fn is_ready(&self, place: Place) -> bool {
-        let Some(process) = self.process_at(place) else { return false };
+    pub(super) fn is_ready(&self, node_index: NodeIndex) -> bool {
+        let Some(process) = self.process_at(node_index) else { return false };
         let incarnation = self.incarnation(process).expect("it runs");
-        let name = &self.cells[place.cell].entry.name;
+        let name = &self.cells[node_index.cell].entry.name;
         let is_fitting = match self.layout_of(process) {
             Some(layout) => CellRouter::new(&layout, name, &incarnation.descriptor).is_ok(),
             None => incarnation.descriptor.is_whole_service(),
@@ -55,9 +55,9 @@ impl Service {
         is_fitting && incarnation.replica().readiness().is_caught_up()
     }
 
-    pub(super) fn has_right_file(&self, place: Place) -> bool {
-        let layout = self.process_at(place).and_then(|process| self.layout_of(process));
-        layout.is_some_and(|layout| layout == self.cells[place.cell].layout)
+    pub(super) fn has_right_file(&self, node_index: NodeIndex) -> bool {
+        let layout = self.process_at(node_index).and_then(|process| self.layout_of(process));
+        layout.is_some_and(|layout| layout == self.cells[node_index.cell].layout)
     }
 
     /// Lets each node reload its file, write the first descriptor of its cell, and set its member info.
@@ -67,11 +67,11 @@ impl Service {
         for cell in self.running_cells().collect::<Vec<_>>() {
             self.exchange_members(cell);
         }
-        for place in self.places() {
-            let Some(process) = self.process_at(place) else { continue };
+        for node_index in self.nodes() {
+            let Some(process) = self.process_at(node_index) else { continue };
             let Some(layout) = self.reload(process) else { continue };
-            let cell = &mut self.cells[place.cell];
-            let incarnation = cell.world.node_mut(place.node).incarnation.as_mut().expect("it runs");
+            let cell = &mut self.cells[node_index.cell];
+            let incarnation = cell.world.node_mut(node_index.node).incarnation.as_mut().expect("it runs");
             let replica = incarnation.driver.replica_mut();
             replica.set_member_info(MemberInfo { layout: layout.fingerprint(), ..MemberInfo::default() });
             if replica.readiness().is_caught_up()
@@ -79,7 +79,7 @@ impl Service {
                 && let Some(own) = layout.find(&cell.entry.name)
                 && let Some(descriptor) = CellDescriptor::for_new_cell(&layout, own)
             {
-                self.submit_synced(place, vec![descriptor.to_write()]);
+                self.submit_synced(node_index, vec![descriptor.to_write()]);
             }
         }
     }
@@ -90,21 +90,22 @@ impl Service {
         let incarnation = self.incarnation(process).expect("it runs");
         let replica = incarnation.replica();
         let knows_descriptor = replica.readiness().is_caught_up() && !replica.vector().is_empty();
-        let cell = &self.cells[process.place.cell];
+        let cell = &self.cells[process.node_index.cell];
         let name = &cell.entry.name;
-        if let Some(new) = &cell.files[process.place.node].on_disk
+        if let Some(new) = &cell.files[process.node_index.node].on_disk
             && new.find(name).is_some()
             && (!knows_descriptor || CellRouter::new(new, name, &incarnation.descriptor).is_ok())
         {
             layout = Some(Rc::clone(new));
         }
-        self.cells[process.place.cell].files[process.place.node].loaded = Some((process, layout.clone()));
+        self.cells[process.node_index.cell].files[process.node_index.node].loaded =
+            Some((process, layout.clone()));
         layout
     }
 
-    pub(super) fn give_right_file(&mut self, place: Place) -> Result<(), Violation> {
-        let layout = Rc::clone(&self.cells[place.cell].layout);
-        self.give_file(place, Some(layout))
+    pub(super) fn give_right_file(&mut self, node_index: NodeIndex) -> Result<(), Violation> {
+        let layout = Rc::clone(&self.cells[node_index.cell].layout);
+        self.give_file(node_index, Some(layout))
     }
 
     /// Gives a wrong file to a random node, and plans the next one.
@@ -113,21 +114,21 @@ impl Service {
             return Ok(());
         }
         self.schedule_up_to(self.plan.wrong_file_interval_ms, Event::WrongFile);
-        let places = self.places();
-        let place = pick(&mut self.rng, &places);
-        self.give_wrong_file_to(place)
+        let nodes = self.nodes();
+        let node_index = pick(&mut self.rng, &nodes);
+        self.give_wrong_file_to(node_index)
     }
 
-    pub(super) fn give_wrong_file_to(&mut self, place: Place) -> Result<(), Violation> {
-        if !self.knows_its_cell(place) {
+    pub(super) fn give_wrong_file_to(&mut self, node_index: NodeIndex) -> Result<(), Violation> {
+        if !self.knows_its_cell(node_index) {
             return Ok(());
         }
         let layout = self.draw_wrong_layout();
         let duration = self.draw_duration(WRONG_FILE_MS_MAX);
-        self.give_file_for(place, layout, duration)?;
+        self.give_file_for(node_index, layout, duration)?;
         if chance(&mut self.rng, 30) {
             // A node that starts cannot keep an earlier file.
-            self.cells[place.cell].world.crash(place.node)?;
+            self.cells[node_index.cell].world.crash(node_index.node)?;
         }
         Ok(())
     }
@@ -135,21 +136,21 @@ impl Service {
     /// Gives a file to a node, and the right one after some time.
     pub(super) fn give_file_for(
         &mut self,
-        place: Place,
+        node_index: NodeIndex,
         layout: Option<Rc<Layout>>,
         duration: Duration,
     ) -> Result<(), Violation> {
         self.extend_faults(duration);
-        self.schedule(duration, Event::RightFile(place));
-        self.give_file(place, layout)
+        self.schedule(duration, Event::RightFile(node_index));
+        self.give_file(node_index, layout)
     }
 
     /// Whether a node has synced its descriptor, or the data of a cluster without one.
     ///
     /// An empty node takes the descriptor of its cell from its file. So it cannot know that this is wrong.
-    fn knows_its_cell(&self, place: Place) -> bool {
-        let cell = &self.cells[place.cell];
-        let image = self.node(place).disk.image();
+    fn knows_its_cell(&self, node_index: NodeIndex) -> bool {
+        let cell = &self.cells[node_index.cell];
+        let image = self.node(node_index).disk.image();
         if let Some(descriptor) = image.register(&CellDescriptor::key()) {
             return image.synced().covers(descriptor.dot);
         }
@@ -171,20 +172,22 @@ impl Service {
         Some(Rc::new(Layout::new(cells).expect("these mistakes leave it valid")))
     }
 
-    fn give_file(&mut self, place: Place, layout: Option<Rc<Layout>>) -> Result<(), Violation> {
-        if self.cells[place.cell].is_deleted {
+    fn give_file(&mut self, node_index: NodeIndex, layout: Option<Rc<Layout>>) -> Result<(), Violation> {
+        if self.cells[node_index.cell].is_deleted {
             return Ok(());
         }
-        self.record(|service| format!("{} gets {}", service.name_of(place), describe(layout.as_deref())));
-        if let Some(process) = self.process_at(place) {
+        self.record(|service| {
+            format!("{} gets {}", service.name_of(node_index), describe(layout.as_deref()))
+        });
+        if let Some(process) = self.process_at(node_index) {
             // It has read the previous file when it started.
             self.reload(process);
         }
-        let cell = &mut self.cells[place.cell];
-        let file = &mut cell.files[place.node];
+        let cell = &mut self.cells[node_index.cell];
+        let file = &mut cell.files[node_index.node];
         let needs_restart = file.on_disk.is_some() != layout.is_some();
         file.on_disk = layout;
-        if needs_restart { cell.world.crash(place.node) } else { Ok(()) }
+        if needs_restart { cell.world.crash(node_index.node) } else { Ok(()) }
     }
 }
 

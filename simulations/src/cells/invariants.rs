@@ -20,7 +20,7 @@ use playmark_core::{
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    Place, Service,
+    NodeIndex, Service,
     accidents::Accident,
     files::describe,
     plan::Failures,
@@ -42,7 +42,7 @@ pub(super) struct Promises {
 /// A write that a node has acknowledged.
 struct Acknowledgement {
     write: Write,
-    place: Place,
+    node_index: NodeIndex,
     /// If a power cut may lose it: the number of those that the machine had before.
     unsynced_in: Option<u128>,
     is_replicated: bool,
@@ -69,29 +69,38 @@ pub(super) fn check_home(profile: &ProfileId) -> Result<(), Violation> {
 
 impl Service {
     /// 2: a node that reads or writes a profile belongs to its cell.
-    pub(super) fn check_own_profile(&self, place: Place, profile: &ProfileId) -> Result<(), Violation> {
-        if has_profile(&self.cells[place.cell].entry, profile) {
+    pub(super) fn check_own_profile(
+        &self,
+        node_index: NodeIndex,
+        profile: &ProfileId,
+    ) -> Result<(), Violation> {
+        if has_profile(&self.cells[node_index.cell].entry, profile) {
             return Ok(());
         }
         let shard = shard_of_name(profile);
         Err(Violation::new(
             "own_profiles",
-            format!("{} accesses {profile:?} of shard {shard}", self.name_of(place)),
+            format!("{} accesses {profile:?} of shard {shard}", self.name_of(node_index)),
         ))
     }
 
     /// 3: a node that routes a request has a layout that agrees with its cell.
-    pub(super) fn check_layout(&self, place: Place, layout: Option<&Layout>) -> Result<(), Violation> {
-        let cell = &self.cells[place.cell];
-        let state = self.node(place).disk.image().descriptor().state;
+    pub(super) fn check_layout(
+        &self,
+        node_index: NodeIndex,
+        layout: Option<&Layout>,
+    ) -> Result<(), Violation> {
+        let cell = &self.cells[node_index.cell];
+        let state = self.node(node_index).disk.image().descriptor().state;
         let is_fitting = match layout {
             None => cell.entry.shards == ShardRange::ALL && state == CellState::Serving,
-            Some(layout) => self.fits(layout, place.cell, state),
+            Some(layout) => self.fits(layout, node_index.cell, state),
         };
         if is_fitting {
             return Ok(());
         }
-        let details = format!("{} is {state:?}, and serves with {}", self.name_of(place), describe(layout));
+        let details =
+            format!("{} is {state:?}, and serves with {}", self.name_of(node_index), describe(layout));
         Err(Violation::new("layout_fits_descriptor", details))
     }
 
@@ -116,18 +125,18 @@ impl Service {
     /// 3 and 6: looks at the descriptors of a cell after each of its events.
     pub(super) fn observe_descriptors(&mut self, index: usize) -> Result<(), Violation> {
         let key = CellDescriptor::key();
-        for place in self.places_of(index) {
+        for node_index in self.nodes_of(index) {
             let cell = &self.cells[index];
-            let Some(register) = self.node(place).disk.image().register(&key) else { continue };
+            let Some(register) = self.node(node_index).disk.image().register(&key) else { continue };
             // The counter of the stamp is the state. Decoding each descriptor each time would be too slow.
             if cell.state.is_some_and(|state| register.stamp.counter <= state as u32) {
                 continue;
             }
-            let descriptor = self.node(place).disk.image().descriptor();
+            let descriptor = self.node(node_index).disk.image().descriptor();
             if descriptor.shards != cell.entry.shards {
                 return Err(Violation::new(
                     "layout_fits_descriptor",
-                    format!("{} has {descriptor:?}", self.name_of(place)),
+                    format!("{} has {descriptor:?}", self.name_of(node_index)),
                 ));
             }
             self.cells[index].state = Some(descriptor.state);
@@ -149,19 +158,19 @@ impl Service {
     }
 
     /// Remembers whether a node that has merged a page holds registers that its vector does not cover.
-    pub(super) fn record_merge(&mut self, place: Place) {
+    pub(super) fn record_merge(&mut self, node_index: NodeIndex) {
         let has_uncovered = {
-            let image = self.node(place).disk.image();
+            let image = self.node(node_index).disk.image();
             let vector = image.vector();
             image.store().registers().any(|(_, register)| !vector.covers(register.dot))
         };
-        self.cells[place.cell].has_merged_uncovered |= has_uncovered;
+        self.cells[node_index.cell].has_merged_uncovered |= has_uncovered;
     }
 
     /// 4, 5 and 6: records an acknowledgement, which only the current cell of each profile may give.
     pub(super) fn acknowledge(&mut self, part: &LocalPart, answer: &BatchAnswer) -> Result<(), Violation> {
-        let place = part.process.place;
-        let name = self.name_of(place);
+        let node_index = part.process.node_index;
+        let name = self.name_of(node_index);
         if part.has_layout && answer.stored == CellState::Retired {
             return Err(Violation::new(
                 "no_ack_when_retired",
@@ -172,17 +181,17 @@ impl Service {
         let is_replicated = answer.written.durability == DurabilityLevel::Replicated;
         for write in &part.writes {
             let profile = &write.key.title.profile;
-            for cell in self.cells[place.cell].predecessors.iter().map(|&index| &self.cells[index]) {
+            for cell in self.cells[node_index.cell].predecessors.iter().map(|&index| &self.cells[index]) {
                 if has_profile(&cell.entry, profile) && cell.state != Some(CellState::Retired) {
                     let details =
                         format!("{name} acknowledges {profile:?}, which {} still serves", cell.entry.name);
                     return Err(Violation::new("reached_its_cell", details));
                 }
             }
-            for cell in self.successors(place.cell).map(|index| &self.cells[index]) {
+            for cell in self.successors(node_index.cell).map(|index| &self.cells[index]) {
                 if has_profile(&cell.entry, profile)
                     && cell.state >= Some(CellState::Serving)
-                    && !self.may_be_late(place)
+                    && !self.may_be_late(node_index)
                 {
                     let details =
                         format!("{name} acknowledges {profile:?} after its copy to {}", cell.entry.name);
@@ -192,7 +201,7 @@ impl Service {
             // A write that was rejected as expired promises nothing, and the horizon accounts for it.
             self.promises.acknowledgements.push(Acknowledgement {
                 write: write.clone(),
-                place,
+                node_index,
                 unsynced_in,
                 is_replicated,
             });
@@ -202,28 +211,30 @@ impl Service {
     }
 
     /// Forgets the acknowledgements that depend on the disk of one node.
-    pub(super) fn void_acknowledgements(&mut self, place: Place) {
-        self.promises.acknowledgements.retain(|promise| promise.place != place || promise.is_replicated);
+    pub(super) fn void_acknowledgements(&mut self, node_index: NodeIndex) {
+        self.promises
+            .acknowledgements
+            .retain(|promise| promise.node_index != node_index || promise.is_replicated);
     }
 
     /// Whether the writes of a node may reach the next cells only with a further run of the command. That must have
     /// warned the operator, unless the node got an old disk after the switch.
-    fn may_be_late(&self, place: Place) -> bool {
-        let cell = &self.cells[place.cell];
+    fn may_be_late(&self, node_index: NodeIndex) -> bool {
+        let cell = &self.cells[node_index.cell];
         cell.casualty.is_some_and(|casualty| {
-            casualty.node == place.node
+            casualty.node == node_index.node
                 && (casualty.may_lack_retirement
                     || casualty.accident == Accident::Removal && casualty.is_given_up)
         })
     }
 
     pub(super) fn has_late_writes(&self, cell: usize) -> bool {
-        self.places_of(cell).any(|place| self.may_be_late(place))
+        self.nodes_of(cell).any(|node_index| self.may_be_late(node_index))
     }
 
     /// Whether a node has had an accident. It may lack what its cell has, until it catches up.
-    fn is_casualty(&self, place: Place) -> bool {
-        self.cells[place.cell].casualty.is_some_and(|casualty| casualty.node == place.node)
+    fn is_casualty(&self, node_index: NodeIndex) -> bool {
+        self.cells[node_index.cell].casualty.is_some_and(|casualty| casualty.node == node_index.node)
     }
 
     /// 5: a success covers every item, and a request fails only for a reason.
@@ -237,7 +248,7 @@ impl Service {
             return Err(Violation::new("reached_its_cell", details));
         };
         for (index, cell) in self.cells.iter().enumerate() {
-            let is_needed = index == call.place.cell
+            let is_needed = index == call.node_index.cell
                 || call.items.iter().any(|item| has_profile(&cell.entry, &item.write.key.title.profile));
             if is_needed && cell.failed_until.is_some() {
                 return Ok(());
@@ -246,7 +257,8 @@ impl Service {
         if self.plan.failures == Failures::Any {
             return Ok(());
         }
-        let details = format!("a request to {} fails without a fault: {failure}", self.name_of(call.place));
+        let details =
+            format!("a request to {} fails without a fault: {failure}", self.name_of(call.node_index));
         Err(Violation::new("no_failed_request", details))
     }
 
@@ -264,16 +276,17 @@ impl Service {
                 return Err(Violation::new("complete_copy", details));
             }
         }
-        let is_copied =
-            |promise: &&Acknowledgement| promise.place.cell != index && !self.may_be_late(promise.place);
+        let is_copied = |promise: &&Acknowledgement| {
+            promise.node_index.cell != index && !self.may_be_late(promise.node_index)
+        };
         for acknowledgement in self.binding_for(index).filter(is_copied) {
-            let mut lacking = self
-                .places_of(index)
-                .filter(|&place| !self.is_casualty(place) && !self.holds(place, &acknowledgement.write));
+            let mut lacking = self.nodes_of(index).filter(|&node_index| {
+                !self.is_casualty(node_index) && !self.holds(node_index, &acknowledgement.write)
+            });
             // No vector shows whether a node has an uncovered write. The others then get it some seconds later.
             let allowed = if cell.has_merged_uncovered { cell.files.len() - 1 } else { 0 };
-            if let Some(place) = lacking.nth(allowed) {
-                return Err(self.lost(acknowledgement, place));
+            if let Some(node_index) = lacking.nth(allowed) {
+                return Err(self.lost(acknowledgement, node_index));
             }
         }
         Ok(())
@@ -281,14 +294,14 @@ impl Service {
 
     /// 6: at the end, all nodes of the last cells have every acknowledged write.
     pub(super) fn check_end(&self) -> Result<(), Violation> {
-        for place in self.places() {
-            if self.cells[place.cell].state == Some(CellState::Retired) {
+        for node_index in self.nodes() {
+            if self.cells[node_index.cell].state == Some(CellState::Retired) {
                 continue;
             }
             if let Some(lost) =
-                self.binding_for(place.cell).find(|promise| !self.holds(place, &promise.write))
+                self.binding_for(node_index.cell).find(|promise| !self.holds(node_index, &promise.write))
             {
-                return Err(self.lost(lost, place));
+                return Err(self.lost(lost, node_index));
             }
         }
         Ok(())
@@ -297,28 +310,35 @@ impl Service {
     /// The acknowledgements for the profiles of a cell, except those that a power cut has voided.
     fn binding_for(&self, index: usize) -> impl Iterator<Item = &Acknowledgement> {
         self.promises.acknowledgements.iter().filter(
-            move |Acknowledgement { write, place, unsynced_in, .. }| {
+            move |Acknowledgement { write, node_index, unsynced_in, .. }| {
                 has_profile(&self.cells[index].entry, &write.key.title.profile)
-                    && unsynced_in.is_none_or(|boots| boots == self.node(*place).boots)
+                    && unsynced_in.is_none_or(|boots| boots == self.node(*node_index).boots)
             },
         )
     }
 
     /// Whether a node holds a write or a greater one, or the write was erased, pruned or has expired.
-    fn holds(&self, place: Place, write: &Write) -> bool {
+    fn holds(&self, node_index: NodeIndex, write: &Write) -> bool {
         let Write { key, stamp, value } = write.clone();
         let erased_up_to = self.promises.late_erasures.get(&key.title.profile);
         if !key.title.is_profile_entry() && erased_up_to.is_some_and(|&up_to| stamp <= up_to) {
             return true;
         }
         let record = WriteRecord { version: Version::ZERO, key, stamp, value };
-        model::accounts_for(&self.node(place).disk.image(), &record)
+        model::accounts_for(&self.node(node_index).disk.image(), &record)
     }
 
-    fn lost(&self, Acknowledgement { write, place, .. }: &Acknowledgement, lacking: Place) -> Violation {
+    fn lost(
+        &self,
+        Acknowledgement { write, node_index, .. }: &Acknowledgement,
+        lacking: NodeIndex,
+    ) -> Violation {
         let write = describe_write(write);
-        let details =
-            format!("{} acknowledged {write}, but {} lacks it", self.name_of(*place), self.name_of(lacking));
+        let details = format!(
+            "{} acknowledged {write}, but {} lacks it",
+            self.name_of(*node_index),
+            self.name_of(lacking)
+        );
         Violation::new("complete_copy", details)
     }
 
@@ -331,8 +351,8 @@ impl Service {
         items: &[Item],
     ) -> Result<(), Violation> {
         let name = &self.cells[to].entry.name;
-        let is_retired = self.node(call.place).disk.image().descriptor().state == CellState::Retired;
-        let is_passed_on = is_retired && self.cells[to].predecessors.contains(&call.place.cell);
+        let is_retired = self.node(call.node_index).disk.image().descriptor().state == CellState::Retired;
+        let is_passed_on = is_retired && self.cells[to].predecessors.contains(&call.node_index.cell);
         let is_first = items.iter().all(|item| {
             let first = layout.cells().iter().find(|cell| has_profile(cell, &item.write.key.title.profile));
             first.is_some_and(|cell| cell.name == *name)
@@ -340,7 +360,7 @@ impl Service {
         if call.hops == 0 && is_first || call.hops < 2 && is_passed_on {
             return Ok(());
         }
-        let from = self.name_of(call.place);
+        let from = self.name_of(call.node_index);
         let details =
             format!("{from} sends hop {} to {name}, with {}", call.hops + 1, describe(Some(layout)));
         Err(Violation::new("two_hops", details))
@@ -348,10 +368,11 @@ impl Service {
 
     /// Progress: when the command is done, no node needs the old cells any more.
     pub(super) fn check_done(&self, cells: &[Cell]) -> Result<(), Violation> {
-        for place in self.places().into_iter().filter(|&place| !self.is_casualty(place)) {
-            let descriptor = self.node(place).disk.image().descriptor();
-            if cells.contains(&self.cells[place.cell].entry) && descriptor.state != CellState::Serving {
-                let details = format!("the command is done, but {} has {descriptor:?}", self.name_of(place));
+        for node_index in self.nodes().into_iter().filter(|&node_index| !self.is_casualty(node_index)) {
+            let descriptor = self.node(node_index).disk.image().descriptor();
+            if cells.contains(&self.cells[node_index.cell].entry) && descriptor.state != CellState::Serving {
+                let details =
+                    format!("the command is done, but {} has {descriptor:?}", self.name_of(node_index));
                 return Err(Violation::new("change_ends", details));
             }
         }

@@ -10,7 +10,7 @@ use playmark_core::{
 };
 use rand::Rng;
 
-use super::{Place, Service, accidents::Accident};
+use super::{NodeIndex, Service, accidents::Accident};
 use crate::{Violation, network::chance, profile::pick, time::WORLD_START};
 
 /// Maximum time for which a node is cut off. Its links end within 3 s.
@@ -88,22 +88,22 @@ impl Mishap {
 impl Service {
     /// Lets a mishap happen to a random node of a cell. The caller kills the command.
     pub(super) fn apply_mishap(&mut self, mishap: Mishap, cell: usize) -> Result<(), Violation> {
-        let places: Vec<_> = self.places_of(cell).collect();
-        let place = pick(&mut self.rng, &places);
-        self.record(|service| format!("{} is hit by {mishap:?}", service.name_of(place)));
+        let nodes: Vec<_> = self.nodes_of(cell).collect();
+        let node_index = pick(&mut self.rng, &nodes);
+        self.record(|service| format!("{} is hit by {mishap:?}", service.name_of(node_index)));
         self.extend_faults(Duration::ZERO);
         match mishap.effect {
             Effect::Kill => {}
             Effect::CutOff => {
                 let duration = self.draw_duration(CUT_OFF_MS_MAX);
                 self.extend_faults(duration);
-                self.cells[cell].world.cut_off(place.node, duration);
+                self.cells[cell].world.cut_off(node_index.node, duration);
             }
-            Effect::PowerCut => self.cells[cell].world.cut_power(place.node)?,
-            Effect::WrongFile => self.give_wrong_file_to(place)?,
-            Effect::MissingFile => return self.remove_file(*places.last().expect("a cell has nodes")),
-            Effect::LostSpan => return self.lose_span(place),
-            Effect::Accident(accident) => self.apply_accident(place, accident)?,
+            Effect::PowerCut => self.cells[cell].world.cut_power(node_index.node)?,
+            Effect::WrongFile => self.give_wrong_file_to(node_index)?,
+            Effect::MissingFile => return self.remove_file(*nodes.last().expect("a cell has nodes")),
+            Effect::LostSpan => return self.lose_span(node_index),
+            Effect::Accident(accident) => self.apply_accident(node_index, accident)?,
             Effect::Delay => return self.advance(Duration::from_millis(500)),
         }
         // The command may be slow, so that the fault has its effects before the next step.
@@ -113,15 +113,15 @@ impl Service {
         Ok(())
     }
 
-    fn remove_file(&mut self, place: Place) -> Result<(), Violation> {
-        self.give_file_for(place, None, MISSING_FILE)?;
-        self.wait_a_while(|service| service.is_ready(place))?;
+    fn remove_file(&mut self, node_index: NodeIndex) -> Result<(), Violation> {
+        self.give_file_for(node_index, None, MISSING_FILE)?;
+        self.wait_a_while(|service| service.is_ready(node_index))?;
         // It takes some requests.
         self.advance(Duration::from_secs(1))
     }
 
     /// Only for a cell with all shards.
-    fn lose_span(&mut self, sender: Place) -> Result<(), Violation> {
+    fn lose_span(&mut self, sender: NodeIndex) -> Result<(), Violation> {
         let mut writes = Vec::new();
         for number in 0..SPAN_WRITES {
             let title = TitleId::parse("ann", &format!("span-{number}")).expect("both are ids");
@@ -136,8 +136,10 @@ impl Service {
         self.send_writes(sender, writes.clone(), DurabilityLevel::Process);
         let deadline = self.now.plus(Duration::from_secs(1));
         while self.handle_next_event(deadline)? {
-            let has_part = |&place: &Place| self.node(place).disk.image().register(&writes[0].key).is_some();
-            let mut peers = self.places_of(sender.cell).filter(|&place| place != sender);
+            let has_part = |&node_index: &NodeIndex| {
+                self.node(node_index).disk.image().register(&writes[0].key).is_some()
+            };
+            let mut peers = self.nodes_of(sender.cell).filter(|&node_index| node_index != sender);
             let Some(receiver) = peers.find(has_part) else { continue };
             let world = &mut self.cells[sender.cell].world;
             world.lose_frames_of(sender.node);

@@ -111,7 +111,7 @@ struct SimulatedCell {
 
 /// A node of the service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Place {
+struct NodeIndex {
     cell: usize,
     node: usize,
 }
@@ -119,7 +119,7 @@ struct Place {
 /// A process of a node. Its requests end with it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Process {
-    place: Place,
+    node_index: NodeIndex,
     started: SimTime,
 }
 
@@ -138,7 +138,7 @@ enum Event {
     /// Each node looks at its file.
     Tick,
     WrongFile,
-    RightFile(Place),
+    RightFile(NodeIndex),
     FailCell,
     EndFaults,
 }
@@ -245,7 +245,7 @@ impl Service {
             Event::GiveUp(number) => self.give_up_part(number),
             Event::Tick => self.tick(),
             Event::WrongFile => self.give_wrong_file()?,
-            Event::RightFile(place) => self.give_right_file(place)?,
+            Event::RightFile(node_index) => self.give_right_file(node_index)?,
             Event::FailCell => self.fail_cell(),
             Event::EndFaults => self.end_faults()?,
         }
@@ -272,10 +272,10 @@ impl Service {
     }
 
     /// Hands writes to the driver of a node, and syncs them. Returns the number of their answer.
-    fn submit_synced(&mut self, place: Place, writes: Vec<Write>) -> u64 {
+    fn submit_synced(&mut self, node_index: NodeIndex, writes: Vec<Write>) -> u64 {
         let number = self.next_number();
         let batch = Batch { number, writes, durability: DurabilityLevel::Synced };
-        self.cells[place.cell].world.submit(place.node, batch);
+        self.cells[node_index.cell].world.submit(node_index.node, batch);
         number
     }
 
@@ -298,32 +298,32 @@ impl Service {
         !cell.is_deleted && cell.failed_until.is_none_or(|until| until <= self.now)
     }
 
-    fn places_of(&self, cell: usize) -> impl Iterator<Item = Place> + use<> {
-        (0..self.cells[cell].files.len()).map(move |node| Place { cell, node })
+    fn nodes_of(&self, cell: usize) -> impl Iterator<Item = NodeIndex> + use<> {
+        (0..self.cells[cell].files.len()).map(move |node| NodeIndex { cell, node })
     }
 
     /// The nodes of all running cells.
-    fn places(&self) -> Vec<Place> {
-        self.running_cells().flat_map(|cell| self.places_of(cell)).collect()
+    fn nodes(&self) -> Vec<NodeIndex> {
+        self.running_cells().flat_map(|cell| self.nodes_of(cell)).collect()
     }
 
-    fn node(&self, place: Place) -> &Node {
-        &self.cells[place.cell].world.nodes()[place.node]
+    fn node(&self, node_index: NodeIndex) -> &Node {
+        &self.cells[node_index.cell].world.nodes()[node_index.node]
     }
 
-    fn process_at(&self, place: Place) -> Option<Process> {
-        let incarnation = self.node(place).incarnation.as_ref()?;
-        Some(Process { place, started: incarnation.started })
+    fn process_at(&self, node_index: NodeIndex) -> Option<Process> {
+        let incarnation = self.node(node_index).incarnation.as_ref()?;
+        Some(Process { node_index, started: incarnation.started })
     }
 
     /// The memory of a process, unless it has ended.
     fn incarnation(&self, process: Process) -> Option<&Incarnation> {
-        let incarnation = self.node(process.place).incarnation.as_ref();
+        let incarnation = self.node(process.node_index).incarnation.as_ref();
         incarnation.filter(|incarnation| incarnation.started == process.started)
     }
 
-    fn name_of(&self, place: Place) -> String {
-        format!("{}: n{}", self.cells[place.cell].entry.name, place.node)
+    fn name_of(&self, node_index: NodeIndex) -> String {
+        format!("{}: n{}", self.cells[node_index.cell].entry.name, node_index.node)
     }
 
     /// Adds the name of a cell to a violation in it.

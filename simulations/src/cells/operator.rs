@@ -9,7 +9,7 @@ use playmark_core::{
 };
 use rand::Rng;
 
-use super::{Event, Place, Service, SimulatedCell, files::NodeFile, plan::Failures};
+use super::{Event, NodeIndex, Service, SimulatedCell, files::NodeFile, plan::Failures};
 use crate::{Violation, network::chance, profile::pick, trace::Trace, world::World};
 
 /// Maximum time that anything takes after the last fault. A cluster converges within a minute.
@@ -51,7 +51,7 @@ impl Service {
             self.start_cell(cell, &layout)?;
         }
         self.wait_until("all nodes are ready", |service| {
-            service.places().into_iter().all(|place| service.is_ready(place))
+            service.nodes().into_iter().all(|node_index| service.is_ready(node_index))
         })?;
         self.has_load = true;
         self.advance(Duration::from_secs(2))?;
@@ -98,8 +98,8 @@ impl Service {
     /// Runs the command again when the nodes of the old cells have returned.
     fn copy_late_writes(&mut self, layout: &Layout, old: &[String], after: &[Cell]) -> Result<(), Violation> {
         self.wait_until("all nodes are members again", |service| {
-            let mut places = service.places().into_iter();
-            places.all(|Place { cell, node }| {
+            let mut nodes = service.nodes().into_iter();
+            nodes.all(|NodeIndex { cell, node }| {
                 let cell = &service.cells[cell];
                 cell.world.nodes().iter().all(|other| !cell.members[node].is_removed(other.id))
             })
@@ -112,11 +112,11 @@ impl Service {
         let layout = Rc::new(Layout::new(cells).expect("the plan has valid layouts"));
         self.record(|_| format!("the operator publishes {}", super::files::describe(Some(&layout))));
         self.layouts.push(Rc::clone(&layout));
-        for place in self.places() {
-            let cell = &mut self.cells[place.cell];
+        for node_index in self.nodes() {
+            let cell = &mut self.cells[node_index.cell];
             if layout.find(&cell.entry.name).is_some() {
                 cell.layout = Rc::clone(&layout);
-                self.schedule_up_to(ROLLOUT_MS_MAX, Event::RightFile(place));
+                self.schedule_up_to(ROLLOUT_MS_MAX, Event::RightFile(node_index));
             }
         }
         layout
@@ -160,9 +160,9 @@ impl Service {
             self.cells[index].is_balanced = false;
         }
         self.wait_until("no node needs the old cells", |service| {
-            let mut others = service.places().into_iter().filter(|place| !old.contains(&place.cell));
-            others.all(|place| service.has_right_file(place))
-                && service.calls.values().all(|call| !old.contains(&call.place.cell))
+            let mut others = service.nodes().into_iter().filter(|node_index| !old.contains(&node_index.cell));
+            others.all(|node_index| service.has_right_file(node_index))
+                && service.calls.values().all(|call| !old.contains(&call.node_index.cell))
         })?;
         for &index in old {
             self.cells[index].is_deleted = true;

@@ -12,7 +12,7 @@ use playmark_core::{
     playback::{GENERATION_CLOSED, Write, close_generation, slot::TOMBSTONE},
 };
 
-use super::{Event, Place, Process, Service, plan::Failures};
+use super::{Event, NodeIndex, Process, Service, plan::Failures};
 use crate::{
     Violation, model,
     network::chance,
@@ -35,7 +35,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(6);
 pub(super) struct Call {
     /// The call of the node that has forwarded this one.
     parent: Option<u64>,
-    pub(super) place: Place,
+    pub(super) node_index: NodeIndex,
     /// The process that has received it.
     process: Option<Process>,
     hop: Hop,
@@ -88,19 +88,24 @@ impl Service {
                 writes.push(Write { key: request.key, stamp: request.stamp, value: request.value });
             }
         }
-        let mut places = self.places();
-        places.retain(|place| self.cells[place.cell].is_balanced);
-        let place = self.select_node(places);
-        self.send_writes(place, writes, durability);
+        let mut nodes = self.nodes();
+        nodes.retain(|node_index| self.cells[node_index.cell].is_balanced);
+        let node_index = self.select_node(nodes);
+        self.send_writes(node_index, writes, durability);
     }
 
     /// Sends a request of a viewer to a node.
-    pub(super) fn send_writes(&mut self, place: Place, writes: Vec<Write>, durability: DurabilityLevel) {
+    pub(super) fn send_writes(
+        &mut self,
+        node_index: NodeIndex,
+        writes: Vec<Write>,
+        durability: DurabilityLevel,
+    ) {
         self.stats.requests += writes.len() as u64;
         let items = writes.into_iter().map(|write| Item { number: self.next_number(), write }).collect();
         self.send(Call {
             parent: None,
-            place,
+            node_index,
             process: None,
             hop: Hop::Client,
             hops: 0,
@@ -112,20 +117,20 @@ impl Service {
     }
 
     /// Selects a node that is ready. If nodes fail, health checks are sometimes too late.
-    fn select_node(&mut self, mut places: Vec<Place>) -> Place {
+    fn select_node(&mut self, mut nodes: Vec<NodeIndex>) -> NodeIndex {
         let is_late = self.plan.failures == Failures::Any && chance(&mut self.rng, 30);
-        if !is_late && places.iter().any(|&place| self.is_ready(place)) {
-            places.retain(|&place| self.is_ready(place));
+        if !is_late && nodes.iter().any(|&node_index| self.is_ready(node_index)) {
+            nodes.retain(|&node_index| self.is_ready(node_index));
         }
-        pick(&mut self.rng, &places)
+        pick(&mut self.rng, &nodes)
     }
 
     fn send(&mut self, call: Call) {
         let number = self.next_number();
         self.record(|service| {
-            let Call { parent, place, hop, items, .. } = &call;
+            let Call { parent, node_index, hop, items, .. } = &call;
             let items: Vec<_> = items.iter().map(|item| describe_write(&item.write)).collect();
-            let name = service.name_of(*place);
+            let name = service.name_of(*node_index);
             format!("{name} is sent call {number} ({hop:?}, part of {parent:?}): {}", items.join(" · "))
         });
         self.calls.insert(number, call);
@@ -133,8 +138,8 @@ impl Service {
     }
 
     pub(super) fn handle_arrival(&mut self, number: u64) -> Result<(), Violation> {
-        let place = self.calls[&number].place;
-        let process = self.process_at(place).filter(|_| self.is_reachable(place.cell));
+        let node_index = self.calls[&number].node_index;
+        let process = self.process_at(node_index).filter(|_| self.is_reachable(node_index.cell));
         let call = self.calls.get_mut(&number).expect("it is on its way");
         call.process = process;
         let items = call.items.clone();
@@ -159,14 +164,15 @@ impl Service {
             if !descriptor.is_whole_service() {
                 return Ok(Some("the node needs a file".into()));
             }
-            self.check_layout(process.place, None)?;
+            self.check_layout(process.node_index, None)?;
             return self.start_local_part(number, process, items);
         };
-        let router = match CellRouter::new(&layout, &self.cells[process.place.cell].entry.name, &descriptor) {
-            Ok(router) => router,
-            Err(contradiction) => return Ok(Some(contradiction.to_string())),
-        };
-        self.check_layout(process.place, Some(&layout))?;
+        let router =
+            match CellRouter::new(&layout, &self.cells[process.node_index.cell].entry.name, &descriptor) {
+                Ok(router) => router,
+                Err(contradiction) => return Ok(Some(contradiction.to_string())),
+            };
+        self.check_layout(process.node_index, Some(&layout))?;
         let mut parts: Vec<(Destination<'_>, Vec<Item>)> = Vec::new();
         for item in items {
             let destination = match router.route(home_shard(&item.write.key.title.profile), hop) {
@@ -192,12 +198,12 @@ impl Service {
     }
 
     fn forward(&mut self, number: u64, to: usize, hop: Hop, items: Vec<Item>) {
-        let place = self.select_node(self.places_of(to).collect());
+        let node_index = self.select_node(self.nodes_of(to).collect());
         let parent = self.calls.get_mut(&number).expect("it has an open part");
         parent.open_parts += 1;
         let call = Call {
             parent: Some(number),
-            place,
+            node_index,
             process: None,
             hop,
             hops: parent.hops + 1,
@@ -228,7 +234,7 @@ impl Service {
             let title = TitleId { profile, content: write.key.title.content.clone() };
             writes.push(Write { key: title.key(write.key.slot), ..write.clone() });
         }
-        let boots = self.node(process.place).boots;
+        let boots = self.node(process.node_index).boots;
         let has_layout = self.layout_of(process).is_some();
         let number = self.next_number();
         self.local_parts.insert(number, LocalPart { call, process, boots, has_layout, items, writes });
@@ -244,7 +250,7 @@ impl Service {
         process: Process,
         name: &ProfileId,
     ) -> Result<Option<ProfileId>, Violation> {
-        let image = self.node(process.place).disk.image();
+        let image = self.node(process.node_index).disk.image();
         let mut profile = name.clone();
         while self.may_access(process, &profile)? {
             let tombstone = image.register(&profile.profile_entry().key(TOMBSTONE));
@@ -261,7 +267,7 @@ impl Service {
         let is_allowed = self.incarnation(process).expect("it runs").descriptor.shards.has_profile(profile);
         super::invariants::check_home(profile)?;
         if is_allowed {
-            self.check_own_profile(process.place, profile)?;
+            self.check_own_profile(process.node_index, profile)?;
         }
         Ok(is_allowed)
     }
@@ -271,7 +277,7 @@ impl Service {
         if self.incarnation(part.process).is_none() {
             return self.give_up_part(number);
         }
-        let Place { cell, node } = part.process.place;
+        let NodeIndex { cell, node } = part.process.node_index;
         let batch =
             Batch { number, writes: part.writes.clone(), durability: self.calls[&part.call].durability };
         self.cells[cell].world.submit(node, batch);
@@ -292,7 +298,11 @@ impl Service {
             return self.route(part.call, part.items);
         }
         self.record(|service| {
-            format!("{} acknowledges its part of call {}", service.name_of(part.process.place), part.call)
+            format!(
+                "{} acknowledges its part of call {}",
+                service.name_of(part.process.node_index),
+                part.call
+            )
         });
         self.acknowledge(&part, answer)?;
         self.end_part(part.call, None);

@@ -38,7 +38,7 @@ pub trait Tables: Store + Read {
     fn last_entry(&self, origin: Origin) -> Result<Option<Version>, StoreError>;
 }
 
-/// The place of a record in the journal. Later records have greater numbers.
+/// The index of a record in the journal. Later records have greater numbers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct RecordNumber(pub u64);
 
@@ -56,7 +56,7 @@ impl RecordNumber {
 /// A record of the journal.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record {
-    /// Its place in the journal.
+    /// Its index in the journal.
     pub number: RecordNumber,
     /// What a commit has changed, [encoded](super::encode_record).
     pub bytes: Vec<u8>,

@@ -50,13 +50,13 @@ pub(crate) async fn send_heartbeats(
 ) -> Result<Response, Problem> {
     let durability = parse_durability(request.uri())?;
     let media_type = body::parse_media_type(request.headers());
-    let places = if app.cells.is_some() { ingest::parse_places(request.headers()) } else { Vec::new() };
+    let seqs = if app.cells.is_some() { ingest::parse_seqs(request.headers()) } else { Vec::new() };
     let bytes = body::read_bytes(&app, request.into_body()).await?;
     // Before the parsing, so that an overloaded node rejects a request cheaply.
     let reservation = app.node.reserve(ingest::estimate_count(&bytes))?;
     let Heartbeats { mut items, form } = ingest::parse_heartbeats(media_type, &bytes).await?;
-    for (heartbeat, place) in items.iter_mut().flatten().zip(places) {
-        heartbeat.seq.get_or_insert(place);
+    for (heartbeat, seq) in items.iter_mut().flatten().zip(seqs) {
+        heartbeat.seq.get_or_insert(seq);
     }
     let ignored = name_ignored(items.iter().flatten().flat_map(|item| &item.ignored));
     let has_token = items.iter().flatten().any(|item| item.token.is_some());

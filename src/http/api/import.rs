@@ -75,7 +75,7 @@ pub(crate) async fn import_rows(
             Err(problem) => result.reject(line, &problem),
         }
     }
-    // The write reserves its own places, now that the number of registers is known.
+    // The write reserves its own permits, now that the number of registers is known.
     drop(reservation);
     // The client does not send the rows again, so they must survive a power failure.
     let written = app.node.write(writes, DurabilityLevel::Synced).await?;

@@ -105,7 +105,7 @@ pub(super) struct Activity {
     connections: Connections,
 }
 
-/// The place of an open connection. Dropping it frees the place.
+/// The permit of an open connection. Dropping it frees the permit.
 #[derive(Debug)]
 pub(super) struct ConnectionGuard {
     activity: Arc<Activity>,

@@ -21,7 +21,7 @@ pub(super) const BODIES_BYTES: usize = 64 * 1024 * 1024;
 /// Size from which a response is large. A page of 20 titles or a resume point is smaller.
 const LARGE_RESPONSE_BYTES: usize = 16 * 1024;
 
-/// Size of the registers that a request may read before it needs a place: some 500 usual titles.
+/// Size of the registers that a request may read before it needs a permit: some 500 usual titles.
 const LARGE_READ_BYTES: usize = 128 * 1024;
 
 /// Memory that one large read can keep: continue watching over 10,000 titles with the longest ids and states.
@@ -70,7 +70,7 @@ impl MemoryBudget {
 
     /// Begins to count what a request reads.
     pub(crate) const fn start_read(&self) -> ReadMeter<'_> {
-        ReadMeter { places: &self.reads, bytes: 0, place: None }
+        ReadMeter { permits: &self.reads, bytes: 0, permit: None }
     }
 }
 
@@ -93,9 +93,9 @@ impl AsRef<[u8]> for CountedBytes {
 
 /// Counts what a request reads from many titles. Keep it as long as what was read.
 pub(crate) struct ReadMeter<'a> {
-    places: &'a Semaphore,
+    permits: &'a Semaphore,
     bytes: usize,
-    place: Option<SemaphorePermit<'a>>,
+    permit: Option<SemaphorePermit<'a>>,
 }
 
 impl ReadMeter<'_> {
@@ -106,10 +106,10 @@ impl ReadMeter<'_> {
         }
     }
 
-    /// Waits for a place if the read has become large. Call it before the next titles.
+    /// Waits for a permit if the read has become large. Call it before the next titles.
     pub(crate) async fn wait_if_large(&mut self) {
-        if self.bytes > LARGE_READ_BYTES && self.place.is_none() {
-            self.place = Some(self.places.acquire().await.expect("the semaphore is never closed"));
+        if self.bytes > LARGE_READ_BYTES && self.permit.is_none() {
+            self.permit = Some(self.permits.acquire().await.expect("the semaphore is never closed"));
         }
     }
 }

@@ -24,7 +24,7 @@ pub mod limits;
 pub(crate) mod metrics;
 pub(crate) mod middleware;
 pub(crate) mod openapi;
-pub(crate) mod places;
+pub(crate) mod permits;
 pub(crate) mod policy;
 mod request_log;
 pub(crate) mod streams;

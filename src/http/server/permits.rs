@@ -1,4 +1,4 @@
-//! Places for what a node keeps open, of which each viewer gets only a share.
+//! Permits for what a node keeps open, of which each viewer gets only a share.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -7,18 +7,18 @@ use playmark_core::crdt::ProfileId;
 
 use crate::auth::{RequestAuth, Subject};
 
-/// The places that are taken.
+/// The permits that are taken.
 #[derive(Debug, Default)]
-pub(crate) struct Places(Arc<Mutex<Counts>>);
+pub(crate) struct Permits(Arc<Mutex<Counts>>);
 
 #[derive(Debug, Default)]
 struct Counts {
     total: usize,
-    /// Only viewers with a place, so it has at most `total` entries.
+    /// Only viewers with a permit, so it has at most `total` entries.
     by_viewer: HashMap<Viewer, u32>,
 }
 
-/// Whose share a place counts against.
+/// Whose share a permit counts against.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Viewer {
     /// The subject of a credential for some profiles, whichever of them it uses.
@@ -27,14 +27,14 @@ pub(crate) enum Viewer {
     Profile(ProfileId),
 }
 
-/// A place. Dropping it frees it.
+/// A permit. Dropping it frees it.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct Permit {
     counts: Arc<Mutex<Counts>>,
     viewer: Viewer,
 }
 
-/// Who has no place left.
+/// Who has no permit left.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Full {
     Viewer,
@@ -48,9 +48,9 @@ impl Viewer {
     }
 }
 
-impl Places {
-    /// Takes a place, unless the viewer or the node has the maximum number. A `viewer_max` of 0 is no limit.
-    pub(crate) fn acquire(&self, viewer: Viewer, viewer_max: u32, max: usize) -> Result<Place, Full> {
+impl Permits {
+    /// Takes a permit, unless the viewer or the node has the maximum number. A `viewer_max` of 0 is no limit.
+    pub(crate) fn acquire(&self, viewer: Viewer, viewer_max: u32, max: usize) -> Result<Permit, Full> {
         let mut counts = self.0.lock();
         if viewer_max > 0 && counts.by_viewer.get(&viewer).is_some_and(|count| *count >= viewer_max) {
             return Err(Full::Viewer);
@@ -60,15 +60,15 @@ impl Places {
         }
         counts.total += 1;
         *counts.by_viewer.entry(viewer.clone()).or_default() += 1;
-        Ok(Place { counts: Arc::clone(&self.0), viewer })
+        Ok(Permit { counts: Arc::clone(&self.0), viewer })
     }
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
         let mut counts = self.counts.lock();
         counts.total -= 1;
-        let count = counts.by_viewer.get_mut(&self.viewer).expect("each place is counted");
+        let count = counts.by_viewer.get_mut(&self.viewer).expect("each permit is counted");
         *count -= 1;
         if *count == 0 {
             counts.by_viewer.remove(&self.viewer);
@@ -81,9 +81,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn viewer_without_a_place_is_forgotten() {
-        let places = Places::default();
-        drop(places.acquire(Viewer::Subject(Subject::Token("ada".into())), 1, 1).expect("there is space"));
-        assert!(places.0.lock().by_viewer.is_empty());
+    fn viewer_without_a_permit_is_forgotten() {
+        let permits = Permits::default();
+        drop(permits.acquire(Viewer::Subject(Subject::Token("ada".into())), 1, 1).expect("there is space"));
+        assert!(permits.0.lock().by_viewer.is_empty());
     }
 }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::{
     auth::RequestAuth,
     problems::Problem,
-    server::places::{Full, Place, Places, Viewer},
+    server::permits::{Full, Permit, Permits, Viewer},
 };
 
 /// Maximum number of event streams on a node. Clients that get none receive 503, and try another
@@ -26,7 +26,7 @@ pub const STREAMS_MAX: usize = 10_000;
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Maximum duration of a stream. The client then continues at its cursor, at any node. So streams
-/// spread over the nodes again after a restart, and those of a vanished client free their places.
+/// spread over the nodes again after a restart, and those of a vanished client free their permits.
 const LIFETIME: Duration = Duration::from_mins(5);
 
 /// Tells proxies to forward each piece immediately.
@@ -39,12 +39,12 @@ pub struct Streams {
     pub max: usize,
     /// Maximum silence on a stream.
     pub keep_alive_interval: Duration,
-    open: Places,
+    open: Permits,
 }
 
 impl Streams {
     pub(super) fn new(max: usize) -> Self {
-        Self { max, keep_alive_interval: KEEP_ALIVE_INTERVAL, open: Places::default() }
+        Self { max, keep_alive_interval: KEEP_ALIVE_INTERVAL, open: Permits::default() }
     }
 
     /// Opens a stream of a profile, unless the node or the viewer has the maximum number. A
@@ -54,7 +54,7 @@ impl Streams {
         auth: &RequestAuth,
         profile: &ProfileId,
         viewer_max: u32,
-    ) -> Result<Place, Problem> {
+    ) -> Result<Permit, Problem> {
         self.open.acquire(Viewer::new(auth, profile), viewer_max, self.max).map_err(|full| match full {
             Full::Viewer => {
                 let detail = format!(
@@ -81,7 +81,7 @@ pub(crate) trait EventSource: Send + 'static {
 /// Responds with server-sent events, until the source ends or the stream is too old.
 ///
 /// Operators need no permit, so that viewers cannot keep them out. Their connections are limited.
-pub(crate) fn respond(permit: Option<Place>, source: impl EventSource) -> Response {
+pub(crate) fn respond(permit: Option<Permit>, source: impl EventSource) -> Response {
     let head =
         [(header::CONTENT_TYPE, "text/event-stream"), (header::CACHE_CONTROL, "no-store"), (NO_BUFFER, "no")];
     // Random, so that streams that began together do not end together.
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn stream_ends_after_its_lifetime_and_frees_its_place() {
+    async fn stream_ends_after_its_lifetime_and_frees_its_permit() {
         let streams = Streams::new(1);
         let ada = Viewer::Profile(ProfileId::parse("ada").expect("an id"));
         let acquire = || streams.open.acquire(ada.clone(), 1, streams.max);

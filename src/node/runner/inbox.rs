@@ -17,8 +17,8 @@ pub const INBOX_WRITES_MAX: usize = 16_384;
 /// Maximum number of writes in the request of a player. Gateways and imports send more.
 pub(crate) const PLAYER_WRITES_MAX: usize = 64;
 
-/// Places that larger requests leave free, so that they cannot make the node reject players.
-pub(crate) const PLAYER_PLACES: usize = INBOX_WRITES_MAX / 4;
+/// Permits that larger requests leave free, so that they cannot make the node reject players.
+pub(crate) const PLAYER_PERMITS: usize = INBOX_WRITES_MAX / 4;
 
 /// Maximum number of status queries and operator commands that wait in addition to the writes.
 pub const INBOX_QUERIES_MAX: usize = 16;
@@ -43,7 +43,7 @@ pub(crate) struct Reply {
 
 impl Reply {
     pub(super) fn send(self, response: WriteResponse) {
-        // First, so that its place in the inbox is free when the caller gets the answer.
+        // First, so that its permit is free when the caller gets the answer.
         drop(self.permit);
         // The caller may have gone.
         let _ = self.sender.send(response);

@@ -171,14 +171,14 @@ async fn split_names_a_removed_node_and_loses_nothing_if_that_returns() {
 }
 
 #[tokio::test]
-async fn waiting_reads_of_some_viewers_leave_places_for_others() {
+async fn waiting_reads_of_some_viewers_leave_permits_for_others() {
     let service = Service::start(TWO_CELLS).await;
     let [a, b] = ["a", "b"].map(|name| service.cell(name));
     let profiles: Vec<_> = b.profiles().take(2).collect();
     let never = format!("{}?after={}:1", resume_point_path(&profiles[0], "film"), "7".repeat(32));
     let mut reads: FuturesUnordered<_> = (0..200).map(|_| a.get(&never)).collect();
     loop {
-        let response = reads.next().await.expect("not all of them get a place");
+        let response = reads.next().await.expect("not all of them get a permit");
         if response.status() != StatusCode::OK {
             let problem = expect_problem(response, 429, "too-many-requests", "beyond her share").await;
             assert_eq!(problem["policy"], "forwards");

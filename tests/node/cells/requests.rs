@@ -36,7 +36,7 @@ async fn mixed_batch_is_stored_in_the_cell_of_each_profile() {
             point["dot"], body["results"][index]["dot"],
             "the results are in the order of the request"
         );
-        assert_eq!(point["stamp"]["counter"], index, "`seq` is the place in the whole request");
+        assert_eq!(point["stamp"]["counter"], index, "`seq` is the index in the whole request");
     }
     for name in ["a", "b", "c", "d"] {
         let mut own: Vec<_> = service.cell(name).profiles().take_while(|it| profiles.contains(it)).collect();

@@ -1,4 +1,4 @@
-//! Write queue limits: writes that wait for a peer keep their places in the queue.
+//! Write queue limits: writes that wait for a peer keep their permits.
 
 use harness::{
     Authority, HttpClient, Node, anonymous_heartbeat, parse_problem, wait_for, wait_until, with_timeout,
@@ -9,7 +9,7 @@ use reqwest::StatusCode;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-/// Each heartbeat of a batch takes two places: its write and its completion.
+/// Each heartbeat of a batch takes two permits: its write and its completion.
 const BATCH_WRITES: usize = 2 * HEARTBEATS_MAX;
 const QUEUED_BATCHES_MAX: usize = INBOX_WRITES_MAX / BATCH_WRITES;
 

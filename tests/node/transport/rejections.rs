@@ -207,7 +207,7 @@ async fn connections_above_the_handshake_limit_are_rejected() {
     };
     assert!(matches!(rejection, quinn::ConnectionError::ConnectionClosed(_)), "{rejection}");
     assert_eq!(idle.len(), HANDSHAKES_MAX / 2 + 1, "the others are for peers");
-    // Closed connections free their places.
+    // Closed connections free their permits.
     drop(idle);
     with_timeout(async { while client.connect(a.address(), &demo.name("a"), &paths).await.is_err() {} })
         .await;

@@ -43,7 +43,7 @@ pub enum CommandKind {
 impl OfflineCommand {
     /// Returns the registers to write. None for an incognito session.
     ///
-    /// `index` is the command's place in its request. It keeps the order of commands that were given at
+    /// `index` counts the commands of the request. It keeps the order of commands that were given at
     /// the same time, such as a series that was marked up to an episode.
     ///
     /// # Errors

@@ -51,9 +51,9 @@ pub(super) struct CachedTitle {
 struct Dirty {
     /// The journal's record of that commit.
     record: RecordNumber,
-    /// The places in `registers` that it has replaced. Empty if it was written through, which a scan that began
+    /// The indexes in `registers` that it has replaced. Empty if it was written through, which a scan that began
     /// before does not see.
-    places: ArrayVec<u16, DIRTY_REGISTERS_MAX>,
+    indexes: ArrayVec<u16, DIRTY_REGISTERS_MAX>,
 }
 
 /// When the changes of a title go to the tables.
@@ -82,7 +82,7 @@ impl CachedTitle {
     }
 
     pub(super) fn register(&self, slot: Slot) -> Option<&Register> {
-        find_slot(self.registers(), slot).ok().map(|place| &self.registers()[place].1)
+        find_slot(self.registers(), slot).ok().map(|index| &self.registers()[index].1)
     }
 
     pub(super) fn is_dirty(&self) -> bool {
@@ -96,8 +96,8 @@ impl CachedTitle {
 
     /// The registers that the tables lack.
     pub(super) fn dirty_registers(&self) -> impl Iterator<Item = &(Slot, Register)> {
-        let places = self.dirty.iter().flat_map(|dirty| &dirty.places);
-        places.map(|&place| &self.registers()[usize::from(place)])
+        let indexes = self.dirty.iter().flat_map(|dirty| &dirty.indexes);
+        indexes.map(|&index| &self.registers()[usize::from(index)])
     }
 
     /// Memory that the cache cannot evict: all of a dirty title.
@@ -132,14 +132,14 @@ impl CachedTitle {
         if policy == WritePolicy::Through && !self.is_dirty() {
             return;
         }
-        let mut places = ArrayVec::new();
+        let mut indexes = ArrayVec::new();
         if policy == WritePolicy::Back {
             for (slot, _) in changes {
-                let place = find_slot(self.registers(), *slot).expect("deletions are written through");
-                places.push(u16::try_from(place).expect("a title has a few hundred registers"));
+                let index = find_slot(self.registers(), *slot).expect("deletions are written through");
+                indexes.push(u16::try_from(index).expect("a title has a few hundred registers"));
             }
         }
-        self.dirty = Some(Dirty { record, places });
+        self.dirty = Some(Dirty { record, indexes });
     }
 
     /// Lets the cache evict the title.
@@ -150,18 +150,18 @@ impl CachedTitle {
     fn set(&mut self, slot: Slot, register: Option<&Register>) {
         let found = find_slot(self.registers(), slot);
         self.bytes += register.map_or(0, register_bytes);
-        if let Ok(place) = found {
-            self.bytes -= register_bytes(&self.registers()[place].1);
+        if let Ok(index) = found {
+            self.bytes -= register_bytes(&self.registers()[index].1);
         }
         let (before, after) = match (found, register) {
-            (Ok(place), Some(register)) => {
+            (Ok(index), Some(register)) => {
                 // Copies the list only if a reader still uses it.
-                Arc::make_mut(self.registers.as_mut().expect("it has this register"))[place].1 =
+                Arc::make_mut(self.registers.as_mut().expect("it has this register"))[index].1 =
                     register.clone();
                 return;
             }
-            (Ok(place), None) => (&self.registers()[..place], &self.registers()[place + 1..]),
-            (Err(place), Some(_)) => self.registers().split_at(place),
+            (Ok(index), None) => (&self.registers()[..index], &self.registers()[index + 1..]),
+            (Err(index), Some(_)) => self.registers().split_at(index),
             (Err(_), None) => return,
         };
         let added = register.map(|register| (slot, register.clone()));

@@ -28,9 +28,9 @@ use crate::{
 
 /// A heartbeat of the request.
 struct Item<'a> {
-    /// Its place in the request.
+    /// Its index in the request.
     index: usize,
-    /// Its place among those that could be parsed, which is the default of `seq`.
+    /// Its index among those that could be parsed, which is the default of `seq`.
     seq: u32,
     text: &'a [u8],
 }
@@ -52,8 +52,8 @@ pub(super) async fn route(delivery: &Delivery<'_>, request: Outgoing) -> Result<
         },
         Err(_) => return Ok(delivery.routing.call_local(&request).await),
     };
-    // A retired cell splits a part again, so these are the places in the client's request.
-    let mut places = ingest::parse_places(&request.headers).into_iter();
+    // A retired cell splits a part again, so these are the indexes in the client's request.
+    let mut seqs = ingest::parse_seqs(&request.headers).into_iter();
     let mut parts = Vec::new();
     let mut without_profile = Vec::new();
     let mut results = vec![None; texts.len()];
@@ -69,7 +69,7 @@ pub(super) async fn route(delivery: &Delivery<'_>, request: Outgoing) -> Result<
                 continue;
             }
         };
-        let item = Item { index, seq: places.next().unwrap_or(parsed), text };
+        let item = Item { index, seq: seqs.next().unwrap_or(parsed), text };
         parsed += 1;
         match profile_of(&heartbeat) {
             Some(profile) => delivery.assign(&mut parts, &profile, item)?,
@@ -102,10 +102,10 @@ fn profile_of(heartbeat: &Heartbeat) -> Option<ProfileId> {
 fn to_request(whole: &Outgoing, items: &[Item<'_>]) -> Outgoing {
     let texts: Vec<_> = items.iter().map(|item| item.text).collect();
     let body = [b"[", &texts.join(&b',')[..], b"]"].concat();
-    let places: Vec<_> = items.iter().map(|item| item.seq.to_string()).collect();
+    let seqs: Vec<_> = items.iter().map(|item| item.seq.to_string()).collect();
     let mut headers = whole.headers.clone();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    headers.insert(SEQ, HeaderValue::try_from(places.join(",")).expect("digits and commas"));
+    headers.insert(SEQ, HeaderValue::try_from(seqs.join(",")).expect("digits and commas"));
     Outgoing { method: whole.method.clone(), path: whole.path.clone(), headers, body: body.into() }
 }
 

@@ -51,7 +51,7 @@ use crate::{
         cells::{BodyHash, CELL, Cells, Directory, Forwarding, Outgoing, Relayed, check_whole_service},
         guard::check_caught_up,
         middleware::{Exchange, REQUEST_ID},
-        places::Viewer,
+        permits::Viewer,
         policy::{Purpose, ToCell},
     },
 };
@@ -265,7 +265,7 @@ impl<'a> Delivery<'a> {
         let Routing { app, cells, auth, .. } = self.routing;
         let destination = self.find(profile)?;
         let is_forwarded = matches!(destination, Destination::Cell(..));
-        let _place = is_forwarded.then(|| cells.acquire_place(Viewer::new(auth, profile))).transpose()?;
+        let _permit = is_forwarded.then(|| cells.acquire_permit(Viewer::new(auth, profile))).transpose()?;
         let response = self.deliver(destination, request).await;
         if is_forwarded && streams::is_stream(&response) {
             return Ok(streams::relay(app, auth, profile, response).into_response());

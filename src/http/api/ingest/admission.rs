@@ -25,7 +25,7 @@ pub(super) struct Admitted<'a> {
     pub(super) heartbeat: &'a Heartbeat,
     /// Without its writes, which have joined those of the request.
     pub(super) accepted: Accepted,
-    /// The place of its position among the writes of the request. `None` if it has nothing to write.
+    /// The index of its position among the writes of the request. `None` if it has nothing to write.
     pub(super) last_write: Option<usize>,
     /// The claims of its token, if it has one.
     pub(super) claims: Option<Arc<Claims>>,

@@ -31,7 +31,7 @@ pub(super) const HEARTBEAT_INTERVAL: HeaderName = HeaderName::from_static("playm
 
 pub(super) const IGNORED: HeaderName = HeaderName::from_static("playmark-ignored");
 
-/// In the part of a request that a node has split by cells: the places of its heartbeats in the whole request.
+/// In the part of a request that a node has split by cells: the default `seq` of each heartbeat.
 /// They are the defaults of `seq`, so a retry has the same stamps however it is split.
 pub(super) const SEQ: HeaderName = HeaderName::from_static("playmark-seq");
 
@@ -114,9 +114,9 @@ pub(super) fn split_heartbeats(
 }
 
 /// Parses the header [`SEQ`]. Empty without it.
-pub(super) fn parse_places(headers: &HeaderMap) -> Vec<u32> {
+pub(super) fn parse_seqs(headers: &HeaderMap) -> Vec<u32> {
     let Some(text) = headers.get(SEQ).and_then(|value| value.to_str().ok()) else { return Vec::new() };
-    text.split(',').map_while(|place| place.parse().ok()).collect()
+    text.split(',').map_while(|seq| seq.parse().ok()).collect()
 }
 
 fn has_lines(bytes: &[u8]) -> bool {
@@ -140,7 +140,7 @@ fn split_lines(bytes: &[u8]) -> Vec<&[u8]> {
 /// Validates heartbeats, and writes the valid ones together. Returns a result for each, and the durability that was
 /// reached.
 ///
-/// `reservation` keeps places in the queue while the heartbeats are checked, so that an overloaded node rejects
+/// `reservation` holds permits of the queue while the heartbeats are checked, so that an overloaded node rejects
 /// other requests before it has worked on them.
 pub(super) async fn accept(
     app: &App,
@@ -163,7 +163,7 @@ pub(super) async fn accept(
         };
         admitted.push(isolate_error(result)?);
     }
-    // It was an estimate. The write reserves its own places, now that the number of registers is known.
+    // It was an estimate. The write reserves its own permits, now that the number of registers is known.
     drop(reservation);
     let written = write(app, &admitted, admission.into_writes(), durability).await?;
     let results = build_results(app, &admitted, &written, now).await?;

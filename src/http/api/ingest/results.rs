@@ -124,7 +124,7 @@ fn build_result(
     now: WallTime,
 ) -> Result<ItemResult, Problem> {
     let Admitted { heartbeat, accepted, .. } = admitted;
-    let outcome = admitted.last_write.map(|place| written.outcomes[place]);
+    let outcome = admitted.last_write.map(|index| written.outcomes[index]);
     if let Some(horizon) = outcome.and_then(|outcome| outcome.rejected_before()) {
         return Err(Problem::too_old(horizon));
     }

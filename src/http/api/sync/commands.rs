@@ -123,7 +123,7 @@ impl Uploader<'_> {
         Ok(results)
     }
 
-    /// Executes a command. `index` is its place in the request.
+    /// Executes a command. `index` counts the commands of the request.
     async fn execute(&mut self, index: u32, command: &OfflineCommand) -> Result<ItemResult, Problem> {
         let now = self.app.node.now().wall;
         let claims = self.app.tokens.keys().verify(&command.token)?;

@@ -130,7 +130,7 @@ impl CellClient {
         if addresses.is_empty() {
             return Err(Problem::UNAVAILABLE.because(format!("the cell {name} does not answer; retry later")));
         }
-        let Ok(_place) = cell.places.try_acquire() else {
+        let Ok(_permit) = cell.permits.try_acquire() else {
             let detail = format!("{FORWARDS_MAX} requests already wait for the cell {name}; retry later");
             return Err(Problem::UNAVAILABLE.because(detail));
         };

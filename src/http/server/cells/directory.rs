@@ -29,7 +29,7 @@ pub(crate) struct RemoteCell {
     pub(crate) name: String,
     pub(super) addresses: Vec<Address>,
     /// One for each request that waits for its response.
-    pub(super) places: Semaphore,
+    pub(super) permits: Semaphore,
     /// Requests of clients that the cell has answered with a status below 500.
     pub(crate) answered: Counter,
     /// Requests of clients that got no answer, or a server error.
@@ -79,7 +79,7 @@ impl Directory {
             let remote = RemoteCell {
                 name: entry.name.clone(),
                 addresses: urls.map(Address::new).collect(),
-                places: Semaphore::new(FORWARDS_MAX),
+                permits: Semaphore::new(FORWARDS_MAX),
                 answered: Counter::default(),
                 failed: Counter::default(),
             };

@@ -37,7 +37,7 @@ use self::{client::CellClient, directory::RemoteCell};
 use crate::{
     problems::Problem,
     server::{
-        places::{Place, Places, Viewer},
+        permits::{Permit, Permits, Viewer},
         tokens::Tokens,
     },
 };
@@ -49,7 +49,7 @@ pub(crate) const CELL: HeaderName = HeaderName::from_static("playmark-cell");
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of requests of one viewer that wait for other cells. Some wait for seconds, so a few viewers could
-/// otherwise take all places of a cell.
+/// otherwise take all permits of a cell.
 const VIEWER_FORWARDS_MAX: u32 = 32;
 
 /// The settings of a node that is part of a service with cells.
@@ -67,7 +67,7 @@ pub struct Cells {
     directory: Reloaded<Directory>,
     client: CellClient,
     /// The forwarded requests of viewers.
-    waiting: Places,
+    waiting: Permits,
     /// Set when the node has started. From then on, a new file must agree with its descriptor.
     node: Arc<OnceLock<Handle>>,
 }
@@ -89,7 +89,7 @@ impl Cells {
             }
         };
         let directory = Reloaded::start([file.as_path()], read, || {})?;
-        Ok(Self { directory, client: CellClient::new(tls)?, waiting: Places::default(), node })
+        Ok(Self { directory, client: CellClient::new(tls)?, waiting: Permits::default(), node })
     }
 
     /// The current list of cells.
@@ -101,7 +101,7 @@ impl Cells {
     ///
     /// # Errors
     /// Too many of her requests wait already.
-    pub(crate) fn acquire_place(&self, viewer: Viewer) -> Result<Place, Problem> {
+    pub(crate) fn acquire_permit(&self, viewer: Viewer) -> Result<Permit, Problem> {
         // Each cell limits the total.
         self.waiting.acquire(viewer, VIEWER_FORWARDS_MAX, usize::MAX).map_err(|_| {
             let detail = format!(
