@@ -11,8 +11,8 @@ mod members;
 mod model;
 mod network;
 mod node;
+mod params;
 mod players;
-mod profile;
 pub mod regressions;
 mod report;
 mod request;
@@ -30,7 +30,7 @@ mod writers;
 pub const VERSION: u32 = 10;
 
 pub use invariants::{CheckMode, Violation};
-pub use profile::WorldKind;
+pub use params::WorldKind;
 pub use run::{RunOutcome, Scenario, run};
 pub use trace::TraceMode;
 pub use world::Stats;

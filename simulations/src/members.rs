@@ -15,7 +15,7 @@ use playmark_core::{
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use crate::{Stats, TraceMode, Violation, network::chance, profile::pick, time::SimTime, trace::Trace};
+use crate::{Stats, TraceMode, Violation, network::chance, params::pick, time::SimTime, trace::Trace};
 
 /// Maximum time until all nodes agree after the faults: they find each other through one or two others.
 const AGREEMENT_S: u64 = 5;

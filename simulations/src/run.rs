@@ -10,7 +10,7 @@ use crate::{
     cells,
     invariants::{CheckMode, Violation},
     members,
-    profile::{Profile, WorldKind},
+    params::{WorldKind, WorldParams},
     trace::{Trace, TraceMode},
     world::{Stats, World},
 };
@@ -81,13 +81,13 @@ pub fn run(scenario: Scenario) -> RunOutcome {
             return cells::run(scenario.seed, scenario.check_mode, scenario.trace_mode);
         }
         let mut rng = ChaCha8Rng::seed_from_u64(scenario.seed);
-        let mut profile = Profile::draw(&mut rng, scenario.kind);
+        let mut params = WorldParams::draw(&mut rng, scenario.kind);
         if scenario.check_mode == CheckMode::Clients {
-            profile = profile.for_clients(&mut rng);
+            params = params.for_clients(&mut rng);
         }
         let mut trace = Trace::new(scenario.trace_mode);
-        trace.record(crate::time::SimTime::default(), &[], &[], || format!("{profile:?}"));
-        World::new(scenario.seed, profile, scenario.check_mode, trace).run()
+        trace.record(crate::time::SimTime::default(), &[], &[], || format!("{params:?}"));
+        World::new(scenario.seed, params, scenario.check_mode, trace).run()
     }));
     plant(None);
     match result {

@@ -32,7 +32,7 @@ use crate::{
     ledger::Ledger,
     model,
     node::{Frame, Input, Node, TurnFaults},
-    profile::region_of,
+    params::region_of,
     report,
     request::{Request, WriteRequest},
     time::{SimTime, WORLD_START, WallClock},

@@ -13,7 +13,7 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::{
     network::chance,
-    profile::{WriterLoad, pick},
+    params::{WriterLoad, pick},
     request::WriteRequest,
 };
 

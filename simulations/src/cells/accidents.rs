@@ -11,7 +11,7 @@ use playmark_core::{
 };
 
 use super::{NodeIndex, Service};
-use crate::{Violation, network::chance, profile::pick, world::Disaster};
+use crate::{Violation, network::chance, params::pick, world::Disaster};
 
 /// Time for which a removed node is cut off. A change can end meanwhile.
 const ABSENCE: Duration = Duration::from_secs(20);

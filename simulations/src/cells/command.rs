@@ -18,7 +18,7 @@ use super::{
     mishaps::{Effect, Mishap, Moment, StepKind},
     operator::PATIENCE,
 };
-use crate::{Violation, node::Incarnation, profile::pick, time::SimTime};
+use crate::{Violation, node::Incarnation, params::pick, time::SimTime};
 
 /// Pause between two rounds, as in the real command.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -10,7 +10,7 @@ use playmark_core::{
 use rand::Rng;
 
 use super::{Event, NodeIndex, Process, Service};
-use crate::{Violation, network::chance, profile::pick};
+use crate::{Violation, network::chance, params::pick};
 
 /// Interval at which a node reloads its file, and tells the members of its cell.
 const TICK_INTERVAL: Duration = Duration::from_millis(250);

@@ -11,7 +11,7 @@ use playmark_core::{
 use rand::Rng;
 
 use super::{NodeIndex, Service, accidents::Accident};
-use crate::{Violation, network::chance, profile::pick, time::WORLD_START};
+use crate::{Violation, network::chance, params::pick, time::WORLD_START};
 
 /// Maximum time for which a node is cut off. Its links end within 3 s.
 const CUT_OFF_MS_MAX: u64 = 10_000;

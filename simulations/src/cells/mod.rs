@@ -154,7 +154,7 @@ pub(crate) fn run(
     let mut trace = Trace::new(trace_mode);
     trace.record(SimTime::default(), &[], &[], || format!("{plan:?}"));
     let mut service = Service {
-        writers: Writers::new(plan.profile.load),
+        writers: Writers::new(plan.params.load),
         plan,
         now: SimTime::default(),
         events: BTreeMap::new(),

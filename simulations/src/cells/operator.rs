@@ -10,7 +10,7 @@ use playmark_core::{
 use rand::Rng;
 
 use super::{Event, NodeIndex, Service, SimulatedCell, files::NodeFile, plan::Failures};
-use crate::{Violation, network::chance, profile::pick, trace::Trace, world::World};
+use crate::{Violation, network::chance, params::pick, trace::Trace, world::World};
 
 /// Maximum time that anything takes after the last fault. A cluster converges within a minute.
 pub(super) const PATIENCE: Duration = Duration::from_mins(2);
@@ -55,14 +55,14 @@ impl Service {
         })?;
         self.has_load = true;
         self.advance(Duration::from_secs(2))?;
-        if self.plan.profile.gc.retention.is_some() {
+        if self.plan.params.gc.retention.is_some() {
             // Data expires shortly before the change, or during it.
             self.has_load = false;
             self.advance(FIRST_EXPIRY.saturating_sub(Duration::from_secs(8)))?;
             self.advance_up_to(8_000)?;
             self.has_load = true;
             // New cells would need months to reach that horizon by themselves.
-            self.plan.profile.gc.released = WallTime::default();
+            self.plan.params.gc.released = WallTime::default();
         }
         Ok(())
     }
@@ -123,12 +123,12 @@ impl Service {
     }
 
     fn start_cell(&mut self, entry: &Cell, layout: &Rc<Layout>) -> Result<(), Violation> {
-        let profile = self.plan.profile.with_nodes(pick(&mut self.rng, self.plan.cell_sizes));
+        let params = self.plan.params.with_nodes(pick(&mut self.rng, self.plan.cell_sizes));
         // A cluster from before the cells has no descriptor. Its nodes get their first file with a restart.
         let is_plain =
             layout.cells().len() == 1 && self.plan.failures == Failures::Any && chance(&mut self.rng, 50);
-        let files = vec![NodeFile::new((!is_plain).then(|| Rc::clone(layout))); profile.nodes];
-        let mut world = World::new(self.rng.random(), profile, self.check_mode, Trace::new(self.trace_mode));
+        let files = vec![NodeFile::new((!is_plain).then(|| Rc::clone(layout))); params.nodes];
+        let mut world = World::new(self.rng.random(), params, self.check_mode, Trace::new(self.trace_mode));
         world.start_as_cell(self.now)?;
         let mut predecessors = Vec::new();
         for (index, cell) in self.cells.iter().enumerate() {

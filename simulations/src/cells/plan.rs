@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     network::chance,
-    profile::{Profile, pick, pick_or_default},
+    params::{WorldParams, pick, pick_or_default},
     time::WORLD_START,
 };
 
@@ -35,7 +35,7 @@ pub(super) struct Plan {
     pub(super) cell_sizes: &'static [usize],
     pub(super) failures: Failures,
     /// The load, and the random faults within each cell.
-    pub(super) profile: Profile,
+    pub(super) params: WorldParams,
     /// Duration of the random faults from the start of each change. Zero for none.
     pub(super) faults_ms: u64,
     /// Maximum time between two wrong files meanwhile. Zero for never.
@@ -86,11 +86,11 @@ impl Plan {
     }
 
     fn draw_swarm(rng: &mut ChaCha8Rng) -> Self {
-        let mut profile = Profile::draw_for_cells(rng);
+        let mut params = WorldParams::draw_for_cells(rng);
         if chance(rng, 20) {
             let retention = Some(Duration::from_hours(24 * 200));
-            profile.gc = GcOptions { retention, released: WORLD_START };
-            profile.load.late_percent = 20;
+            params.gc = GcOptions { retention, released: WORLD_START };
+            params.load.late_percent = 20;
         }
         let failures = match rng.random_range(0..8) {
             0 => Failures::None,
@@ -102,7 +102,7 @@ impl Plan {
             history: pick(rng, &HISTORIES),
             cell_sizes: &[1, 2, 2, 3, 3],
             failures,
-            profile,
+            params,
             faults_ms: if has_faults { pick(rng, &[2_000, 6_000, 12_000]) } else { 0 },
             wrong_file_interval_ms: pick(rng, &[0, 300, 2_000]),
             request_interval_ms: pick(rng, &[60, 200]),
@@ -132,9 +132,9 @@ impl Plan {
         self.stall_percent = 0;
         self.close_percent = 0;
         self.page_bytes = 4_000;
-        self.profile.load.burst = 1;
-        self.profile.load.tombstone_percent = 0;
-        self.profile.downtime_ms = 200;
+        self.params.load.burst = 1;
+        self.params.load.tombstone_percent = 0;
+        self.params.downtime_ms = 200;
         self.targeted = Some(mishaps);
     }
 
@@ -142,9 +142,9 @@ impl Plan {
     fn target_lost_span(&mut self) {
         self.target(vec![Mishap::before(StepKind::Retire, Effect::LostSpan)]);
         self.cell_sizes = &[2];
-        self.profile.quality.bytes_per_ms = 1_000;
-        self.profile.sync_interval = Duration::from_secs(3);
-        self.profile.load.has_durable_writes = false;
+        self.params.quality.bytes_per_ms = 1_000;
+        self.params.sync_interval = Duration::from_secs(3);
+        self.params.load.has_durable_writes = false;
     }
 
     /// Targets a node in another region that loses its file just before the switch, and whose writes stall.
@@ -165,12 +165,12 @@ impl Plan {
         self.target(Vec::new());
         self.faults_ms = 20_000;
         self.wrong_file_interval_ms = 0;
-        self.profile.quality.loss_percent = 20;
-        self.profile.cut_interval_ms = 0;
-        self.profile.crash_interval_ms = 0;
-        self.profile.failed_commits_per_10k = 0;
-        self.profile.stall_interval_ms = 0;
-        self.profile.sync_interval = Duration::from_millis(5);
+        self.params.quality.loss_percent = 20;
+        self.params.cut_interval_ms = 0;
+        self.params.crash_interval_ms = 0;
+        self.params.failed_commits_per_10k = 0;
+        self.params.stall_interval_ms = 0;
+        self.params.sync_interval = Duration::from_millis(5);
     }
 
     /// Targets a new node that loses the reports which it has accepted right after a page.
@@ -179,8 +179,8 @@ impl Plan {
         self.target(vec![first, Mishap { skipped: 1, ..first }, Mishap { skipped: 2, ..first }]);
         self.cell_sizes = &[1, 1, 2];
         self.merge_delay_ms_max = 200;
-        self.profile.sync_interval = Duration::from_secs(3);
-        self.profile.load.has_durable_writes = false;
+        self.params.sync_interval = Duration::from_secs(3);
+        self.params.load.has_durable_writes = false;
     }
 
     /// Targets a second run that finds the old cell drained, so that only the last pass brings its last writes.

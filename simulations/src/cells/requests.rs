@@ -16,7 +16,7 @@ use super::{Event, NodeIndex, Process, Service, plan::Failures};
 use crate::{
     Violation, model,
     network::chance,
-    profile::pick,
+    params::pick,
     request::{Batch, BatchAnswer},
     time::WORLD_START,
 };

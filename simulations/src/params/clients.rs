@@ -6,10 +6,10 @@ use playmark_core::playback::SlotKind::{Session, Start};
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 
-use super::{InitialClusterState, Mesh, Profile, pick};
+use super::{InitialClusterState, Mesh, WorldParams, pick};
 use crate::{players::ViewerBehaviour, world::Disaster};
 
-impl Profile {
+impl WorldParams {
     /// The same world without what `docs/evidence/guarantees.md` excludes, and with faults that peers cannot hide.
     pub(crate) fn for_clients(mut self, rng: &mut ChaCha8Rng) -> Self {
         self.heals_core_first = false;

@@ -85,7 +85,7 @@ const _: () = assert!(REST_DURATION_LONG.as_secs() > ANTI_ENTROPY_INTERVAL_MAX.a
 
 /// Faults and load of a world.
 #[derive(Clone, Debug)]
-pub(crate) struct Profile {
+pub(crate) struct WorldParams {
     pub(crate) nodes: usize,
     /// Number of regions.
     pub(crate) regions: usize,
@@ -190,41 +190,40 @@ pub(crate) struct WriterLoad {
     pub(crate) has_durable_writes: bool,
 }
 
-impl Profile {
+impl WorldParams {
     pub(crate) fn draw(rng: &mut ChaCha8Rng, kind: WorldKind) -> Self {
-        let mut profile = Self::draw_swarm(rng, kind);
+        let mut params = Self::draw_swarm(rng, kind);
         if kind == WorldKind::Aged {
-            return profile.aged(rng);
+            return params.aged(rng);
         }
         match rng.random_range(0..10) {
-            0 => profile.target_spans(rng),
-            1 => profile.target_tails(rng),
-            2 => profile.target_relays(rng),
-            3 => profile.target_pruning(rng),
-            4 => profile.target_hand_overs(rng),
-            5 => profile.target_narrow_links(rng),
-            6 => profile.target_sender_changes(rng),
-            7 => profile.target_bridgeheads(rng),
-            8 => profile.target_bootstrap(rng),
+            0 => params.target_spans(rng),
+            1 => params.target_tails(rng),
+            2 => params.target_relays(rng),
+            3 => params.target_pruning(rng),
+            4 => params.target_hand_overs(rng),
+            5 => params.target_narrow_links(rng),
+            6 => params.target_sender_changes(rng),
+            7 => params.target_bridgeheads(rng),
+            8 => params.target_bootstrap(rng),
             _ => {}
         }
-        profile.heals_core_first &= profile.nodes > 2;
-        profile.regions = pick(rng, &[1, 2, 2, 3]);
-        profile.clock_fault = pick(
+        params.heals_core_first &= params.nodes > 2;
+        params.regions = pick(rng, &[1, 2, 2, 3]);
+        params.clock_fault = pick(
             rng,
             &[None, None, None, None, Some(ClockFault::Offset(HOUR_MS)), Some(ClockFault::Stopped)],
         );
         if chance(rng, 50) {
-            profile.initial_cluster_state = InitialClusterState::New;
+            params.initial_cluster_state = InitialClusterState::New;
         }
-        profile.solo_timeout = Duration::from_millis(pick(rng, &[0, 100, 1_000, 10_000]));
+        params.solo_timeout = Duration::from_millis(pick(rng, &[0, 100, 1_000, 10_000]));
         if chance(rng, 10) {
-            profile.disaster =
-                Some(pick(rng, &[Disaster::MachineRestore, Disaster::MachineRestoreWithClock]));
+            params.disaster = Some(pick(rng, &[Disaster::MachineRestore, Disaster::MachineRestoreWithClock]));
         } else if chance(rng, 15) {
-            profile.disaster = Some(pick(rng, &OPERATOR_MISTAKES));
+            params.disaster = Some(pick(rng, &OPERATOR_MISTAKES));
         }
-        profile
+        params
     }
 
     /// Whether no clock jumps, and no process stalls while its peers report their time.

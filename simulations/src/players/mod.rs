@@ -17,7 +17,7 @@ pub(crate) use self::oracle::ExpectedResumePoint;
 use self::session::{DeliveryState, PlayerSample, PlayerSession, SessionState};
 use crate::{
     network::chance,
-    profile::pick,
+    params::pick,
     request::{HeartbeatRequest, PlayerId, Request, Response, SessionRequest},
     time::SimTime,
 };

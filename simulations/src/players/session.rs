@@ -8,7 +8,7 @@ use playmark_core::{
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 
-use crate::{network::chance, profile::pick, time::SimTime};
+use crate::{network::chance, params::pick, time::SimTime};
 
 /// Playback speed relative to virtual time, so that a session of seconds can play for long.
 const SPEED: u64 = 10;

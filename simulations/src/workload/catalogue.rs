@@ -14,7 +14,7 @@ use super::distributions::{
     LEAVES_IN_CREDITS_PERCENT, MARKER_PERCENT, RECORDING_PERCENT, SHORT_CREDITS_MS, SHORT_MS, SHORTS,
     SHOW_PERCENT, SKIP_PERCENT, SKIP_PERMILLE,
 };
-use crate::{network::chance, profile::pick};
+use crate::{network::chance, params::pick};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum TitleKind {

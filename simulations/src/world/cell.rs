@@ -18,7 +18,7 @@ impl World {
     pub(crate) fn start_as_cell(&mut self, at: SimTime) -> Result<(), Violation> {
         self.now = at;
         self.end_faults()?;
-        for (a, b) in pairs(&self.profile) {
+        for (a, b) in pairs(&self.params) {
             self.schedule_after_us(0, WorldEvent::Dial(a, b));
         }
         Ok(())
@@ -60,15 +60,15 @@ impl World {
         self.deliver_input(index, Input::Request(Request::Batch(batch)));
     }
 
-    /// Begins the random faults of its profile.
+    /// Begins the random faults of its parameters.
     pub(crate) fn begin_faults(&mut self) {
         self.phase = Phase::Faults;
         for link in self.links.values_mut() {
-            link.quality = self.profile.quality;
+            link.quality = self.params.quality;
         }
-        self.schedule_random(self.profile.cut_interval_ms, WorldEvent::CutLink);
-        self.schedule_random(self.profile.crash_interval_ms, WorldEvent::Crash);
-        self.schedule_random(self.profile.stall_interval_ms, WorldEvent::Stall);
+        self.schedule_random(self.params.cut_interval_ms, WorldEvent::CutLink);
+        self.schedule_random(self.params.crash_interval_ms, WorldEvent::Crash);
+        self.schedule_random(self.params.stall_interval_ms, WorldEvent::Stall);
     }
 
     /// Ends them, and starts the nodes that are down. Each cut lasts until its own end.

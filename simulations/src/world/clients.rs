@@ -211,7 +211,7 @@ impl World {
         self.clients.equal.take_if(|(earlier, _)| !is_at_rest || *earlier != vector);
         let (_, since) = self.clients.equal.get_or_insert((vector, self.now));
         // Nodes may have writes that their writer has lost, and share them seconds later.
-        let rest = self.profile.rest_duration;
+        let rest = self.params.rest_duration;
         if self.now.since(*since) < rest && since_healed < self.convergence_timeout + rest {
             return self.schedule_after_us(20_000, WorldEvent::CheckProgress);
         }
@@ -266,7 +266,7 @@ impl World {
     fn reports_of_players(&self) -> Vec<Value> {
         let mut operations = Vec::new();
         for (player, session) in self.players.sessions().iter().enumerate() {
-            let error_ms = 2 * self.profile.skew_ms.unsigned_abs() + self.players.opening_ms(&session.title);
+            let error_ms = 2 * self.params.skew_ms.unsigned_abs() + self.players.opening_ms(&session.title);
             let shown = session.shown.map(|stamp| (SessionId::from_bytes(stamp.writer), stamp.counter));
             for (index, sample) in session.samples.iter().enumerate() {
                 let at_ms = WORLD_START.as_ms() + sample.moved_at.as_ms();
@@ -287,7 +287,7 @@ impl World {
 
     /// Each request is a session with one report, whose date is exact, or an erasure up to a date.
     fn requests_of_writers(&self) -> Vec<Value> {
-        let horizon = expiry::horizon_max(self.profile.gc, self.correct_time(), self.ahead_for());
+        let horizon = expiry::horizon_max(self.params.gc, self.correct_time(), self.ahead_for());
         let mut operations = Vec::new();
         for (&number, (request, sent_at)) in &self.clients.writes {
             let erased = &request.key.title;

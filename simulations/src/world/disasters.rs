@@ -39,12 +39,12 @@ pub(crate) enum Disaster {
 impl World {
     /// Schedules the fault, if there is one.
     pub(super) fn schedule_disaster(&mut self) {
-        if self.profile.disaster.is_none() {
+        if self.params.disaster.is_none() {
             return;
         }
-        let faults_us = self.profile.faults_ms * 1_000;
+        let faults_us = self.params.faults_ms * 1_000;
         let latest_us =
-            if self.profile.disaster == Some(Disaster::Isolation) { faults_us / 4 } else { faults_us };
+            if self.params.disaster == Some(Disaster::Isolation) { faults_us / 4 } else { faults_us };
         let rng = &mut self.random.faults;
         let index = rng.random_range(0..self.nodes.len());
         let disaster_us = rng.random_range(1..latest_us);
@@ -55,7 +55,7 @@ impl World {
 
     pub(super) fn take_backup(&mut self, index: usize) {
         self.trace_event(&[15, index as u64], || format!("a backup of n{index} is taken"));
-        let source = self.backup_source(index, self.profile.disaster);
+        let source = self.backup_source(index, self.params.disaster);
         self.nodes[source].back_up(self.now);
     }
 
@@ -65,7 +65,7 @@ impl World {
     }
 
     pub(super) fn apply_disaster(&mut self, index: usize) -> Result<(), Violation> {
-        let disaster = self.profile.disaster.filter(|_| self.phase == Phase::Faults);
+        let disaster = self.params.disaster.filter(|_| self.phase == Phase::Faults);
         disaster.map_or(Ok(()), |disaster| self.strike(index, disaster))
     }
 
@@ -118,7 +118,7 @@ impl World {
                 }
             }
         }
-        let down = self.random.faults.random_range(0..=self.profile.downtime_ms * 1_000);
+        let down = self.random.faults.random_range(0..=self.params.downtime_ms * 1_000);
         self.schedule_after_us(down, WorldEvent::Boot(index));
         Ok(())
     }
@@ -140,7 +140,7 @@ impl World {
 
     /// Isolates a node for at least half of the remaining fault phase.
     fn isolate_node(&mut self, index: usize) {
-        let remaining_us = self.profile.faults_ms * 1_000 - self.now.as_us();
+        let remaining_us = self.params.faults_ms * 1_000 - self.now.as_us();
         let isolation_us = self.random.faults.random_range(remaining_us / 2..=remaining_us);
         for (a, b) in self.pairs_of(index) {
             for (from, to) in [(a, b), (b, a)] {

@@ -10,8 +10,8 @@ use crate::{
     model,
     network::chance,
     node::Input,
+    params::pick,
     players::PlayerAction,
-    profile::pick,
     request::{Request, Response},
 };
 
@@ -23,7 +23,7 @@ impl World {
         if self.phase != Phase::Faults {
             return;
         }
-        let pairs = pairs(&self.profile);
+        let pairs = pairs(&self.params);
         let (a, b) = pick(&mut self.random.faults, &pairs);
         let directions = match self.random.faults.random_range(0..3) {
             0 => vec![(a, b), (b, a)],
@@ -32,16 +32,16 @@ impl World {
         };
         for (from, to) in directions {
             self.cut_link(from, to);
-            let until = self.random.faults.random_range(0..=self.profile.cut_duration_ms * 2_000);
+            let until = self.random.faults.random_range(0..=self.params.cut_duration_ms * 2_000);
             self.schedule_after_us(until, WorldEvent::RestoreLink(from, to));
         }
-        if chance(&mut self.random.faults, self.profile.detected_percent)
+        if chance(&mut self.random.faults, self.params.detected_percent)
             && let Some(&connection) = self.connections.get(&(a, b))
         {
             let after = self.random.faults.random_range(0..=1_000_000);
             self.schedule_after_us(after, WorldEvent::LinkBroken(a, b, connection));
         }
-        self.schedule_random(self.profile.cut_interval_ms, WorldEvent::CutLink);
+        self.schedule_random(self.params.cut_interval_ms, WorldEvent::CutLink);
     }
 
     pub(super) fn crash_random_node(&mut self) -> Result<(), Violation> {
@@ -49,11 +49,11 @@ impl World {
             return Ok(());
         }
         let index = self.random.faults.random_range(0..self.nodes.len());
-        let is_power_cut = chance(&mut self.random.faults, self.profile.power_cut_percent);
+        let is_power_cut = chance(&mut self.random.faults, self.params.power_cut_percent);
         if self.nodes[index].incarnation.is_some() {
             self.stop_incarnation(index, is_power_cut)?;
         }
-        self.schedule_random(self.profile.crash_interval_ms, WorldEvent::Crash);
+        self.schedule_random(self.params.crash_interval_ms, WorldEvent::Crash);
         Ok(())
     }
 
@@ -66,7 +66,7 @@ impl World {
         let until = self.now.plus_us(self.random.faults.random_range(0..=2_000_000));
         self.trace_event(&[17, index as u64], || format!("n{index} is stalled until {until}"));
         self.nodes[index].stalled_until = until;
-        self.schedule_random(self.profile.stall_interval_ms, WorldEvent::Stall);
+        self.schedule_random(self.params.stall_interval_ms, WorldEvent::Stall);
     }
 
     pub(super) fn jump_random_clock(&mut self) {
@@ -74,11 +74,11 @@ impl World {
             return;
         }
         let index = self.random.faults.random_range(0..self.nodes.len());
-        let size = pick(&mut self.random.faults, self.profile.clock_jumps_ms);
+        let size = pick(&mut self.random.faults, self.params.clock_jumps_ms);
         let by = if chance(&mut self.random.faults, 50) { size } else { -size };
         self.nodes[index].clock.offset_ms += by;
         self.trace_event(&[10, index as u64], || format!("the clock of n{index} jumps by {by} ms"));
-        self.schedule_random(self.profile.clock_jump_interval_ms, WorldEvent::JumpClock);
+        self.schedule_random(self.params.clock_jump_interval_ms, WorldEvent::JumpClock);
     }
 
     /// Skips days or months. Ends all links first, so that no message is in flight for months.
@@ -107,7 +107,7 @@ impl World {
             self.nodes[index].skip_time(by);
             self.schedule_turn(index, self.now);
         }
-        self.schedule_random(self.profile.skip_interval_ms, WorldEvent::SkipTime);
+        self.schedule_random(self.params.skip_interval_ms, WorldEvent::SkipTime);
         Ok(())
     }
 
@@ -168,8 +168,8 @@ impl World {
             });
             self.deliver_input(index, Input::Request(request));
         }
-        let bursts = u64::from(self.profile.load.writes / self.profile.load.burst.div_ceil(2)).max(1);
-        let mean_us = self.profile.faults_ms * 1_000 / bursts;
+        let bursts = u64::from(self.params.load.writes / self.params.load.burst.div_ceil(2)).max(1);
+        let mean_us = self.params.faults_ms * 1_000 / bursts;
         let after = self.random.load.random_range(0..=mean_us * 2);
         self.schedule_after_us(after, WorldEvent::Write);
     }

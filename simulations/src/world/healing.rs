@@ -18,7 +18,7 @@ use crate::{
     ledger::WriteRecord,
     model::{self, Reference},
     node::Node,
-    profile::{Mesh, Profile},
+    params::{Mesh, WorldParams},
 };
 
 /// Maximum time until all nodes are equal after the faults, without the transfer of their data.
@@ -36,7 +36,7 @@ const ITEM_BYTES: usize = 128;
 
 impl World {
     pub(super) fn heal(&mut self) -> Result<(), Violation> {
-        let heals_core_first = self.phase == Phase::Faults && self.profile.heals_core_first;
+        let heals_core_first = self.phase == Phase::Faults && self.params.heals_core_first;
         if heals_core_first {
             self.phase = Phase::HealingCore;
             let late_count = self.random.faults.random_range(1..=self.nodes.len() - 2);
@@ -44,7 +44,7 @@ impl World {
                 let index = self.random.faults.random_range(0..self.nodes.len());
                 if !self.late_nodes.contains(&index) && self.is_core_linked_without(index) {
                     self.late_nodes.push(index);
-                } else if self.profile.mesh != Mesh::Full {
+                } else if self.params.mesh != Mesh::Full {
                     break;
                 }
             }
@@ -53,7 +53,7 @@ impl World {
         }
         self.healed_at = self.now;
         self.convergence_timeout = CONVERGENCE_TIMEOUT + self.transfer_time();
-        if !self.profile.has_steady_clocks() {
+        if !self.params.has_steady_clocks() {
             self.convergence_timeout += PLAYERS_TIMEOUT;
         }
         if self.ledger.fork().is_some() {
@@ -94,12 +94,12 @@ impl World {
         }
         let entries = self.stats.requests * ITEM_BYTES as u64;
         // Without a full mesh, some requests go to peers without a link to the owner.
-        let attempts = if self.profile.mesh == Mesh::Full { 1 } else { 2 };
-        Duration::from_millis(attempts * (2 * largest + entries) / self.profile.quality.bytes_per_ms)
+        let attempts = if self.params.mesh == Mesh::Full { 1 } else { 2 };
+        Duration::from_millis(attempts * (2 * largest + entries) / self.params.quality.bytes_per_ms)
     }
 
     pub(super) fn is_core_linked_without(&self, index: usize) -> bool {
-        match self.profile.mesh {
+        match self.params.mesh {
             Mesh::Full => true,
             // Only an end of the line or a leaf of the star leaves the others linked.
             Mesh::Line | Mesh::Star => index + 1 == self.nodes.len() && self.late_nodes.is_empty(),
@@ -148,7 +148,7 @@ impl World {
                 self.trace_event(&[13], || "all nodes are equal".into());
                 self.check_all()?;
             }
-            Phase::AtRest if self.traffic.duration(self.now) >= self.profile.rest_duration => {
+            Phase::AtRest if self.traffic.duration(self.now) >= self.params.rest_duration => {
                 self.phase = Phase::Ended;
                 self.check_all()?;
                 self.check_at_rest()?;
@@ -158,7 +158,7 @@ impl World {
             Phase::HealingCore | Phase::HealingAll | Phase::AtRest => {}
         }
         let timeout = if self.phase == Phase::AtRest {
-            self.convergence_timeout + self.profile.rest_duration
+            self.convergence_timeout + self.params.rest_duration
         } else {
             self.convergence_timeout
         };
@@ -204,16 +204,16 @@ impl World {
 
     /// Maximum difference between two clocks. `None` if one jumped or has an additional fault.
     fn clock_skew_ms(&self) -> Option<u64> {
-        let Profile { clock_jump_interval_ms, skew_ms, drift_ppm, clock_fault, .. } = self.profile;
+        let WorldParams { clock_jump_interval_ms, skew_ms, drift_ppm, clock_fault, .. } = self.params;
         let drifted = self.now.as_ms() * drift_ppm.unsigned_abs() / 1_000_000;
         (clock_jump_interval_ms == 0 && clock_fault.is_none())
             .then(|| 2 * (skew_ms.unsigned_abs() + drifted + 1))
     }
 
     fn check_at_rest(&self) -> Result<(), Violation> {
-        if self.profile.mesh == Mesh::Full {
+        if self.params.mesh == Mesh::Full {
             single_bridgehead::check(&self.nodes)?;
-            if self.profile.has_steady_clocks() {
+            if self.params.has_steady_clocks() {
                 clock_agreement::check_at_rest(&self.nodes, self.now)?;
             }
         }

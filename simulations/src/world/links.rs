@@ -35,7 +35,7 @@ impl World {
         }
         let faults = self.phase == Phase::Faults;
         let is_corrupt =
-            faults && self.random.network.random_range(0..1_000) < self.profile.corrupt_parts_per_mille;
+            faults && self.random.network.random_range(0..1_000) < self.params.corrupt_parts_per_mille;
         let length = bytes.len();
         let numbers = [5, from as u64, to as u64, arrivals.len() as u64];
         self.trace.record(self.now, &numbers, bytes, || {
@@ -114,7 +114,7 @@ impl World {
     }
 
     pub(super) fn pairs_of(&self, index: usize) -> Vec<(usize, usize)> {
-        pairs(&self.profile).into_iter().filter(|&(a, b)| a == index || b == index).collect()
+        pairs(&self.params).into_iter().filter(|&(a, b)| a == index || b == index).collect()
     }
 
     pub(super) fn cut_link(&mut self, from: usize, to: usize) {

@@ -19,7 +19,7 @@ use crate::{
     },
     network::chance,
     node::{CrashPoint, Input, TurnFaults, TurnOutcome},
-    profile::{InitialClusterState, Profile, pick},
+    params::{InitialClusterState, WorldParams, pick},
     time::SimTime,
 };
 
@@ -30,15 +30,15 @@ impl World {
             return Ok(());
         }
         let origin = Origin::from_random(self.random.names.random());
-        let start_options = (self.start_mode_of(index), self.profile.solo_timeout);
-        let replica_options = (self.profile.linger, self.profile.gc);
+        let start_options = (self.start_mode_of(index), self.params.solo_timeout);
+        let replica_options = (self.params.linger, self.params.gc);
         let others = self.nodes.iter().filter(|node| node.index != index);
         self.nodes[index].members = others.map(|node| node.id).collect();
         self.nodes[index].boot(
             origin,
             replica_options,
             start_options,
-            self.profile.sync_interval,
+            self.params.sync_interval,
             self.now,
         )?;
         self.clients.read_again(index);
@@ -53,7 +53,7 @@ impl World {
         let others = self.nodes.iter().filter(|node| node.index != index);
         let is_first =
             index == 0 && (!self.has_had_disaster || others.into_iter().all(|node| !node.has_served));
-        match (self.profile.initial_cluster_state, is_first || self.nodes[index].is_initialised_again) {
+        match (self.params.initial_cluster_state, is_first || self.nodes[index].is_initialised_again) {
             (InitialClusterState::Existing, _) => StartMode::Standalone,
             (InitialClusterState::New, true) => StartMode::InitCluster,
             (InitialClusterState::New, false) => StartMode::Join,
@@ -74,7 +74,7 @@ impl World {
         }
         let start_state = incarnation.start_state;
         let uptime = self.now.since(incarnation.started) + incarnation.skipped;
-        let is_timed_out = uptime >= self.profile.solo_timeout;
+        let is_timed_out = uptime >= self.params.solo_timeout;
         let links: Vec<_> = incarnation.connections.values().copied().collect();
         let covered = self.link_history.covered_peers(index, &links, incarnation.replica().vector());
         let others = self.nodes[index].members.len();
@@ -89,7 +89,7 @@ impl World {
     }
 
     pub(super) fn deliver_input(&mut self, to: usize, input: Input) {
-        let turn_us = self.profile.turn_us;
+        let turn_us = self.params.turn_us;
         let Some(incarnation) = &mut self.nodes[to].incarnation else { return };
         incarnation.inbox.push_back(input);
         let after = self.random.network.random_range(0..=turn_us);
@@ -134,9 +134,9 @@ impl World {
         if self.nodes[index].clock.read(self.now) > now.plus_ms(expiry::CLOCK_TOLERANCE_MS) {
             self.ahead_since.get_or_insert(now);
         }
-        let expired = expiry::check(&self.nodes[index], self.profile.gc, now, self.ahead_for());
+        let expired = expiry::check(&self.nodes[index], self.params.gc, now, self.ahead_for());
         self.check_mode.judge(expired)?;
-        if self.profile.has_constant_clock_offsets() {
+        if self.params.has_constant_clock_offsets() {
             let agreement = clock_agreement::check(&self.nodes[index], &self.nodes, self.now);
             self.check_mode.judge(agreement)?;
         }
@@ -154,7 +154,7 @@ impl World {
     }
 
     pub(super) fn draw_turn_faults(&mut self) -> TurnFaults {
-        let Profile { failed_commits_per_10k, transmits_max, .. } = self.profile;
+        let WorldParams { failed_commits_per_10k, transmits_max, .. } = self.params;
         let mut turn_faults = TurnFaults { transmits_max, ..TurnFaults::default() };
         let rng = &mut self.random.faults;
         if self.phase != Phase::Faults {
@@ -169,7 +169,7 @@ impl World {
                 _ => turn_faults.sync_fails = true,
             }
         }
-        if self.profile.crash_interval_ms > 0 && rng.random_range(0..1_000) < 5 {
+        if self.params.crash_interval_ms > 0 && rng.random_range(0..1_000) < 5 {
             let points = [CrashPoint::Commit, CrashPoint::Responses, CrashPoint::Transmits];
             turn_faults.crash = Some(pick(rng, &points));
         }
@@ -200,12 +200,12 @@ impl World {
             }
         }
         if outcome.has_ended {
-            let is_power_cut = chance(&mut self.random.faults, self.profile.power_cut_percent);
+            let is_power_cut = chance(&mut self.random.faults, self.params.power_cut_percent);
             return self.stop_incarnation(index, is_power_cut);
         }
         if let Some(at) = outcome.next_turn {
             // The rest of the work waits for bandwidth or processor time.
-            let after = 1 + self.random.network.random_range(0..=self.profile.turn_us);
+            let after = 1 + self.random.network.random_range(0..=self.params.turn_us);
             self.schedule_turn(index, at.max(self.now.plus_us(after)));
         }
         Ok(())
@@ -233,7 +233,7 @@ impl World {
                 self.schedule_after_us(after, WorldEvent::LinkBroken(a, b, connection));
             }
         }
-        let down = self.random.faults.random_range(0..=self.profile.downtime_ms * 1_000);
+        let down = self.random.faults.random_range(0..=self.params.downtime_ms * 1_000);
         self.schedule_after_us(down, WorldEvent::Boot(index));
         Ok(())
     }

@@ -23,8 +23,8 @@ use crate::{
     ledger::Ledger,
     network::{Connection, Link},
     node::{Input, Node},
+    params::{ClockFault, Mesh, WorldParams, region_of},
     players::Players,
-    profile::{ClockFault, Mesh, Profile, region_of},
     request::{BatchAnswer, PlayerId, Request, Response},
     time::{STOPPED_CLOCK_PPM, SimTime, WORLD_START, WallClock},
     trace::Trace,
@@ -47,7 +47,7 @@ pub(crate) struct World {
     queue: BinaryHeap<Reverse<(SimTime, u64)>>,
     events: BTreeMap<u64, WorldEvent>,
     event_count: u64,
-    profile: Profile,
+    params: WorldParams,
     phase: Phase,
     nodes: Vec<Node>,
     links: BTreeMap<(usize, usize), Link>,
@@ -142,7 +142,7 @@ enum WorldEvent {
 }
 
 impl World {
-    pub(crate) fn new(seed: u64, profile: Profile, check_mode: CheckMode, trace: Trace) -> Self {
+    pub(crate) fn new(seed: u64, params: WorldParams, check_mode: CheckMode, trace: Trace) -> Self {
         let [network, faults, load, names, players] = [1, 2, 3, 4, 5].map(|stream| {
             let mut rng = ChaCha8Rng::seed_from_u64(seed);
             rng.set_stream(stream);
@@ -150,29 +150,29 @@ impl World {
         });
         let mut random = RandomStreams { network, faults, load, names, players };
         let mut nodes = Vec::new();
-        for index in 0..profile.nodes {
+        for index in 0..params.nodes {
             let mut clock = WallClock {
-                offset_ms: random.faults.random_range(-profile.skew_ms..=profile.skew_ms),
-                drift_ppm: random.faults.random_range(-profile.drift_ppm..=profile.drift_ppm),
+                offset_ms: random.faults.random_range(-params.skew_ms..=params.skew_ms),
+                drift_ppm: random.faults.random_range(-params.drift_ppm..=params.drift_ppm),
             };
-            match profile.clock_fault.filter(|_| index == 0) {
+            match params.clock_fault.filter(|_| index == 0) {
                 Some(ClockFault::Offset(ms)) => clock.offset_ms += ms,
                 Some(ClockFault::Stopped) => clock.drift_ppm = STOPPED_CLOCK_PPM,
                 None => {}
             }
             let id = ReplicaId::from_random(random.names.random());
-            let id_and_region = (id, region_of(index % profile.regions));
+            let id_and_region = (id, region_of(index % params.regions));
             let mut node = Node::new(index, id_and_region, clock, check_mode);
-            node.rtt = 2 * profile.quality.latency + profile.quality.jitter;
+            node.rtt = 2 * params.quality.latency + params.quality.jitter;
             nodes.push(node);
         }
         let mut links = BTreeMap::new();
-        for (a, b) in pairs(&profile) {
-            links.insert((a, b), Link::new(profile.quality));
-            links.insert((b, a), Link::new(profile.quality));
+        for (a, b) in pairs(&params) {
+            links.insert((a, b), Link::new(params.quality));
+            links.insert((b, a), Link::new(params.quality));
         }
-        let writers = Writers::new(profile.load);
-        let (players, actions) = Players::new(profile.behaviour, profile.nodes, &mut random.players);
+        let writers = Writers::new(params.load);
+        let (players, actions) = Players::new(params.behaviour, params.nodes, &mut random.players);
         let mut world = Self {
             seed,
             now: SimTime::default(),
@@ -181,7 +181,7 @@ impl World {
             queue: BinaryHeap::new(),
             events: BTreeMap::new(),
             event_count: 0,
-            profile,
+            params,
             phase: Phase::Faults,
             nodes,
             links,
@@ -243,17 +243,17 @@ impl World {
         for index in 0..self.nodes.len() {
             self.boot(index)?;
         }
-        for (a, b) in pairs(&self.profile) {
+        for (a, b) in pairs(&self.params) {
             self.schedule_after_us(0, WorldEvent::Dial(a, b));
         }
         self.schedule_after_us(0, WorldEvent::Write);
-        self.schedule_random(self.profile.cut_interval_ms, WorldEvent::CutLink);
-        self.schedule_random(self.profile.crash_interval_ms, WorldEvent::Crash);
-        self.schedule_random(self.profile.clock_jump_interval_ms, WorldEvent::JumpClock);
-        self.schedule_random(self.profile.stall_interval_ms, WorldEvent::Stall);
-        self.schedule_random(self.profile.skip_interval_ms, WorldEvent::SkipTime);
+        self.schedule_random(self.params.cut_interval_ms, WorldEvent::CutLink);
+        self.schedule_random(self.params.crash_interval_ms, WorldEvent::Crash);
+        self.schedule_random(self.params.clock_jump_interval_ms, WorldEvent::JumpClock);
+        self.schedule_random(self.params.stall_interval_ms, WorldEvent::Stall);
+        self.schedule_random(self.params.skip_interval_ms, WorldEvent::SkipTime);
         self.schedule_disaster();
-        self.schedule_at(SimTime::from_ms(self.profile.faults_ms), WorldEvent::Heal);
+        self.schedule_at(SimTime::from_ms(self.params.faults_ms), WorldEvent::Heal);
         Ok(())
     }
 
@@ -324,9 +324,9 @@ impl World {
 }
 
 /// The pairs of nodes that can have a link, the lower index first.
-fn pairs(profile: &Profile) -> Vec<(usize, usize)> {
-    let all = (0..profile.nodes).flat_map(|a| (a + 1..profile.nodes).map(move |b| (a, b)));
-    all.filter(|&(a, b)| match profile.mesh {
+fn pairs(params: &WorldParams) -> Vec<(usize, usize)> {
+    let all = (0..params.nodes).flat_map(|a| (a + 1..params.nodes).map(move |b| (a, b)));
+    all.filter(|&(a, b)| match params.mesh {
         Mesh::Full => true,
         Mesh::Line => a + 1 == b,
         Mesh::Star => a == 0,
