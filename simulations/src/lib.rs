@@ -3,6 +3,7 @@
 //!
 //! `docs/evidence/simulation.md` explains how to use it and how to read a failure.
 
+pub mod accuracy;
 mod cells;
 mod disk;
 mod invariants;
@@ -22,7 +23,6 @@ pub mod suite;
 mod time;
 mod trace;
 pub mod transcript;
-pub mod workload;
 mod world;
 mod writers;
 

@@ -1,24 +1,24 @@
-//! Counts wrong resume points in a small population. `cargo sim workload` simulates a large one.
+//! Counts wrong resume points in a small population. `cargo sim accuracy` simulates a large one.
 
 use std::sync::LazyLock;
 
 use bugs::Bug;
-use simulations::workload::{FAR_OFF_MS, Population, WorkloadStats};
+use simulations::accuracy::{AccuracyStats, FAR_OFF_MS, Population};
 
 const HAND_OVER: &str = "start on the next device, if its node knows all";
 const AT_REST: &str = "start, when all reports have arrived";
 const AFTER_END: &str = "start, after the end";
 
 /// The results without habits and bugs, which all tests share.
-static STATS: LazyLock<WorkloadStats> = LazyLock::new(|| simulate(false, None));
+static STATS: LazyLock<AccuracyStats> = LazyLock::new(|| simulate(false, None));
 
 /// Simulates some groups for a week.
-fn simulate(has_habits: bool, bug: Option<Bug>) -> WorkloadStats {
+fn simulate(has_habits: bool, bug: Option<Bug>) -> AccuracyStats {
     Population { viewers: 60, seed: 1, has_habits, bug }.simulate(|_, _| {})
 }
 
 /// Percentage of a system's answers that are far off. Playmark is the system 0.
-fn far_off(stats: &WorkloadStats, question: &str, system: usize) -> f64 {
+fn far_off(stats: &AccuracyStats, question: &str, system: usize) -> f64 {
     stats.percent_above(FAR_OFF_MS, question, system).expect("it answers")
 }
 

@@ -1,7 +1,7 @@
 // Two simpler stores, for comparison: one position per title, and the last write wins.
 //
 // They get the reports that the nodes have accepted, and replicate over the same links. `cargo sim
-// workload` compares the same rules in a simulated week.
+// accuracy` compares the same rules in a simulated week.
 
 // Reports of shorter playback replace no other session, as in Playmark.
 const ENGAGED_MS = 3_000;

@@ -45,7 +45,7 @@ use std::{
 };
 
 use bugs::{Bug, plant};
-pub use stats::{FAR_OFF_MS, SYSTEMS, WorkloadStats};
+pub use stats::{AccuracyStats, FAR_OFF_MS, SYSTEMS};
 
 use self::viewers::ViewerGroup;
 
@@ -76,11 +76,11 @@ impl Population {
     ///
     /// # Panics
     /// If a replica or a player misbehaves: every group is a test.
-    pub fn simulate(self, progress: impl Fn(u64, u64) + Sync) -> WorkloadStats {
+    pub fn simulate(self, progress: impl Fn(u64, u64) + Sync) -> AccuracyStats {
         let next = AtomicU64::new(0);
         let done = AtomicU64::new(0);
         let groups = self.groups();
-        let group_stats: Vec<_> = (0..groups).map(|_| Mutex::new(WorkloadStats::default())).collect();
+        let group_stats: Vec<_> = (0..groups).map(|_| Mutex::new(AccuracyStats::default())).collect();
         let cores = thread::available_parallelism().map_or(1, NonZero::get);
         thread::scope(|scope| {
             for _ in 0..cores {
@@ -100,7 +100,7 @@ impl Population {
             }
         });
         // Merge in the order of groups, so that timing does not matter.
-        let mut all = WorkloadStats::default();
+        let mut all = AccuracyStats::default();
         for stats in group_stats {
             all.merge(&stats.into_inner().expect("no worker panics while it holds the lock"));
         }
@@ -122,14 +122,14 @@ pub fn print(population: Population, write: Option<&Path>) -> io::Result<ExitCod
         }
     });
     let habits = if has_habits { " --habits" } else { "" };
-    let command = format!("cargo sim workload --viewers {viewers} --seed {seed}{habits}");
+    let command = format!("cargo sim accuracy --viewers {viewers} --seed {seed}{habits}");
     let text = format!("{}\n`{command}`: {}\n", stats.table(), stats.summary());
     println!("{text}");
     for violation in stats.violations.iter().take(VIOLATIONS_SHOWN_MAX) {
         println!("{violation}");
     }
     if let Some(page) = write {
-        pages::replace_marked(page, "cargo sim workload --write", &text)?;
+        pages::replace_marked(page, "cargo sim accuracy --write", &text)?;
     }
     Ok(if stats.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

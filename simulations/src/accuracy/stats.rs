@@ -16,7 +16,7 @@ pub(super) type Errors = [Option<u64>; SYSTEMS.len()];
 
 /// Results of a population.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub struct WorkloadStats {
+pub struct AccuracyStats {
     /// Number of sessions.
     pub sessions: u64,
     /// Number of sessions that started offline.
@@ -53,7 +53,7 @@ pub(super) fn only_playmark(error: Option<u64>) -> Errors {
     [error, None, None, None, None]
 }
 
-impl WorkloadStats {
+impl AccuracyStats {
     pub(super) fn add_answer(&mut self, question: &str, errors: Errors) {
         self.answers.entry(question.to_owned()).or_default().push(errors);
     }

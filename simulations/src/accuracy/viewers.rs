@@ -22,7 +22,7 @@ use super::{
     event::{PlayerRequest, PlayerResponse, ViewerEvent},
     regions::{Regions, Reply},
     screen::{Screen, ScreenSample},
-    stats::WorkloadStats,
+    stats::AccuracyStats,
     truth::GroundTruth,
 };
 use crate::{
@@ -70,7 +70,7 @@ pub(super) struct ViewerGroup {
     events: BTreeMap<u64, ViewerEvent>,
     event_count: u64,
     pub(super) has_habits: bool,
-    pub(super) stats: WorkloadStats,
+    pub(super) stats: AccuracyStats,
 }
 
 impl ViewerGroup {
@@ -93,7 +93,7 @@ impl ViewerGroup {
             events: BTreeMap::new(),
             event_count: 0,
             has_habits,
-            stats: WorkloadStats::default(),
+            stats: AccuracyStats::default(),
         };
         group.schedule_partitions(&mut shared_rng);
         for viewer in 0..viewers {
@@ -144,7 +144,7 @@ impl ViewerGroup {
     }
 
     /// Simulates the week until all reports have arrived. Then asks every node about every title.
-    pub(super) fn run(mut self) -> WorkloadStats {
+    pub(super) fn run(mut self) -> AccuracyStats {
         let mut now = SimTime::default();
         while let Some(Reverse((at, number))) = self.queue.pop() {
             now = at;
