@@ -30,12 +30,11 @@ use std::{
 };
 
 use anyhow::Result;
-use bench::{
-    process::{Node, node_binary},
-    ratios::median_and_range,
-};
+use bench::ratios::median_and_range;
 use clap::{Parser, value_parser};
+use harness::{Node, ServeCommand, binary};
 use load::{Audience, Balancer, Connection, Endpoint, Habits, Latencies, Meter, Player, Request};
+use tempfile::TempDir;
 use tokio::{io::AsyncWriteExt, net::TcpStream, task::JoinSet, time::sleep};
 
 #[derive(Parser)]
@@ -173,14 +172,14 @@ async fn run_bad_client(behaviour: Behaviour, address: SocketAddr) {
 
 /// Returns the p99 of one viewer's heartbeats. Meanwhile, new connections check the health.
 async fn round(node: &Node) -> Result<Duration> {
-    let endpoint = node.endpoint().with_header("X-Forwarded-For", "192.0.2.2");
+    let endpoint = Endpoint::http(node.address).with_header("X-Forwarded-For", "192.0.2.2");
     let mut viewer = Audience::of_films([0], Player::WITHOUT_TOKENS, Balancer::single(endpoint, 1));
     viewer.open(&Meter::default()).await?;
     let meter = Arc::new(Meter::default());
     let check_health = async {
         for _ in 0..HEALTH_CHECKS {
             sleep(ROUND / HEALTH_CHECKS).await;
-            Connection::new(node.endpoint()).send(&Request::get("/healthz")).await?;
+            Connection::new(Endpoint::http(node.address)).send(&Request::get("/healthz")).await?;
         }
         anyhow::Ok(())
     };
@@ -212,16 +211,20 @@ fn use_cores(cores: Range<usize>) {
 }
 
 /// Starts a node on the first half of the cores, fills it, and leaves this process on the second half.
-async fn start_node(binary: &Path, cores: usize) -> Result<Node> {
+async fn start_node(binary: &Path, cores: usize) -> Result<(TempDir, Node)> {
     use_cores(0..cores / 2);
-    let node = Node::start_behind_proxy(binary);
+    let home = TempDir::new()?;
+    let serve = ServeCommand::with_config(home.path(), "[http]\ntrusted_proxies = [\"127.0.0.1\"]\n")
+        .with_binary(binary.to_owned())
+        .run_under(&["sh", "-c", r#"ulimit -n 1024; exec "$0" "$@""#]);
+    let node = serve.start_for_players().await;
     use_cores(cores / 2..cores);
-    let mut setup = Connection::new(node.endpoint());
+    let mut setup = Connection::new(Endpoint::http(node.address));
     for first in (0..TITLES).step_by(400) {
         setup.send(&heartbeats(first..(first + 400).min(TITLES))).await?;
     }
     round(&node).await?;
-    Ok(node)
+    Ok((home, node))
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -234,7 +237,7 @@ async fn main() -> Result<()> {
     }
     let cores = thread::available_parallelism().map_or(1, NonZero::get);
     assert!(cores > 1, "the node and its clients need a core each");
-    let node = start_node(&node_binary(), cores).await?;
+    let (_home, node) = start_node(Path::new(binary()), cores).await?;
     let other = match against {
         Some(binary) => Some(start_node(&binary, cores).await?),
         None => None,
@@ -250,7 +253,7 @@ async fn main() -> Result<()> {
         let mut ratios = Vec::new();
         for _ in 0..pairs {
             let reference = match &other {
-                Some(other) => round_with_bad_clients(other, kind).await?,
+                Some((_, other)) => round_with_bad_clients(other, kind).await?,
                 None => round(&node).await?,
             };
             let p99 = round_with_bad_clients(&node, kind).await?;

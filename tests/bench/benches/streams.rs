@@ -2,9 +2,12 @@
 //!
 //! `tests/bench/run streams` prints a line for each step. It needs two open files per stream.
 
-use std::{io::Write, net::TcpStream};
+use std::{
+    io::{Read, Write},
+    net::TcpStream,
+};
 
-use bench::process::{Node, read_until};
+use harness::{Node, TEST_TIMEOUT};
 
 /// The number of streams that a node should support.
 const STREAMS: usize = 10_000;
@@ -12,8 +15,26 @@ const STREAMS: usize = 10_000;
 /// Streams per profile, as from the devices of a household.
 const STREAMS_PER_PROFILE: usize = 2;
 
+fn connect(node: &Node) -> TcpStream {
+    let stream = TcpStream::connect(node.address).expect("it listens");
+    stream.set_read_timeout(Some(TEST_TIMEOUT)).expect("it is not zero");
+    stream.set_nodelay(true).expect("it is open");
+    stream
+}
+
+/// Reads until `expected` arrives.
+fn read_until(stream: &mut TcpStream, expected: &str) {
+    let mut received = Vec::new();
+    let mut buffer = [0; 4_096];
+    while !String::from_utf8_lossy(&received).contains(expected) {
+        let count = stream.read(&mut buffer).expect("it answers");
+        assert!(count > 0, "it hung up: {}", String::from_utf8_lossy(&received));
+        received.extend_from_slice(&buffer[..count]);
+    }
+}
+
 fn open_stream(node: &Node, number: usize) -> TcpStream {
-    let mut stream = node.connect();
+    let mut stream = connect(node);
     let profile = number / STREAMS_PER_PROFILE;
     write!(stream, "GET /v1/profiles/viewer-{profile}/events HTTP/1.1\r\nHost: localhost\r\n\r\n")
         .expect("it listens");
@@ -32,7 +53,7 @@ fn send_heartbeats(node: &Node, position_ms: usize) {
             );
             body += &line;
         }
-        let mut stream = node.connect();
+        let mut stream = connect(node);
         write!(
             stream,
             "POST /v1/heartbeats HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/x-ndjson\r\nContent-Length: {}\r\n\r\n{body}",
@@ -44,13 +65,13 @@ fn send_heartbeats(node: &Node, position_ms: usize) {
 }
 
 /// Measures as many idle connections, which any server has to pay for.
-fn idle_connections() {
-    let node = Node::start();
+async fn idle_connections() {
+    let (_home, node) = Node::start_in_temp_dir().await;
     send_heartbeats(&node, 1_000);
-    let empty = node.resident();
+    let empty = node.resident_memory_kb();
     let mut idle = Vec::new();
     for _ in 0..STREAMS {
-        let mut stream = node.connect();
+        let mut stream = connect(&node);
         write!(stream, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n").expect("it listens");
         read_until(&mut stream, "ok\n");
         idle.push(stream);
@@ -58,10 +79,10 @@ fn idle_connections() {
     print_memory(&node, empty, "idle connections");
 }
 
-fn streams() {
-    let node = Node::start();
+async fn streams() {
+    let (_home, node) = Node::start_in_temp_dir().await;
     send_heartbeats(&node, 1_000);
-    let empty = node.resident();
+    let empty = node.resident_memory_kb();
     println!("node with {} titles: {empty} KiB", STREAMS / STREAMS_PER_PROFILE);
     let mut streams: Vec<_> = (0..STREAMS).map(|number| open_stream(&node, number)).collect();
     print_memory(&node, empty, "open streams");
@@ -74,13 +95,14 @@ fn streams() {
     }
 }
 
-fn print_memory(node: &Node, empty: usize, label: &str) {
-    let now = node.resident();
-    let each = now.saturating_sub(empty) * 1_024 / STREAMS;
+fn print_memory(node: &Node, empty: u64, label: &str) {
+    let now = node.resident_memory_kb();
+    let each = now.saturating_sub(empty) * 1_024 / STREAMS as u64;
     println!("{STREAMS} {label}: {now} KiB in total, {each} bytes each");
 }
 
-fn main() {
-    idle_connections();
-    streams();
+#[tokio::main(flavor = "current_thread")]
+async fn main() {
+    idle_connections().await;
+    streams().await;
 }

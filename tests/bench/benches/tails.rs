@@ -7,8 +7,9 @@
 use std::{env, sync::Arc, time::Duration};
 
 use anyhow::Result;
-use bench::{dataset, process::Node, ratios::median_and_range};
-use load::{Audience, Balancer, Event, Habits, Latencies, Meter, Player};
+use bench::{dataset, ratios::median_and_range};
+use harness::{Node, ServeCommand};
+use load::{Audience, Balancer, Endpoint, Event, Habits, Latencies, Meter, Player};
 use tempfile::TempDir;
 
 /// Heartbeats per second, and the maximum number of their connections.
@@ -45,7 +46,9 @@ const KINDS: [Kind; 4] = [
 
 /// A node and its viewers.
 struct Subject {
+    /// Before its home, so that it ends first.
     _node: Node,
+    _home: TempDir,
     playing: Audience,
     /// One viewer, whose heartbeats have to be synced.
     seeking: Audience,
@@ -90,14 +93,14 @@ async fn start(kind: &Kind) -> Result<Subject> {
     if kind.stored_profiles > 0 {
         dataset::fill(&home.path().join("data/store"), kind.stored_profiles);
     }
-    let node = Node::start_in(home);
-    let balancer = || Balancer::single(node.endpoint(), CONNECTIONS);
+    let node = ServeCommand::new(home.path()).start_for_players().await;
+    let balancer = || Balancer::single(Endpoint::http(node.address), CONNECTIONS);
     let mut playing = Audience::of_films(0..kind.viewers, Player::WITHOUT_TOKENS, balancer());
     playing.open(&Meter::default()).await?;
     let seeker = Player { event: Event::Seeked, ..Player::WITHOUT_TOKENS };
     let mut seeking = Audience::of_films([kind.viewers], seeker, balancer());
     seeking.open(&Meter::default()).await?;
-    Ok(Subject { _node: node, playing, seeking })
+    Ok(Subject { _node: node, _home: home, playing, seeking })
 }
 
 /// Returns the latencies of the heartbeats that need no sync.

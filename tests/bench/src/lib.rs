@@ -8,6 +8,5 @@
 pub mod cpu_time;
 pub mod dataset;
 pub mod fixtures;
-pub mod process;
 pub mod ratios;
 pub mod titles;

@@ -324,8 +324,17 @@ impl Node {
 
     /// Peak memory use of the process in kB.
     pub fn peak_memory_kb(&self) -> u64 {
+        self.memory_kb("VmHWM:")
+    }
+
+    /// Resident memory of the process in kB.
+    pub fn resident_memory_kb(&self) -> u64 {
+        self.memory_kb("VmRSS:")
+    }
+
+    fn memory_kb(&self, field: &str) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).expect("it runs");
-        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("Linux says it");
+        let line = status.lines().find_map(|line| line.strip_prefix(field)).expect("Linux says it");
         line.trim().trim_end_matches(" kB").parse().expect("it is a number")
     }
 

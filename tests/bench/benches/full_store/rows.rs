@@ -8,11 +8,9 @@
 use std::{fs, ops::Range, path::Path, process::Command, time::Instant};
 
 use anyhow::{Result, ensure};
-use bench::{
-    dataset::{self, TITLES, files, spread, wait_until_idle},
-    process::Node,
-};
-use load::{Connection, Latencies, Request};
+use bench::dataset::{self, TITLES, files, spread, wait_until_idle};
+use harness::{Node, ServeCommand};
+use load::{Connection, Endpoint, Latencies, Request};
 use tempfile::TempDir;
 
 /// One in this many profiles is requested in each state: 2,000 of a full store.
@@ -42,7 +40,7 @@ fn load_into_page_cache(store: &Path) {
 
 /// Requests rows, each after a request that does nothing.
 async fn request_rows(node: &Node, state: &str, numbers: Range<u64>, profiles: u64) -> Result<()> {
-    let mut connection = Connection::new(node.endpoint());
+    let mut connection = Connection::new(Endpoint::http(node.address));
     let mut rows = Latencies::default();
     let mut health_checks = Latencies::default();
     for profile in numbers.map(|number| spread(number, profiles)) {
@@ -77,7 +75,7 @@ pub(crate) async fn measure(profiles: u64) -> Result<()> {
         dataset::bytes(&store) / 1_000_000
     );
 
-    let node = Node::start_in(home);
+    let node = ServeCommand::new(home.path()).start_for_players().await;
     wait_until_idle(&store);
     let rows = profiles / REQUESTED_ONE_IN;
     drop_from_page_cache(&store);
@@ -87,6 +85,6 @@ pub(crate) async fn measure(profiles: u64) -> Result<()> {
     let repeated = 2 * rows..2 * rows + rows / REPEATED_ONE_IN;
     request_rows(&node, "before", repeated.clone(), profiles).await?;
     request_rows(&node, "again", repeated, profiles).await?;
-    println!("node: at most {} KiB", node.peak());
+    println!("node: at most {} KiB", node.peak_memory_kb());
     Ok(())
 }

@@ -7,9 +7,11 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use bench::{process::Node, ratios::median_and_range};
-use load::{Connection, Latencies, Request};
+use bench::ratios::median_and_range;
+use harness::{Node, ServeCommand};
+use load::{Connection, Endpoint, Latencies, Request};
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
 const SHOWS: u64 = 100;
 const EPISODES: u64 = 80;
@@ -28,8 +30,13 @@ const SCREENS: [(&str, &str); 3] = [
 ];
 
 pub(crate) async fn measure(binary: Option<&Path>) -> Result<()> {
-    let reference = binary.map_or_else(Node::start, Node::start_binary);
-    let node = Node::start();
+    let reference_home = TempDir::new()?;
+    let mut serve = ServeCommand::new(reference_home.path());
+    if let Some(binary) = binary {
+        serve = serve.with_binary(binary.to_owned());
+    }
+    let reference = serve.start_for_players().await;
+    let (_home, node) = Node::start_in_temp_dir().await;
     let mut reference_connection = fill(&reference).await?;
     let mut connection = fill(&node).await?;
     let request = |path| Request::get(format!("/v1/profiles/ada/{path}"));
@@ -66,7 +73,7 @@ async fn fill(node: &Node) -> Result<Connection> {
         }
     }
     heartbeats.extend((0..FILMS).map(|film| heartbeat(&format!("film/{film}"), film % 3 > 0)));
-    let mut connection = Connection::new(node.endpoint());
+    let mut connection = Connection::new(Endpoint::http(node.address));
     for batch in heartbeats.chunks(100) {
         let request = Request::post("/v1/heartbeats", "application/json", json!(batch).to_string());
         let results = connection.send(&request).await?.text();

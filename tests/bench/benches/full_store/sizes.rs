@@ -6,8 +6,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use bench::{dataset, process::Node, ratios::median_and_range};
-use load::{Audience, Balancer, Connection, Kind, Meter, Player, Request, Traffic, Viewer};
+use bench::{dataset, ratios::median_and_range};
+use harness::{Node, ServeCommand};
+use load::{Audience, Balancer, Connection, Endpoint, Kind, Meter, Player, Request, Traffic, Viewer};
 use tempfile::TempDir;
 
 const VIEWERS: usize = 32;
@@ -20,8 +21,10 @@ struct FilledNode {
     registers: u64,
     bytes: u64,
     started: Duration,
-    resident: usize,
+    resident: u64,
+    /// Before its home, so that it ends first.
     node: Node,
+    home: TempDir,
     audience: Audience,
     /// Heartbeats per second and their p99, for each round.
     rates: Vec<f64>,
@@ -51,7 +54,8 @@ pub(crate) async fn measure(sizes: &[u64]) -> Result<()> {
     for filled in nodes {
         let rates = ratio(&filled.rates, &smallest.0);
         let p99 = ratio(&filled.p99, &smallest.1);
-        let (_node, restarted) = started(filled.node.crash()).await?;
+        filled.node.kill().await;
+        let (_node, restarted) = started(&filled.home).await?;
         println!(
             "| {} | {} | {:.2} s | {:.2} s | {} MiB | {rates} | {p99} |",
             filled.registers,
@@ -70,21 +74,31 @@ async fn start(profiles: u64) -> Result<FilledNode> {
     let registers = dataset::fill(&store, profiles);
     eprintln!("{registers} registers written");
     let bytes = dataset::bytes(&store);
-    let (node, started) = started(home).await?;
-    let resident = node.resident();
+    let (node, started) = started(&home).await?;
+    let resident = node.resident_memory_kb();
     // Their profiles are in the store.
     let viewers = (0..VIEWERS).map(|number| Viewer::new(&format!("household-{number}"), 0)).collect();
-    let balancer = Balancer::single(node.endpoint(), VIEWERS).into();
+    let balancer = Balancer::single(Endpoint::http(node.address), VIEWERS).into();
     let mut audience = Audience { viewers, player: Player::WITHOUT_TOKENS, balancer };
     audience.open(&Meter::default()).await?;
-    Ok(FilledNode { registers, bytes, started, resident, node, audience, rates: Vec::new(), p99: Vec::new() })
+    Ok(FilledNode {
+        registers,
+        bytes,
+        started,
+        resident,
+        node,
+        home,
+        audience,
+        rates: Vec::new(),
+        p99: Vec::new(),
+    })
 }
 
 /// Starts a node. Returns it with the time until its first response.
-async fn started(home: TempDir) -> Result<(Node, Duration)> {
+async fn started(home: &TempDir) -> Result<(Node, Duration)> {
     let started_at = Instant::now();
-    let node = Node::start_in(home);
-    Connection::new(node.endpoint()).send(&Request::get("/readyz")).await?;
+    let node = ServeCommand::new(home.path()).start_for_players().await;
+    Connection::new(Endpoint::http(node.address)).send(&Request::get("/readyz")).await?;
     Ok((node, started_at.elapsed()))
 }
 
