@@ -100,7 +100,6 @@ async fn fill(service: &Service, titles: usize) -> Result<()> {
         ensure!(!results.contains("\"refused\""), "{results}");
     }
     let mut last = Viewer::new(&uuid_profile(titles), 0);
-    last.open(&mut connection, Player::WITHOUT_TOKENS).await?;
     last.report(&mut connection, Player::WITHOUT_TOKENS).await?;
     wait_until_in_cell(service, 0, &[last.position()]).await
 }

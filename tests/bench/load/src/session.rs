@@ -216,10 +216,18 @@ impl Session {
     }
 
     /// Handles the response to the queued samples. They stay in the queue if a node has refused one.
+    ///
+    /// If it has refused the token, the session closes, and the player must open another, as the SDK does. For
+    /// example, a node refuses a token that it has issued over 5 s after the player asked for it.
     pub(crate) fn handle(&mut self, receipt: Receipt) -> Result<(), Failure> {
         for result in receipt.results {
             if let Some(problem) = result.problem {
-                return Err((*problem).into());
+                let failure = Failure::from(*problem);
+                if matches!(failure.status, Some(401 | 410)) {
+                    self.timeline = None;
+                    self.queue.clear();
+                }
+                return Err(failure);
             }
             if result.token.is_some() {
                 self.timeline = Some(Timeline { token: result.token, start: receipt.sent_at });

@@ -196,13 +196,16 @@ impl Viewer {
         Ok(token)
     }
 
-    /// Reports her current position. The session must be open.
+    /// Reports her current position. Opens the session first, unless it is open.
     pub async fn report(&mut self, connection: &mut Connection, player: Player) -> Result<(), Failure> {
+        if !self.session.is_open() {
+            self.open(connection, player).await?;
+        }
         self.session.sample(player.samples, player.event);
         self.send_samples(connection, player).await
     }
 
-    /// The request of [`Self::report`], for a caller that sends it later.
+    /// The request of [`Self::report`], for a caller that sends it later. The session must be open.
     pub fn delayed_report(&mut self, player: Player) -> Request {
         self.session.sample(player.samples, player.event);
         self.heartbeat_request(player)

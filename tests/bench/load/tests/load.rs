@@ -96,6 +96,24 @@ async fn a_stall_shows_in_each_report_that_it_delays() {
 }
 
 #[tokio::test]
+async fn viewer_opens_another_session_if_a_node_refuses_her_token() {
+    let (_home, issuer) = Node::start_in_temp_dir().await;
+    let (_other_home, node) = Node::start_in_temp_dir().await;
+    let mut audience = open(&issuer, 1).await;
+    let endpoint = Endpoint::http(node.address);
+    audience.balancer = Balancer::single(endpoint.clone(), 1).into();
+    let meter = Arc::new(Meter::default());
+    for _ in 0..2 {
+        audience.play(Habits::at_rate(1, 1), Duration::from_millis(100), &meter).await;
+    }
+    let tally = meter.take();
+    assert_eq!(tally.failure_count(), 1);
+    assert_eq!(tally.latencies(Kind::Session).count(), 1);
+    let positions: Vec<_> = audience.positions().collect();
+    assert!(check(&endpoint, &positions, Duration::ZERO, &meter).await.is_empty());
+}
+
+#[tokio::test]
 async fn failed_requests_are_counted_and_their_positions_cannot_be_read() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let mut audience = open(&node, 5).await;
