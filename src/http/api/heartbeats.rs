@@ -29,7 +29,8 @@ pub(crate) const PATH: &str = "/v1/heartbeats";
     summary = "Send heartbeats",
     description = "The node responds after the commit. An invalid heartbeat is rejected alone. Heartbeats with \
         a token need no other credential. Retries of them change nothing, at any node. You can also send a \
-        single object. If it is valid and the player need not react, the response is 204.",
+        single object. If it is valid and the player need not react, the response is 204. It counts only \
+        with the header `Playmark-Durability`, and also has `Playmark-Heartbeat-Interval-Ms`.",
     params(DurabilityQuery),
     request_body(content(
         (Vec<RawHeartbeat> = "application/json"),

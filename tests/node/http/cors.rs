@@ -87,6 +87,21 @@ async fn response_to_a_heartbeat_has_only_headers_that_its_client_needs() {
 }
 
 #[tokio::test]
+async fn page_can_tell_the_usual_response_from_that_of_a_login_page() {
+    let (_home, node) = Node::start_with_config(CONFIGURATION).await;
+    let opened: Value = node.open_session("metropolis").await;
+    for seq in 1..=2 {
+        let heartbeat = session_heartbeat(&opened, seq, 61_000, "playing");
+        let response = post_heartbeat(&node, ALLOWED_ORIGIN, "text/plain", &heartbeat).await;
+        assert_eq!(response.status(), StatusCode::NO_CONTENT);
+        let exposed = lowercase(response.headers(), "access-control-expose-headers");
+        for name in ["playmark-durability", "playmark-heartbeat-interval-ms"] {
+            assert!(response.headers().contains_key(name) && exposed.contains(name), "{name}: {exposed}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn heartbeat_of_a_closing_page_needs_no_preflight() {
     let (_home, node) = Node::start_with_config(CONFIGURATION).await;
     let opened: Value = node.open_session("metropolis").await;
