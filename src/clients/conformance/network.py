@@ -31,6 +31,17 @@ class Request:
     def has_heartbeats(self):
         return b'"position_ms"' in self.body
 
+    @property
+    def heartbeats(self):
+        """Its heartbeats, whether they are an object, a list or lines."""
+        if not self.path.startswith("/v1/heartbeats"):
+            return []
+        try:
+            parsed = json.loads(self.body)
+        except ValueError:
+            return [json.loads(line) for line in self.body.splitlines() if line.strip()]
+        return parsed if isinstance(parsed, list) else [parsed]
+
     def has_position(self, position_ms):
         return re.search(rb'"position_ms"\s*:\s*%d\b' % position_ms, self.body) is not None
 
@@ -45,6 +56,11 @@ def offline(_request):
 
 def login_page(_request):
     return 200, [("Content-Type", "text/html")], b"<html><body>Welcome! Accept our terms to go online.</body></html>"
+
+
+def empty_success(status):
+    """A login page or a filter that swallows requests."""
+    return lambda _request: (status, [], b"")
 
 
 def forbidding_gateway(_request):
@@ -77,6 +93,10 @@ class Network:
         self._closed = threading.Event()
         self._proxies = [Proxy(self, node) for node in nodes]
         self.urls = [f"http://127.0.0.1:{proxy.server_address[1]}" for proxy in self._proxies]
+
+    def heartbeats_since(self, began):
+        """The requests with heartbeats that have arrived after this time."""
+        return [each for each in list(self.requests) if each.has_heartbeats and each.arrived > began]
 
     def set_all(self, fault):
         self.faults = dict.fromkeys(self.faults, fault)

@@ -13,6 +13,7 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, as_completed
+from contextlib import suppress
 from dataclasses import dataclass
 from urllib.parse import quote
 
@@ -25,7 +26,7 @@ ADAPTER_GUIDE = "docs/guides/conformance.md#writing-an-adapter"
 PATIENCE_S = 30
 # All stories end within this time and the patience, whatever the client does.
 STORIES_S = 80
-# Between the starts of two stories. Thirty clients that start at once would starve each other.
+# Between the starts of two stories. Forty clients that start at once would starve each other.
 STAGGER_S = 0.5
 TICK_MS = 500
 # A viewing counts after 3 s of playing.
@@ -95,6 +96,7 @@ class Stage:
         self._log = []
         self.network = network.Network(cluster.addresses, self.log)
         folder = cluster.new_folder()
+        self._folder = folder
         self._profile = folder.name
         credential = cluster.credential(self._profile, "play read")
         servers = ",".join(self.network.urls)
@@ -151,6 +153,14 @@ class Stage:
     def let_it_try(self):
         """Gives the client the chance to send its `stopped` into a fault. It need not."""
         self.wait_until(lambda: any(b'"stopped"' in each.body for each in self.network.requests), seconds=10)
+
+    def file_versions(self):
+        """When each file of the client was last written."""
+        versions = {}
+        for file in self._folder.rglob("*"):
+            with suppress(FileNotFoundError):  # a draft that the client has just renamed
+                versions[file] = file.stat().st_mtime_ns
+        return versions
 
     def phone_stops_at(self, position_s, content=FILM, event="stopped"):
         """Another device of the viewer plays the title, and both nodes learn of it."""

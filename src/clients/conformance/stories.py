@@ -4,12 +4,15 @@ A story's docstring is its summary, and its decorator names the section of the g
 expectation begins with what the viewer would notice if it failed. planted.py has a bug for each story.
 """
 
+import statistics
 import threading
 import time
+from dataclasses import replace
+from itertools import pairwise
 
 import network
 from nodes import TOKEN_LIFETIME_S
-from stage import FILM, FILM_MS, WHILE_S, Failure, Story
+from stage import FILM, FILM_MS, TICK_MS, WHILE_S, Failure, Story
 
 STORIES = {}
 
@@ -18,6 +21,11 @@ LATER_S = 10
 # An app that is killed may lose this much of what it played last.
 KILL_LOSS_MS = 7_000
 YEAR_MS = 365 * 86_400_000
+# A slider that is dragged seeks this often, and this many times.
+DRAG_STEP_S = 0.05
+DRAG_SEEKS = 60
+# What a viewer notices of a client that sends too much.
+OVERLOAD = "Nothing at first. But at the peak of the evening, such players overload the nodes."
 
 
 def story(section):
@@ -189,12 +197,155 @@ def busy_nodes(stage, tv):
     # Only from here on must the client know the interval.
     began = time.monotonic()
     tv.play(12)
-    count = sum(each.has_heartbeats and each.arrived > began for each in list(stage.network.requests))
+    count = len(stage.network.heartbeats_since(began))
     seconds = time.monotonic() - began
     # One request may have been on its way, and one may have been planned before.
     if count > seconds / interval_s + 3:
-        noticed = "Nothing at first. But at the peak of the evening, such players overload the nodes."
-        raise Failure(noticed, f"the client has sent {count} requests with heartbeats in {seconds:.0f} s")
+        raise Failure(OVERLOAD, f"the client has sent {count} requests with heartbeats in {seconds:.0f} s")
+
+
+@story("when-to-send")
+def steady_interval(stage, tv):
+    """The nodes ask for a heartbeat every 2 s, and get one that often."""
+    interval_s = 2
+    stage.network.set_all(network.requesting_interval(interval_s * 1_000))
+    continue_film(stage, tv)
+    began = time.monotonic()
+    tv.play(7 * interval_s)
+    times = [began, *(each.arrived for each in stage.network.heartbeats_since(began)), time.monotonic()]
+    # The median, because a busy machine delays some requests.
+    gap_s = statistics.median(later - earlier for earlier, later in pairwise(times))
+    if not 0.75 < gap_s / interval_s < 1.3:
+        noticed = OVERLOAD if gap_s < interval_s else "Her phone is further behind the television than it should be."
+        raise Failure(noticed, f"the client sends every {gap_s:.1f} s instead of every {interval_s} s")
+
+
+@story("when-to-send")
+def one_heartbeat_a_request(stage, tv):
+    """The nodes ask for a heartbeat every 3 s. Each request has only the latest sample, as a single object."""
+    stage.network.set_all(network.requesting_interval(3_000))
+    began = time.monotonic()
+    continue_film(stage, tv)
+    tv.play(WHILE_S)
+    stage.expect_position("Other devices learn nothing while the film plays.", 1_000_001, up_to_ms=tv.position_ms)
+    requests = stage.network.heartbeats_since(began)
+    if (most := max(len(each.heartbeats) for each in requests)) > 1:
+        raise Failure(OVERLOAD, f"a request has {most} heartbeats, of which the node keeps one")
+    if any(each.body.lstrip().startswith(b"[") for each in requests):
+        raise Failure(OVERLOAD, "the client sends a list of one heartbeat, so each response has a body")
+    if len({each.heartbeats[0].get("seq") for each in requests}) < len(requests):
+        raise Failure(OVERLOAD, "the client repeats a heartbeat that a node has acknowledged with 204")
+
+
+@story("when-to-send")
+def watch_at_busy_nodes(stage, tv):
+    """The nodes ask for a heartbeat every 10 s. She watches on without a seek, a pause or a stop."""
+    stage.network.set_all(network.requesting_interval(10_000))
+    continue_film(stage, tv)
+    tv.play(2 * WHILE_S)
+    stage.expect_position("Other devices learn nothing while the film plays.", 1_003_000, up_to_ms=tv.position_ms)
+
+
+@story("when-to-send")
+def events_are_kept(stage, tv):
+    """Offline, she watches, pauses, watches, seeks, watches and stops. Only `playing` replaces `playing`."""
+    continue_film(stage, tv)
+    stage.go_offline()
+    tv.play(3)
+    tv.pause()
+    tv.play(3)
+    tv.seek(2_000)
+    tv.play(3)
+    tv.stop()
+    stage.let_it_try()
+    began = time.monotonic()
+    stage.go_online()
+    stage.expect_position("What she watched offline is lost.", tv.position_ms)
+
+    def sent_events():
+        heartbeats = [each for request in stage.network.heartbeats_since(began) for each in request.heartbeats]
+        by_seq = {each["seq"]: each.get("event", "playing") for each in heartbeats}
+        return [by_seq[seq] for seq in sorted(by_seq)]
+
+    expected = ["playing", "paused", "playing", "seeked", "playing", "stopped"]
+    if not stage.wait_until(lambda: sent_events() == expected, seconds=WHILE_S):
+        events = sent_events()
+        noticed = OVERLOAD if len(events) > len(expected) else "After some outages, her place or a check mark is lost."
+        raise Failure(noticed, f"the client has sent {events} instead of {expected}")
+
+
+@story("when-to-send")
+def two_titles_offline(stage, tv):
+    """Offline, she changes to another title. The player does not say that the first has stopped."""
+    continue_film(stage, tv)
+    stage.go_offline()
+    tv.play(10)
+    last_ms = tv.position_ms
+    tv.load("nosferatu")
+    tv.play(3)
+    stage.go_online()
+    stage.expect_position("What she watched of the first title is lost.", last_ms - KILL_LOSS_MS, up_to_ms=last_ms)
+
+
+@story("when-to-send")
+def player_falls_back(stage, tv):
+    """Offline, the player falls back to 0 without a seek, and plays on. She closes it."""
+    continue_film(stage, tv)
+    stage.go_offline()
+    tv.play(10)
+    last_ms = tv.position_ms
+    tv.position_ms = 0
+    tv.play(3)
+    tv.stop()
+    stage.go_online()
+    stage.expect_position("What she watched offline is lost.", last_ms - KILL_LOSS_MS, up_to_ms=last_ms)
+
+
+def drag(stage, tv, start_s):
+    """Drags the slider. Returns when each seek began."""
+    times = []
+    for step in range(DRAG_SEEKS):
+        stage.pass_time(DRAG_STEP_S)
+        times.append(time.monotonic())
+        tv.seek(start_s + 5 * step)
+    return times
+
+
+@story("when-to-send")
+def drag_the_slider(stage, tv):
+    """She drags the slider for 3 s, with 20 seeks a second. Her phone has the last position within a second."""
+    tv.load()
+    # A busy machine can delay one request, so the client has three attempts to be in time.
+    for start_s in (1_000, 2_000, 3_000):
+        began = time.monotonic()
+        times = drag(stage, tv, start_s)
+        stage.expect_position("Her phone does not know where she has dragged the slider.", tv.position_ms)
+        requests = stage.network.heartbeats_since(began)
+        # If the machine has held up the kit, the client has seen one drag end and another begin.
+        drags = 1 + sum(later - earlier > 5 * DRAG_STEP_S for earlier, later in pairwise(times))
+        if len(requests) > 3 + 2 * drags:
+            raise Failure(OVERLOAD, f"the client has sent {len(requests)} requests for {DRAG_SEEKS} seeks")
+        delay_s = next(each.arrived for each in requests if each.has_position(tv.position_ms)) - times[-1]
+        if delay_s <= 1:
+            return
+    raise Failure("Her phone learns late of the seek.", f"the last position has arrived after {delay_s:.1f} s")
+
+
+@story("offline")
+def few_writes(stage, tv):
+    """The film plays, and the nodes answer. The client writes its files only every few seconds."""
+    continue_film(stage, tv)
+    began = time.monotonic()
+    versions = [stage.file_versions()]
+    for _ in range(15_000 // TICK_MS):
+        stage.pass_time(TICK_MS / 1_000)
+        tv.report("playing", tv.position_ms + TICK_MS)
+        versions.append(stage.file_versions())
+    count = sum(earlier != later for earlier, later in pairwise(versions))
+    seconds = time.monotonic() - began
+    if count > seconds / 2:
+        noticed = "Nothing at first. But the flash memory of her television wears out."
+        raise Failure(noticed, f"the client has written its files at least {count} times in {seconds:.0f} s")
 
 
 @story("when-to-send")
@@ -266,6 +417,19 @@ def login_page(stage, tv):
 
 
 @story("failover")
+def empty_login_page(stage, tv):
+    """For a while, a hotel's network answers with 204 or 200, without a body or a header of Playmark."""
+    tv.load()
+    began = time.monotonic()
+    stage.network.faults = dict(zip(stage.network.faults, map(network.empty_success, (204, 200))))
+    tv.seek(2_000)
+    # A client that believes a response sends no further request.
+    stage.wait_until(lambda: len(stage.network.heartbeats_since(began)) >= 2, seconds=10)
+    stage.go_online()
+    stage.expect_position("Her seek in the hotel is lost.", 2_000_000)
+
+
+@story("failover")
 def too_many_requests(stage, tv):
     """The nodes answer 429 with `Retry-After: 5`, while she seeks back and forth."""
     refused = []
@@ -316,6 +480,25 @@ def late_request(stage, tv):
     may_arrive.set()
     stage.wait_until(has_arrived.is_set)
     stage.expect_position("The film resumes at a scene that she has left.", 300_000)
+
+
+@story("results")
+def single_heartbeat_refused(stage, tv):
+    """The nodes no longer accept the session's token. She seeks, so the 401 is that of the whole request."""
+    refused = []
+
+    def damage_first_token(request):
+        if request.heartbeats and not refused:
+            refused.append(request.heartbeats[0]["token"].encode())
+        body = request.body.replace(refused[0], b"pm1.damaged") if refused else request.body
+        return network.healthy(replace(request, body=body))
+
+    tv.load()
+    stage.network.set_all(damage_first_token)
+    # A new token has another anchor than the first.
+    stage.pass_time(1)
+    tv.seek(2_000)
+    stage.expect_position("Her phone never learns of the seek.", 2_000_000)
 
 
 @story("results")

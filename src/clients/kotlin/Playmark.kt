@@ -35,6 +35,8 @@ import org.json.JSONObject
 private const val TIMEOUT_MS = 4_000 // then the next node gets the request
 private const val BACKOFF_MIN_MS = 1_000L
 private const val BACKOFF_MAX_MS = 60_000L
+private const val DRAG_GAP_MS = 400L // closer seeks are a drag of the slider. Its last position waits this long
+private const val SAVE_INTERVAL_MS = 5_000 // between two writes while a title plays, to spare the flash memory
 private const val STEP_MAX_MS = 5_000 // a longer step between two samples is a jump, not playing time
 private const val DRIFT_MAX_MS = 1_000 // the position of a player that stands still can change by this much
 private const val PLAYED_MIN_MS = 3_000 // a shorter viewing leaves no position, as at the nodes
@@ -73,12 +75,14 @@ class Playmark(
     private val wallMs: () -> Long = System::currentTimeMillis,
 ) {
     private val nodes = Nodes(servers, credential, monotonicMs)
-    private val store = Store(file)
+    private val store = Store(file, monotonicMs)
     private val lock = Any() // for the store, the sessions and the timer. Never held during a request
     private val flushing = Any()
     @Volatile private var failures = 0 // of flushes
     private var timer: ScheduledFuture<*>? = null // until its flush begins, so that no second one piles up
     private var isUrgent = false // whether `sendNow` was called since the latest flush began
+    private var flushedMs = monotonicMs() // when the latest flush began
+    private var seekedMs = monotonicMs() - DRAG_GAP_MS // the time of the latest seek
     @Volatile private var isClosed = false
     private val profilePath = "/v1/profiles/${encode(profile)}"
 
@@ -115,6 +119,7 @@ class Playmark(
     fun close() {
         isClosed = true
         flush()
+        synchronized(lock) { store.saveChanges() }
         store.awaitWrites()
     }
 
@@ -144,6 +149,7 @@ class Playmark(
                 if (reply != null) {
                     val opened = reply.body
                     knownPoint = opened.optJSONObject("resume")?.let(::ResumePoint)
+                    nodes.intervalMs = opened.getLong("heartbeat_interval_ms")
                     store.serverTimeMs = opened.getLong("anchor_ms")
                     store.remember(content, knownPoint?.resumePositionMs ?: 0)
                     store.save()
@@ -195,17 +201,28 @@ class Playmark(
                 series, next, creditsMs,
             )
             store.add(timeline, sample, isActivity)
-            when {
-                event != Event.PLAYING -> sendNow()
-                timer == null -> schedule(nodes.intervalMs)
-            }
+            planRequest(event)
         }
+    }
+
+    /** Plans the request for a new sample. See "When to send". */
+    private fun planRequest(event: Event) {
+        val nowMs = monotonicMs()
+        if (event == Event.PLAYING) {
+            if (timer == null) schedule(flushedMs + nodes.intervalMs - nowMs)
+        } else if (event == Event.SEEKED && nowMs - seekedMs < DRAG_GAP_MS) {
+            if (!isUrgent) schedule(DRAG_GAP_MS)
+        } else {
+            store.saveChanges()
+            sendNow()
+        }
+        if (event == Event.SEEKED) seekedMs = nowMs
     }
 
     /** Asks a node, after it has got the queue. Without that, its answer would be out of date. */
     private fun read(path: String, member: String, body: (() -> Any)? = null): Reply? =
         try {
-            if (flush()) nodes.request(path, member, body = body) else null
+            if (flush()) nodes.request(path, member, body = body).takeUnless { it.isRefused } else null
         } catch (_: Unavailable) {
             null
         }
@@ -227,15 +244,16 @@ class Playmark(
         synchronized(lock) {
             cancelTimer()
             isUrgent = false
+            flushedMs = monotonicMs()
         }
         try {
             // Samples that have a token go first, so that they never wait for the credential.
             sendSamples()
             requestTokens()
-            sendSamples()
             return true
         } catch (_: Unavailable) {
             synchronized(lock) {
+                store.saveChanges() // no further sample may follow, for example after a drag
                 failures++
                 schedule(if (isUrgent) 0 else nodes.nextRetryMs())
             }
@@ -254,12 +272,17 @@ class Playmark(
     private fun send(timeline: Timeline, samples: List<Sample>) {
         val reply = nodes.request("/v1/heartbeats", "results", needsCredential = false) {
             val sentElapsedMs = timeline.elapsedMs(monotonicMs())
-            JSONArray(samples.map { it.toJson().put("token", timeline.token).put("sent_elapsed_ms", sentElapsedMs) })
+            val items = samples.map { it.toJson().put("token", timeline.token).put("sent_elapsed_ms", sentElapsedMs) }
+            items.singleOrNull() ?: JSONArray(items) // a single object usually gets no body back
+        }
+        // The error of the request is that of each sample.
+        val results = when {
+            reply.isRefused -> samples.map { JSONObject().put("problem", reply.body) }
+            else -> reply.body.objects("results")
         }
         synchronized(lock) {
-            if (reply == null) return store.remove(timeline, samples)
             val done = mutableListOf<Sample>()
-            for ((sample, result) in samples.zip(reply.body.objects("results"))) {
+            for ((sample, result) in samples.zip(results)) {
                 val problem = result.optJSONObject("problem")
                 (problem ?: result.optJSONObject("ignored"))?.let { log.warning("a node objects to a sample: $it") }
                 val status = problem?.optInt("status")
@@ -278,14 +301,14 @@ class Playmark(
         }
     }
 
-    /** Gets tokens for the timelines that have none. See "Offline". */
+    /** Gets tokens for the timelines that have none, and sends their samples. See "Offline". */
     private fun requestTokens() {
         val timelines = synchronized(lock) { store.timelines.filter { it.token == null } }
         if (timelines.isEmpty()) return
         val reply = nodes.request("/v1/sync", "sessions") {
             val sessions = synchronized(lock) { timelines.map(::describe) }
             JSONObject().put("profile", profile).put("sessions", JSONArray(sessions))
-        }
+        }.takeUnless { it.isRefused }
         val tokens = reply?.body?.objects("sessions").orEmpty().map { it.text("token") }
         synchronized(lock) {
             if (reply != null) store.serverTimeMs = reply.body.getLong("now_ms")
@@ -296,6 +319,7 @@ class Playmark(
             }
             store.save()
         }
+        sendSamples()
     }
 
     private fun describe(timeline: Timeline): JSONObject {
@@ -330,6 +354,13 @@ private data class Sample(
     val creditsMs: Long?,
 ) {
     val isViewing get() = deliberate || playedMs >= PLAYED_MIN_MS
+
+    /** Whether this sample makes the [previous] one of its timeline needless. */
+    fun continues(previous: Sample): Boolean {
+        val isPlaying = event == Event.PLAYING && previous.event == Event.PLAYING
+        // If the player has fallen back to 0, only the previous sample has the viewer's place, or the end.
+        return isPlaying && positionMs >= previous.positionMs
+    }
 
     constructor(json: JSONObject) : this(
         seq = json.getInt("seq"),
@@ -368,6 +399,7 @@ private class Timeline(
 ) {
     val samples = mutableListOf<Sample>()
     var successor: Timeline? = null // for the samples after the next movement
+    val isRestored get() = startMs == null // whether it is from an earlier run
 
     constructor(json: JSONObject) : this(
         content = json.getString("content"),
@@ -392,10 +424,12 @@ private class Timeline(
 }
 
 /** What survives the app: the queue, the latest positions, and the latest time of a node. */
-private class Store(private val file: File) {
+private class Store(private val file: File, private val monotonicMs: () -> Long) {
     val timelines = mutableListOf<Timeline>()
     val positions = LinkedHashMap<String, Long>() // the oldest first
     @Volatile var serverTimeMs: Long? = null
+    private var savedMs = monotonicMs()
+    private var hasChanges = false // that the file lacks
     private val unwritten = AtomicReference<JSONObject?>() // only the latest state, in case the disk is slow
 
     init {
@@ -410,7 +444,7 @@ private class Store(private val file: File) {
     fun add(timeline: Timeline, sample: Sample, isActivity: Boolean) {
         val samples = timeline.samples
         // Nodes keep only the latest position, so hours offline need little space.
-        if (sample.event == Event.PLAYING && samples.lastOrNull()?.event == Event.PLAYING) samples -= samples.last()
+        if (samples.isNotEmpty() && sample.continues(samples.last())) samples -= samples.last()
         // An end stays if possible, because it makes the title watched.
         if (samples.size == SAMPLES_MAX) samples -= samples.find { it.event != Event.ENDED } ?: samples[0]
         samples += sample
@@ -426,13 +460,16 @@ private class Store(private val file: File) {
             sample.event == Event.ENDED || sample.event == Event.RESTARTED -> remember(timeline.content, 0)
             setsPosition -> remember(timeline.content, sample.positionMs)
         }
-        save()
+        hasChanges = true
+        if (monotonicMs() - savedMs >= SAVE_INTERVAL_MS) save()
     }
 
     fun remove(timeline: Timeline, samples: List<Sample>) {
         timeline.samples -= samples.toSet()
         if (timeline.samples.isEmpty()) timelines -= timeline
-        save()
+        hasChanges = true
+        // If a PLAYING sample stays in the file, the next run only repeats it.
+        if (timeline.isRestored || samples.any { it.event != Event.PLAYING }) save()
     }
 
     fun remember(content: String, positionMs: Long) {
@@ -441,7 +478,13 @@ private class Store(private val file: File) {
         if (positions.size > POSITIONS_MAX) positions -= positions.keys.first()
     }
 
+    fun saveChanges() {
+        if (hasChanges) save()
+    }
+
     fun save() {
+        savedMs = monotonicMs()
+        hasChanges = false
         val titles = positions.map { JSONObject().put("content", it.key).put("position_ms", it.value) }
         val saved = JSONObject()
             .put("timelines", JSONArray(timelines.map(Timeline::toJson)))
@@ -472,8 +515,11 @@ private class Store(private val file: File) {
 /** No node has answered. A retry may succeed. */
 private class Unavailable(cause: Throwable? = null) : Exception(cause)
 
-/** The answer of a node. A token in it counts from [sentMs], by the monotonic clock. */
-private class Reply(val body: JSONObject, val sentMs: Long)
+/**
+ * The answer of a node. A token in it counts from [sentMs], by the monotonic clock. If the node has refused
+ * the request, the [body] is its error, and a retry would fail too.
+ */
+private class Reply(val body: JSONObject, val sentMs: Long, val isRefused: Boolean = false)
 
 /** Sends each request to the node that answered last, and then to the others. See "Failover". */
 private class Nodes(
@@ -494,12 +540,9 @@ private class Nodes(
         return delayMs
     }
 
-    /**
-     * Posts the [body], or gets the path. A node's answer has [member], which a login page lacks.
-     * Returns null if a node refuses the request, so that a retry would fail too.
-     */
+    /** Posts the [body], or gets the path. A node's answer has [member], which a login page lacks. */
     @Throws(Unavailable::class)
-    fun request(path: String, member: String, needsCredential: Boolean = true, body: (() -> Any)?): Reply? {
+    fun request(path: String, member: String, needsCredential: Boolean = true, body: (() -> Any)?): Reply {
         // The app's login may be offline too.
         val bearer = if (needsCredential) runCatching(credential).getOrElse { throw Unavailable(it) } else null
         val order = servers
@@ -508,14 +551,16 @@ private class Nodes(
             if (sentMs < blockedUntilMs) break // the limit is on the viewer, so it holds at all nodes
             // A new body for each attempt, because it contains readings of the clock.
             val (status, answer) = exchange(server + path, bearer, body?.invoke()?.toString())
-            if (status in 200..201 && answer.has(member)) {
+            if (status in setOf(200, 201, 204) && answer.has(member)) {
                 servers = order.drop(index) + order.take(index)
                 backoffMs = BACKOFF_MIN_MS
                 return Reply(answer, sentMs)
             }
             log.warning("$server$path: status $status ${answer.optString("detail")}")
             val isFromNode = answer.optString("type").startsWith("/problems/")
-            if (isFromNode && status in setOf(410, 413, 422)) return null
+            // Without a credential, 401 and 403 are about the token of a heartbeat.
+            val isFinal = status in setOf(410, 413, 422) || (status in setOf(401, 403) && !needsCredential)
+            if (isFromNode && isFinal) return Reply(answer, sentMs, isRefused = true)
         }
         throw Unavailable()
     }
@@ -536,7 +581,10 @@ private class Nodes(
                 if (responseCode == 429) blockedUntilMs = monotonicMs() + 1_000L * getHeaderFieldInt("Retry-After", 1)
                 getHeaderField("Playmark-Heartbeat-Interval-Ms")?.toLongOrNull()?.let { intervalMs = it }
                 val stream = if (responseCode < 400) inputStream else errorStream
-                responseCode to JSONObject(stream?.reader()?.use { it.readText() } ?: "{}")
+                val text = stream?.reader()?.use { it.readText() } ?: "{}"
+                // A node's 204 means one result that needs no action. A login page's lacks the header.
+                val isAcknowledged = responseCode == 204 && getHeaderField("Playmark-Durability") != null
+                responseCode to JSONObject(if (isAcknowledged) """{"results": [{}]}""" else text)
             }
         } catch (_: IOException) {
             0 to JSONObject()

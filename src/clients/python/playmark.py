@@ -31,6 +31,8 @@ Event = Literal["playing", "paused", "seeked", "restarted", "ended", "stopped", 
 TIMEOUT_S = 4  # then the next node gets the request
 BACKOFF_MIN_MS = 1_000
 BACKOFF_MAX_MS = 60_000
+DRAG_GAP_MS = 400  # seeks that are closer together are a drag of the slider. Its last position waits this long
+SAVE_INTERVAL_MS = 5_000  # between two writes while a title plays, because the file may be in flash memory
 STEP_MAX_MS = 5_000  # a longer step between two samples is a jump, not playing time
 DRIFT_MAX_MS = 1_000  # the position of a player that stands still can change by this much
 PLAYED_MIN_MS = 3_000  # a shorter viewing leaves no position, as at the nodes
@@ -75,6 +77,8 @@ class Playmark:
         self._failures = 0  # of flushes
         self._timer: threading.Timer | None = None  # until its flush begins, so that no second one piles up
         self._is_urgent = False  # whether `send_now` was called since the latest flush began
+        self._flushed_ms = 0  # when the latest flush began
+        self._seeked_ms = -DRAG_GAP_MS  # the time of the latest seek
         self._is_closed = False
         self.send_now()  # what an earlier run has left
 
@@ -105,13 +109,14 @@ class Playmark:
             with self._lock:
                 self._cancel_timer()
                 self._is_urgent = False
+                self._flushed_ms = monotonic_ms()
             try:
                 # Samples that have a token go first, so that they never wait for the credential.
                 self._send_samples()
                 self._request_tokens()
-                self._send_samples()
             except _Unavailable:
                 with self._lock:
+                    self._store.save_changes()  # no further sample may follow, for example after a drag
                     self._failures += 1
                     self._schedule(0 if self._is_urgent else self._nodes.next_retry_ms())
                 return False
@@ -121,6 +126,8 @@ class Playmark:
         """Tries once more to send the queue, and ends the retries. Call it at a logout, and before an exit."""
         self._is_closed = True
         self.flush()
+        with self._lock:
+            self._store.save_changes()
 
     @property
     def _profile_path(self) -> str:
@@ -143,12 +150,21 @@ class Playmark:
         return round(self._wall_clock() * 1_000)
 
     def _enqueue(self, timeline: "_Timeline", sample: dict, is_activity: bool) -> None:
+        """Queues a sample, and plans its request. See "When to send"."""
         with self._lock:
             self._store.add(timeline, sample, is_activity)
-            if sample["event"] != "playing":
+            now_ms = monotonic_ms()
+            if sample["event"] == "playing":
+                if self._timer is None:
+                    self._schedule(self._flushed_ms + self._nodes.interval_ms - now_ms)
+            elif sample["event"] == "seeked" and now_ms - self._seeked_ms < DRAG_GAP_MS:
+                if not self._is_urgent:
+                    self._schedule(DRAG_GAP_MS)
+            else:
+                self._store.save_changes()
                 self.send_now()
-            elif self._timer is None:
-                self._schedule(self._nodes.interval_ms)
+            if sample["event"] == "seeked":
+                self._seeked_ms = now_ms
 
     def _schedule(self, delay_ms: float) -> None:
         self._cancel_timer()
@@ -173,14 +189,13 @@ class Playmark:
 
         def heartbeats():
             delivery = {"token": timeline.token, "sent_elapsed_ms": timeline.elapsed_ms}
-            return [sample | delivery for sample in samples]
+            items = [sample | delivery for sample in samples]
+            return items[0] if len(items) == 1 else items  # a single object usually gets no body back
 
         try:
             reply = self._nodes.request("/v1/heartbeats", "results", heartbeats, needs_credential=False)
-        except _Refused:
-            with self._lock:
-                self._store.remove(timeline, samples)
-            return
+        except _Refused as refusal:  # the error of the request is that of each sample
+            reply = _Reply({"results": [{"problem": refusal.reply.body}] * len(samples)}, refusal.reply.sent_ms)
 
         with self._lock:
             done = []
@@ -200,7 +215,7 @@ class Playmark:
             self._store.remove(timeline, done)
 
     def _request_tokens(self) -> None:
-        """Gets tokens for the timelines that have none. See "Offline"."""
+        """Gets tokens for the timelines that have none, and sends their samples. See "Offline"."""
         with self._lock:
             timelines = [each for each in self._store.timelines if not each.token]
         if not timelines:
@@ -235,6 +250,7 @@ class Playmark:
                 if not token:  # no node will ever accept these samples
                     self._store.remove(timeline, timeline.samples)
             self._store.save()
+        self._send_samples()
 
 
 class Session:
@@ -263,6 +279,7 @@ class Session:
             if reply:
                 opened = reply.body
                 point = opened.get("resume") or {}
+                playmark._nodes.interval_ms = opened["heartbeat_interval_ms"]
                 playmark._store.server_time_ms = opened["anchor_ms"]
                 playmark._store.remember(self._content, point.get("resume_position_ms", 0))
                 playmark._store.save()
@@ -322,6 +339,13 @@ def _is_viewing(sample: dict) -> bool:
     return sample["deliberate"] or sample["played_ms"] >= PLAYED_MIN_MS
 
 
+def _continues(sample: dict, previous: dict) -> bool:
+    """Whether a sample makes the previous one of its timeline needless."""
+    is_playing = previous["event"] == sample["event"] == "playing"
+    # If the player has fallen back to 0, only the previous sample has the viewer's place, or the end.
+    return is_playing and sample["position_ms"] >= previous["position_ms"]
+
+
 @dataclass(eq=False)
 class _Timeline:
     """A token, the moment from which its `elapsed_ms` counts, and its unsent samples."""
@@ -352,10 +376,12 @@ class _Store:
         self.timelines = [_Timeline(**timeline) for timeline in saved.get("timelines", [])]
         self.positions: dict[str, int] = saved.get("positions", {})
         self.server_time_ms: int | None = saved.get("server_time_ms")
+        self._saved_ms = monotonic_ms()
+        self._has_changes = False  # that the file lacks
 
     def add(self, timeline: _Timeline, sample: dict, is_activity: bool) -> None:
         samples = timeline.samples
-        if samples and samples[-1]["event"] == sample["event"] == "playing":
+        if samples and _continues(sample, samples[-1]):
             samples.pop()  # nodes keep only the latest position, so hours offline need little space
         samples.append(sample)
         if len(samples) > SAMPLES_MAX:
@@ -373,12 +399,17 @@ class _Store:
             self.remember(timeline.content, 0)
         elif is_activity and _is_viewing(sample) and sample["position_ms"] >= POSITION_MIN_MS:
             self.remember(timeline.content, sample["position_ms"])
-        self.save()
+        self._has_changes = True
+        if monotonic_ms() - self._saved_ms >= SAVE_INTERVAL_MS:
+            self.save()
 
     def remove(self, timeline: _Timeline, samples: list[dict]) -> None:
         timeline.samples = [each for each in timeline.samples if each not in samples]
         self.timelines = [each for each in self.timelines if each.samples]
-        self.save()
+        self._has_changes = True
+        # If a `playing` sample stays in the file, the next run only repeats it.
+        if timeline.start_ms is None or any(each["event"] != "playing" for each in samples):
+            self.save()
 
     def remember(self, content: str, position_ms: int) -> None:
         self.positions.pop(content, None)  # so that the oldest title is the first
@@ -386,7 +417,13 @@ class _Store:
         if len(self.positions) > POSITIONS_MAX:
             del self.positions[next(iter(self.positions))]
 
+    def save_changes(self) -> None:
+        if self._has_changes:
+            self.save()
+
     def save(self) -> None:
+        self._saved_ms = monotonic_ms()
+        self._has_changes = False
         timelines = [vars(each) | {"start_ms": None, "successor": None} for each in self.timelines]
         saved = {"timelines": timelines, "positions": self.positions, "server_time_ms": self.server_time_ms}
         try:
@@ -407,6 +444,9 @@ class _Unavailable(Exception):
 
 class _Refused(Exception):
     """A node has refused the request. A retry would fail too."""
+
+    def __init__(self, reply: "_Reply"):
+        self.reply = reply  # with the node's error
 
 
 @dataclass
@@ -454,14 +494,15 @@ class _Nodes:
             if bearer:  # a login page may redirect to another host, which must not get it
                 request.add_unredirected_header("Authorization", f"Bearer {bearer}")
             status, answer = self._exchange(request)
-            if status in (200, 201) and member in answer:
+            if status in (200, 201, 204) and member in answer:
                 self._servers = servers[index:] + servers[:index]
                 self._backoff_ms = BACKOFF_MIN_MS
                 return _Reply(answer, sent_ms)
             log.warning("%s%s: status %s %s", server, path, status, answer.get("detail", ""))
             is_from_node = str(answer.get("type")).startswith("/problems/")
-            if is_from_node and status in (410, 413, 422):
-                raise _Refused
+            # Without a credential, 401 and 403 are about the token of a heartbeat.
+            if is_from_node and (status in (410, 413, 422) or (status in (401, 403) and not needs_credential)):
+                raise _Refused(_Reply(answer, sent_ms))
         raise _Unavailable
 
     def _exchange(self, request: Request) -> tuple[int, dict]:
@@ -476,6 +517,9 @@ class _Nodes:
                     seconds = response.headers.get("Retry-After", "")
                     self._blocked_until_ms = monotonic_ms() + 1_000 * (int(seconds) if seconds.isdigit() else 1)
                 self.interval_ms = int(response.headers.get("Playmark-Heartbeat-Interval-Ms", self.interval_ms))
+                # A node's 204 means one result that needs no action. A login page's lacks the header.
+                if response.status == 204 and "Playmark-Durability" in response.headers:
+                    return 204, {"results": [{}]}
                 answer = json.load(response)
                 return response.status, answer if isinstance(answer, dict) else {}
         except (OSError, HTTPException, ValueError):

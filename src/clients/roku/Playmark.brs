@@ -33,6 +33,7 @@ function Playmark(servers as object, profile as string, device as string, creden
 
         _read: playmark_read
         _newTimeline: playmark_newTimeline
+        _planRequest: playmark_planRequest
         _sendSamples: playmark_sendSamples
         _send: playmark_send
         _requestTokens: playmark_requestTokens
@@ -43,6 +44,8 @@ function Playmark(servers as object, profile as string, device as string, creden
         _nodes: PlaymarkNodes(servers, credential, clock)
         _store: PlaymarkStore(profile)
         _dueMs: 0 ' when `poll` sends next, or invalid. At first, it sends what an earlier run has left
+        _flushedMs: 0 ' when the latest flush began
+        _seekedMs: invalid ' the time of the latest seek
     }
 end function
 
@@ -89,8 +92,10 @@ end sub
 ' Sends the queue, and returns whether the nodes answered.
 function playmark_flush() as boolean
     m._dueMs = invalid
+    m._flushedMs = m._clock.TotalMilliseconds()
     ' Samples that have a token go first, so that they never wait for the credential.
     if m._sendSamples() and m._requestTokens() and m._sendSamples() then return true
+    m._store.saveChanges() ' no further sample may follow, for example after a drag
     m._dueMs = m._clock.TotalMilliseconds() + m._nodes.nextRetryMs()
     return false
 end function
@@ -118,6 +123,21 @@ function playmark_newTimeline(content as string, session as string, token as dyn
     }
 end function
 
+' Plans the request for a new sample. See "When to send".
+sub playmark_planRequest(event as string)
+    DRAG_GAP_MS = 400 ' seeks that are closer together are a drag of the slider. Its last position waits this long
+    nowMs = m._clock.TotalMilliseconds()
+    if event = "playing" then
+        if m._dueMs = invalid then m._dueMs = m._flushedMs + m._nodes.intervalMs
+    else if event = "seeked" and m._seekedMs <> invalid and nowMs - m._seekedMs < DRAG_GAP_MS then
+        if m._dueMs <> 0 then m._dueMs = nowMs + DRAG_GAP_MS
+    else
+        m._store.saveChanges()
+        m.sendNow()
+    end if
+    if event = "seeked" then m._seekedMs = nowMs
+end sub
+
 function playmark_sendSamples() as boolean
     for each timeline in m._store.select(true)
         if not m._send(timeline) then return false
@@ -136,30 +156,29 @@ function playmark_send(timeline as object) as boolean
             if m.timeline.start_ms <> invalid then heartbeat["sent_elapsed_ms"] = nowMs - m.timeline.start_ms
             heartbeats.Push(heartbeat)
         end for
+        if heartbeats.Count() = 1 then return heartbeats[0] ' a single object usually gets no body back
         return heartbeats
     end function
     reply = m._nodes.request(request)
     if reply = invalid then return false
 
     kept = []
-    if not reply.isRefused then
-        for index = 0 to reply.body.results.Count() - 1
-            result = reply.body.results[index]
-            if result.problem <> invalid or result.ignored <> invalid then
-                print "playmark: a node objects to a sample: "; FormatJson(result)
-            end if
-            status = result.problem?.status
-            if status = 401 then ' the token has expired. The sample waits for another one
-                timeline.token = invalid
-                kept.Push(timeline.samples[index])
-            else if result.token <> invalid or status = 410 then
-                ' The node has renewed the token, or the viewer has erased what she played so far.
-                timeline.successor = m._newTimeline(timeline.content, timeline.session, result.token, reply.sentMs)
-            end if
-        end for
-    end if
-    timeline.samples = kept
-    m._store.save()
+    for index = 0 to timeline.samples.Count() - 1
+        result = { problem: reply.body } ' the error of the request is that of each sample
+        if not reply.isRefused then result = reply.body.results[index]
+        if result?.problem <> invalid or result?.ignored <> invalid then
+            print "playmark: a node objects to a sample: "; FormatJson(result)
+        end if
+        status = result?.problem?.status
+        if status = 401 then ' the token has expired. The sample waits for another one
+            timeline.token = invalid
+            kept.Push(timeline.samples[index])
+        else if result?.token <> invalid or status = 410 then
+            ' The node has renewed the token, or the viewer has erased what she played so far.
+            timeline.successor = m._newTimeline(timeline.content, timeline.session, result.token, reply.sentMs)
+        end if
+    end for
+    m._store.keepOnly(timeline, kept)
     return true
 end function
 
@@ -212,6 +231,7 @@ function playmarkSession_open() as integer
         opened = reply.body
         m._knownPoint = { resume_position_ms: 0 }
         if opened.resume <> invalid then m._knownPoint = opened.resume
+        client._nodes.intervalMs = opened.heartbeat_interval_ms
         client._store.serverTimeMs = opened.anchor_ms
         client._store.remember(m._content, m._knownPoint.resume_position_ms)
         client._store.save()
@@ -271,11 +291,7 @@ sub playmarkSession_report(event as string, positionMs as integer, durationMs = 
     if durationMs > 0 then sample["duration_ms"] = durationMs
     sample.Append(m._details)
     client._store.add(m._timeline, sample, isActivity)
-    if event <> "playing" then
-        client.sendNow()
-    else if client._dueMs = invalid then
-        client._dueMs = nowMs + client._nodes.intervalMs
-    end if
+    client._planRequest(event)
 end sub
 
 ' ---- What survives the app: the queue, the latest positions, and the latest time of a node
@@ -283,9 +299,11 @@ end sub
 function PlaymarkStore(profile as string) as object
     store = {
         add: playmarkStore_add
+        keepOnly: playmarkStore_keepOnly
         select: playmarkStore_select
         positionMs: playmarkStore_positionMs
         remember: playmarkStore_remember
+        saveChanges: playmarkStore_saveChanges
         save: playmarkStore_save
         serverTimeMs: invalid
 
@@ -293,7 +311,7 @@ function PlaymarkStore(profile as string) as object
         _positions: [] ' the oldest first
         _registry: CreateObject("roRegistrySection", "playmark")
         _key: profile
-        _isPlaying: false ' whether the latest sample says so
+        _hasChanges: false ' that the registry lacks
         _sinceSave: CreateObject("roTimespan")
     }
     saved = playmarkParse(store._registry.Read(profile))
@@ -311,10 +329,10 @@ end function
 sub playmarkStore_add(timeline as object, sample as object, isActivity as boolean)
     SAMPLES_MAX = 8 ' of a timeline
     POSITION_MIN_MS = 1000 ' a player that stops before this has lost its position
+    SAVE_INTERVAL_MS = 5000 ' between two writes while a title plays, because the registry is in flash memory
     samples = timeline.samples
-    m._isPlaying = (sample.event = "playing")
     ' Nodes keep only the latest position, so hours offline need little space.
-    if m._isPlaying and samples.Peek()?.event = "playing" then samples.Pop()
+    if samples.Count() > 0 and playmarkContinues(sample, samples.Peek()) then samples.Pop()
     if samples.Count() = SAMPLES_MAX then
         ' An end stays if possible, because it makes the title watched.
         oldest = 0
@@ -332,7 +350,17 @@ sub playmarkStore_add(timeline as object, sample as object, isActivity as boolea
     else if isActivity and playmarkIsViewing(sample) and sample.position_ms >= POSITION_MIN_MS then
         m.remember(timeline.content, sample.position_ms)
     end if
-    m.save()
+    m._hasChanges = true
+    if m._sinceSave.TotalMilliseconds() >= SAVE_INTERVAL_MS then m.save()
+end sub
+
+' Removes the other samples of a timeline.
+sub playmarkStore_keepOnly(timeline as object, kept as object)
+    ' If a "playing" sample stays in the registry, the next run only repeats it.
+    canWait = (timeline.start_ms <> invalid and timeline.samples.Count() = 1 and timeline.samples[0].event = "playing")
+    timeline.samples = kept
+    m._hasChanges = true
+    if not canWait then m.save()
 end sub
 
 ' Returns the timelines with unsent samples that have a token, or those that have none.
@@ -358,13 +386,15 @@ sub playmarkStore_remember(content as string, positionMs as integer)
     if m._positions.Count() > POSITIONS_MAX then m._positions.Shift()
 end sub
 
+sub playmarkStore_saveChanges()
+    if m._hasChanges then m.save()
+end sub
+
 sub playmarkStore_save()
     BYTES_MAX = 6000 ' for each profile. An app has 32 KB of registry in all
-    INTERVAL_MS = 5000 ' between two writes while a title plays, because the registry is in flash memory
     for index = m._timelines.Count() - 1 to 0 step -1
         if m._timelines[index].samples.Count() = 0 then m._timelines.Delete(index)
     end for
-    if m._isPlaying and m._sinceSave.TotalMilliseconds() < INTERVAL_MS then return
 
     saved = { "timelines": m._timelines, "positions": m._positions, "server_time_ms": m.serverTimeMs }
     text = FormatJson(saved)
@@ -374,6 +404,7 @@ sub playmarkStore_save()
     end while
     if not (m._registry.Write(m._key, text) and m._registry.Flush()) then print "playmark: the registry is full"
     m._sinceSave.Mark()
+    m._hasChanges = false
 end sub
 
 ' ---- Sends each request to the node that answered last, and then to the others. See "Failover"
@@ -428,14 +459,17 @@ function playmarkNodes_request(request as object) as dynamic
         url = m._servers[0] + request.path
         response = m._exchange(url, bearer, body)
         status = response.status
-        if (status = 200 or status = 201) and response.body.DoesExist(request.member) then
+        if (status = 200 or status = 201 or status = 204) and response.body.DoesExist(request.member) then
             m._backoffMs = 1000
             return { isRefused: false, body: response.body, sentMs: sentMs }
         end if
         print "playmark: "; url; ": "; FormatJson(response)
         kind = response.body["type"]
         isFromNode = (kind <> invalid and GetInterface(kind, "ifString") <> invalid and Left(kind, 10) = "/problems/")
-        if isFromNode and (status = 410 or status = 413 or status = 422) then return { isRefused: true }
+        ' Without a credential, 401 and 403 are about the token of a heartbeat.
+        isAboutToken = ((status = 401 or status = 403) and not request.needsCredential)
+        isFinal = (status = 410 or status = 413 or status = 422 or isAboutToken)
+        if isFromNode and isFinal then return { isRefused: true, body: response.body, sentMs: sentMs }
         m._servers.Push(m._servers.Shift())
     end for
     return invalid
@@ -474,6 +508,10 @@ function playmarkNodes_exchange(url as string, bearer as dynamic, body as dynami
     end if
     interval = headers["playmark-heartbeat-interval-ms"]
     if interval <> invalid then m.intervalMs = interval.ToInt()
+    ' A node's 204 means one result that needs no action. A login page's lacks the header.
+    if response.GetResponseCode() = 204 and headers.DoesExist("playmark-durability") then
+        return { status: 204, body: { results: [{}] } }
+    end if
     return { status: response.GetResponseCode(), body: playmarkParse(response.GetString()) }
 end function
 
@@ -482,6 +520,13 @@ end function
 function playmarkIsViewing(sample as object) as boolean
     PLAYED_MIN_MS = 3000 ' a shorter viewing leaves no position, as at the nodes
     return sample.deliberate or sample.played_ms >= PLAYED_MIN_MS
+end function
+
+' Whether a sample makes the previous one of its timeline needless.
+function playmarkContinues(sample as object, previous as object) as boolean
+    isPlaying = (sample.event = "playing" and previous.event = "playing")
+    ' If the player has fallen back to 0, only the previous sample has the viewer's place, or the end.
+    return isPlaying and sample.position_ms >= previous.position_ms
 end function
 
 ' Chooses the timeline that leaves a full queue. Loads that have failed go first, so that they never push

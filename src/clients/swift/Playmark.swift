@@ -43,6 +43,8 @@ public final class Playmark {
     private var failures = 0  // of flushes
     private var timer: Task<Void, Never>?  // until its flush begins, so that no second one piles up
     private var isUrgent = false  // whether `sendNow` was called since the latest flush began
+    private var flushed = ContinuousClock.now  // when the latest flush began
+    private var seeked = ContinuousClock.now - Limit.dragGap  // the time of the latest seek
 
     /// - Parameters:
     ///   - servers: The URLs of nodes, the nearest first.
@@ -82,28 +84,34 @@ public final class Playmark {
     /// Sends the queue, and returns whether the nodes answered. Call it when the app enters the background.
     @discardableResult
     public func flush() async -> Bool {
+        let hasAnswer = await sendQueue()
+        store.saveChanges()
+        await store.awaitWrites()  // the system may suspend the app next
+        return hasAnswer
+    }
+
+    private func sendQueue() async -> Bool {
         let flush = Task { [latestFlush, failuresBefore = failures] in
             _ = await latestFlush?.value  // one at a time
             guard failures == failuresBefore else { return false }  // that one has just tried all nodes
             timer?.cancel()
             timer = nil
             isUrgent = false
+            flushed = .now
             do {
                 // Samples that have a token go first, so that they never wait for the credential.
                 try await sendSamples()
                 try await requestTokens()
-                try await sendSamples()
                 return true
             } catch {
+                store.saveChanges()  // no further sample may follow, for example after a drag
                 failures += 1
                 schedule(after: isUrgent ? .zero : nodes.nextRetry())
                 return false
             }
         }
         latestFlush = flush
-        let hasAnswer = await flush.value
-        await store.awaitWrites()  // the system may suspend the app next
-        return hasAnswer
+        return await flush.value
     }
 
     /// One load of one title.
@@ -128,6 +136,7 @@ public final class Playmark {
             let title = ["profile": playmark.profile, "content": content, "device": playmark.device]
             if let (opened, sent) = await playmark.read(OpenedSession.self, "/v1/sessions", body: { title }) {
                 knownPoint = opened.resume
+                playmark.nodes.interval = .milliseconds(opened.heartbeatIntervalMs)
                 playmark.store.serverTimeMs = opened.anchorMs
                 playmark.store.remember(content, positionMs: opened.resume?.resumePositionMs ?? 0)
                 playmark.store.save()
@@ -173,11 +182,7 @@ public final class Playmark {
             sample.durationMs = durationMs
 
             playmark.store.add(sample, to: timeline, isActivity: isActivity)
-            if event != .playing {
-                playmark.sendNow()
-            } else if playmark.timer == nil {
-                playmark.schedule(after: playmark.nodes.interval)
-            }
+            playmark.planRequest(for: event)
         }
     }
 
@@ -200,12 +205,25 @@ public final class Playmark {
             wallStartMs: wallMs - start.millisecondsAgo, serverTimeMs: store.serverTimeMs)
     }
 
+    /// Plans the request for a new sample. See "When to send".
+    private func planRequest(for event: Event) {
+        if event == .playing {
+            if timer == nil { schedule(after: nodes.interval - flushed.duration(to: .now)) }
+        } else if event == .seeked, seeked.duration(to: .now) < Limit.dragGap {
+            if !isUrgent { schedule(after: Limit.dragGap) }
+        } else {
+            store.saveChanges()
+            sendNow()
+        }
+        if event == .seeked { seeked = .now }
+    }
+
     private func schedule(after delay: Duration) {
         timer?.cancel()
         timer = Task { [weak self] in
-            try? await Task.sleep(for: delay)
+            try? await Task.sleep(for: max(delay, .zero))
             guard !Task.isCancelled else { return }
-            await self?.flush()
+            _ = await self?.sendQueue()
         }
     }
 
@@ -217,10 +235,18 @@ public final class Playmark {
 
     /// Sends samples of a timeline, and acts on their results. See "Results".
     private func send(_ samples: [Sample], of timeline: Timeline) async throws {
-        let reply = try await nodes.request(HeartbeatResults.self, "/v1/heartbeats", needsCredential: false) {
-            samples.map { $0.heartbeat(token: timeline.token, sentElapsedMs: timeline.elapsedMs) }
+        let reply: Reply<HeartbeatResults>
+        do {
+            reply = try await nodes.request(HeartbeatResults.self, "/v1/heartbeats", needsCredential: false) {
+                let items = samples.map { $0.heartbeat(token: timeline.token, sentElapsedMs: timeline.elapsedMs) }
+                if items.count == 1 { return items[0] }  // a single object usually gets no body back
+                return items
+            }
+        } catch let refusal as Nodes.Refused {
+            // The error of the request is that of each sample.
+            let result = HeartbeatResults.Result(token: nil, problem: refusal.problem, ignored: nil)
+            reply = (HeartbeatResults(results: samples.map { _ in result }), refusal.sent)
         }
-        guard let reply else { return store.remove(samples, from: timeline) }
 
         var done: [Sample] = []
         for (sample, result) in zip(samples, reply.body.results) {
@@ -241,12 +267,17 @@ public final class Playmark {
         store.remove(done, from: timeline)
     }
 
-    /// Gets tokens for the timelines that have none. See "Offline".
+    /// Gets tokens for the timelines that have none, and sends their samples. See "Offline".
     private func requestTokens() async throws {
         let timelines = store.timelines.filter { $0.token == nil }
         guard !timelines.isEmpty else { return }
-        let reply = try await nodes.request(SyncResult.self, "/v1/sync") { [self] in
-            SyncRequest(profile: profile, sessions: timelines.map(describe))
+        let reply: Reply<SyncResult>?
+        do {
+            reply = try await nodes.request(SyncResult.self, "/v1/sync") { [self] in
+                SyncRequest(profile: profile, sessions: timelines.map(describe))
+            }
+        } catch is Nodes.Refused {
+            reply = nil
         }
         store.serverTimeMs = reply?.body.nowMs ?? store.serverTimeMs
         for (timeline, session) in zip(timelines, reply?.body.sessions ?? []) {
@@ -256,6 +287,7 @@ public final class Playmark {
             store.remove(timeline.samples, from: timeline)  // no node will ever accept them
         }
         store.save()
+        try await sendSamples()
     }
 
     private func describe(_ timeline: Timeline) -> SyncRequest.Session {
@@ -271,6 +303,8 @@ public final class Playmark {
 private enum Limit {
     static let timeout: TimeInterval = 4  // then the next node gets the request
     static let backoff = Duration.seconds(1)...Duration.seconds(60)
+    static let dragGap = Duration.milliseconds(400)  // closer seeks are a drag. Its last position waits this long
+    static let saveInterval = Duration.seconds(5)  // between two writes while a title plays, to spare the flash
     static let stepMs: Int64 = 5_000  // a longer step between two samples is a jump, not playing time
     static let driftMs: Int64 = 1_000  // the position of a player that stands still can change by this much
     static let playedMs: Int64 = 3_000  // a shorter viewing leaves no position, as at the nodes
@@ -298,6 +332,13 @@ private struct Sample: Codable, Equatable {
     var sentElapsedMs: Int64?
 
     var isViewing: Bool { deliberate || playedMs >= Limit.playedMs }
+
+    /// Whether this sample makes the previous one of its timeline needless.
+    func continues(_ previous: Sample) -> Bool {
+        let isPlaying = event == .playing && previous.event == .playing
+        // If the player has fallen back to 0, only the previous sample has the viewer's place, or the end.
+        return isPlaying && positionMs >= previous.positionMs
+    }
 
     /// Returns the sample as it is sent now.
     func heartbeat(token: String?, sentElapsedMs: Int64?) -> Sample {
@@ -337,6 +378,9 @@ private final class Timeline: Codable {
     }
 
     var elapsedMs: Int64? { start?.millisecondsAgo }
+
+    /// Whether it is from an earlier run.
+    var isRestored: Bool { start == nil }
 }
 
 /// What survives the app: the queue, the latest positions, and the latest time of a node.
@@ -356,6 +400,8 @@ private final class Store {
     var serverTimeMs: Int64?
     private(set) var timelines: [Timeline]
     private var positions: [Position]  // the oldest first
+    private var lastSave = ContinuousClock.now
+    private var hasChanges = false  // that the file lacks
     private let file: URL
     private let writer = DispatchQueue(label: "playmark")
 
@@ -368,7 +414,7 @@ private final class Store {
     }
 
     func add(_ sample: Sample, to timeline: Timeline, isActivity: Bool) {
-        if sample.event == .playing, timeline.samples.last?.event == .playing {
+        if let previous = timeline.samples.last, sample.continues(previous) {
             timeline.samples.removeLast()  // nodes keep only the latest position, so hours offline need little space
         }
         if timeline.samples.count == Limit.samples {
@@ -390,13 +436,16 @@ private final class Store {
         } else if isActivity, sample.isViewing, sample.positionMs >= Limit.positionMs {
             remember(timeline.content, positionMs: sample.positionMs)
         }
-        save()
+        hasChanges = true
+        if lastSave.duration(to: .now) >= Limit.saveInterval { save() }
     }
 
     func remove(_ samples: [Sample], from timeline: Timeline) {
         timeline.samples.removeAll(where: samples.contains)
         timelines.removeAll { $0.samples.isEmpty }
-        save()
+        hasChanges = true
+        // If a `playing` sample stays in the file, the next run only repeats it.
+        if timeline.isRestored || samples.contains(where: { $0.event != .playing }) { save() }
     }
 
     func positionMs(of content: String) -> Int64? {
@@ -408,7 +457,13 @@ private final class Store {
         positions = (others + [Position(content: content, positionMs: positionMs)]).suffix(Limit.positions)
     }
 
+    func saveChanges() {
+        if hasChanges { save() }
+    }
+
     func save() {
+        lastSave = .now
+        hasChanges = false
         let saved = Saved(timelines: timelines, positions: positions, serverTimeMs: serverTimeMs)
         guard let data = try? JSONEncoder().encode(saved) else { return }
         writer.async { [file] in
@@ -437,7 +492,13 @@ private final class Nodes {
     /// No node has answered. A retry may succeed.
     struct Unavailable: Error {}
 
-    private(set) var interval = Duration.seconds(1)  // between two heartbeats, as the nodes request
+    /// A node has refused the request. A retry would fail too.
+    struct Refused: Error {
+        let problem: Problem
+        let sent: ContinuousClock.Instant
+    }
+
+    var interval = Duration.seconds(1)  // between two heartbeats, as the nodes request
     private var servers: [String]
     private let credential: @MainActor () async throws -> String
     private var blockedUntil = ContinuousClock.now  // by `Retry-After`
@@ -462,10 +523,9 @@ private final class Nodes {
     }
 
     /// Posts the body, or gets the path. A node's answer has the given type, which a login page has not.
-    /// Returns `nil` if a node refuses the request, so that a retry would fail too.
     func request<Body: Decodable>(
         _ type: Body.Type, _ path: String, needsCredential: Bool = true, body: (() -> any Encodable)?
-    ) async throws -> Reply<Body>? {
+    ) async throws -> Reply<Body> {
         let bearer = needsCredential ? try await credential() : nil
         let order = servers
         for (index, server) in order.enumerated() {
@@ -473,15 +533,18 @@ private final class Nodes {
             if sent < blockedUntil { break }  // the limit is on the viewer, so it holds at all nodes
             // A new body for each attempt, because it contains readings of the clock.
             let (status, data) = await exchange(server + path, bearer: bearer, body: body?())
-            if status == 200 || status == 201, let answer = try? decoder.decode(type, from: data) {
+            if [200, 201, 204].contains(status), let answer = try? decoder.decode(type, from: data) {
                 servers = Array(order[index...] + order[..<index])
                 backoff = Limit.backoff.lowerBound
                 return (answer, sent)
             }
             let problem = try? decoder.decode(Problem.self, from: data)
             log("\(server)\(path): status \(status) \(problem?.detail ?? "")")
-            let isFromNode = problem?.type.hasPrefix("/problems/") ?? false
-            if isFromNode, [410, 413, 422].contains(status) { return nil }
+            // Without a credential, 401 and 403 are about the token of a heartbeat.
+            let isFinal = [410, 413, 422].contains(status) || ([401, 403].contains(status) && !needsCredential)
+            if isFinal, let problem, problem.type.hasPrefix("/problems/") {
+                throw Refused(problem: problem, sent: sent)
+            }
         }
         throw Unavailable()
     }
@@ -507,6 +570,10 @@ private final class Nodes {
         if let intervalMs = response.number("Playmark-Heartbeat-Interval-Ms") {
             interval = .milliseconds(intervalMs)
         }
+        // A node's 204 means one result that needs no action. A login page's lacks the header.
+        if response.statusCode == 204, response.value(forHTTPHeaderField: "Playmark-Durability") != nil {
+            return (204, Data(#"{"results": [{}]}"#.utf8))
+        }
         return (response.statusCode, data)
     }
 }
@@ -517,6 +584,7 @@ private struct OpenedSession: Decodable {
     let session: String
     let token: String
     let anchorMs: Int64
+    let heartbeatIntervalMs: Int64
     let resume: ResumePoint?
 }
 

@@ -1,4 +1,4 @@
-// The parts of a browser that the SDK uses, for Node.js. The kit starts a client for each story, and thirty
+// The parts of a browser that the SDK uses, for Node.js. The kit starts a client for each story, and forty
 // browsers would be too heavy. tests/clients/browser runs the SDK in a real one.
 
 import { webcrypto } from "node:crypto";

@@ -60,7 +60,8 @@ async fn incognito_session_stores_nothing_in_the_browser_or_on_the_node() {
     player.wait_until_acknowledged().await;
     node.expect_no_position("film").await;
     site.set_mode(ProxyMode::DropRequests);
-    browser.wait_until("playmark.pending >= 2").await;
+    // The SDK saves its queue after a failure.
+    browser.wait_until("received.some(([, { kind }]) => kind === 'unreachable') && playmark.pending").await;
     assert_eq!(browser.stored_samples().await.len(), 0);
 
     browser.play(&page, 3_500).await;

@@ -55,7 +55,7 @@ async fn page_uses_the_nearest_node_and_the_next_if_it_is_overloaded() {
 }
 
 #[tokio::test]
-async fn page_respects_retry_after_and_loses_no_heartbeats() {
+async fn page_respects_retry_after_and_loses_no_event() {
     let player = TestPlayer::start_engaged().await;
     let TestPlayer { browser, site, .. } = &player;
     site.respond_once(HEARTBEATS, overloaded(429, 3));
@@ -67,9 +67,9 @@ async fn page_respects_retry_after_and_loses_no_heartbeats() {
     let waited = later.iter().map(|item| item.at - rejected.at).min().expect("there are some");
     assert!(waited >= Duration::from_secs(3), "{waited:?}");
     let sent_seqs: Vec<_> = later.iter().flat_map(seqs).collect();
-    let first = seqs(&rejected)[0];
     let last = paused["stamp"]["counter"].as_u64().expect("a count");
-    assert!((first..=last).all(|seq| sent_seqs.contains(&seq)), "{first} to {last}: {sent_seqs:?}");
+    // The last `playing` has replaced those before it, and the pause has replaced nothing.
+    assert!(sent_seqs.ends_with(&[last - 1, last]), "{last}: {sent_seqs:?}");
 }
 
 /// The sequence numbers of a request's heartbeats.

@@ -26,6 +26,7 @@ mod test_player;
 mod test_site;
 mod titles;
 mod tokens;
+mod traffic;
 mod types;
 
 use test_player::TestPlayer;

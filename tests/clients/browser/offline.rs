@@ -35,14 +35,14 @@ async fn playback_without_any_node_is_dated_by_the_clocks_of_the_device() {
     browser.evaluate(&format!("void pass({})", 60 * MINUTE_MS)).await;
     browser.seek(60).await;
     browser.pause().await;
-    browser.wait_until("playmark.pending >= 4").await;
+    browser.wait_until("playmark.pending >= 3").await;
     let session = browser.evaluate("session.id").await;
     let position_ms = browser.position_ms().await;
 
     play_on_other_device(&player, 50, 20_000).await;
     browser.wait_for_database_writes().await;
     browser.open(&format!("{}&wall={years_ms}", player.idle_page())).await;
-    browser.wait_until("window.playmark?.pending >= 4").await;
+    browser.wait_until("window.playmark?.pending >= 3").await;
     site.set_mode(ProxyMode::DropResponses);
     // The node has derived a token that the page never gets.
     wait_until(async || site.requests("/v1/sync").iter().any(|request| request.response.is_object())).await;
@@ -135,7 +135,7 @@ async fn playback_after_sleeping_offline_is_dated_by_the_wall_clock() {
 }
 
 #[tokio::test]
-async fn full_queue_drops_the_oldest_periodic_samples() {
+async fn full_queue_drops_the_oldest_samples() {
     let player = TestPlayer::start_playing(1_000).await;
     let TestPlayer { browser, site, node, .. } = &player;
     site.set_mode(ProxyMode::DropRequests);
@@ -143,27 +143,23 @@ async fn full_queue_drops_the_oldest_periodic_samples() {
     browser.wait_until("received.some(([, { kind }]) => kind === 'unreachable')").await;
     browser.pause().await;
     browser.seek(20).await;
-    // The position moves at each reading, so each call of `observe` records a sample.
-    browser.evaluate("void Object.defineProperties(video, { paused: { get: () => Boolean(window.isPaused) }, currentTime: { get: () => (window.position = (window.position ?? 30) + 0.01) } })").await;
-    // Each sample is a transaction. For all 4,200 together, a busy machine needs longer than a timeout.
+    // Each pause is a sample and a transaction. For all 4,200 together, a busy machine needs longer than a timeout.
     for _ in 0..42 {
-        browser.evaluate("void Array.from({ length: 100 }, () => session.observe())").await;
+        browser
+            .evaluate("void Array.from({ length: 100 }, () => video.dispatchEvent(new Event('pause')))")
+            .await;
         browser.wait_for_database_writes().await;
     }
+    browser.seek(70).await;
     assert_eq!(browser.evaluate("playmark.pending").await, 4_096);
     assert_eq!(browser.stored_samples().await.len(), 4_096);
     let dropped = "received.filter(([, { kind }]) => kind === 'queue-full').map(([, { sample }]) => sample)";
-    let events = browser.evaluate(&format!("[...new Set({dropped}.map(({{ event }}) => event))]")).await;
-    assert_eq!(events, json!(["playing"]), "seeks are kept");
     assert!(browser.evaluate(&format!("{dropped}.length")).await.as_u64() >= Some(104));
     let in_order = format!("{dropped}.every(({{ seq }}, index, all) => !index || seq > all[index - 1].seq)");
     assert_eq!(browser.evaluate(&in_order).await, true);
     site.set_mode(ProxyMode::Forward);
-    browser.evaluate("void playmark.send()").await;
-    player.wait_for_resume_point(|point| point["position_ms"].as_u64() > Some(70_000)).await;
-    browser.evaluate("void (window.isPaused = true)").await; // else there is always another sample
     player.wait_until_acknowledged().await;
-    assert_eq!(node.resume_point("film").await["session"], browser.evaluate("session.id").await);
+    assert_eq!(node.position("film").await, Some(70_000));
 }
 
 #[tokio::test]

@@ -31,7 +31,7 @@ async fn samples_continue_after_a_slow_response() {
     let TestPlayer { browser, site, .. } = &player;
     site.set_mode(ProxyMode::DelayHeartbeats);
     site.wait_for_delayed_request().await;
-    browser.wait_until("playmark.pending >= 3").await; // an interval has passed
+    browser.play_for(2_500).await; // an interval has passed
     site.set_mode(ProxyMode::Forward);
     let position_ms = browser.position_ms().await;
     player.wait_for_resume_point(|point| point["position_ms"].as_u64() > Some(position_ms + 2_000)).await;
@@ -42,16 +42,15 @@ async fn samples_of_an_outage_survive_the_page_and_are_sent_by_the_next() {
     let player = TestPlayer::start_playing(1_000).await;
     let TestPlayer { browser, site, node, .. } = &player;
     site.set_mode(ProxyMode::DropRequests);
-    browser.wait_until("playmark.pending >= 3").await;
+    browser.wait_until("received.some(([, { kind }]) => kind === 'unreachable')").await;
     browser.seek(60).await;
-    browser.wait_until("playmark.pending >= 6").await;
     browser.wait_for_stored_sample(|sample| sample["position_ms"].as_u64() > Some(61_000)).await;
     let session = browser.evaluate("session.id").await;
     let before = node.position("film").await;
     assert!(before < Some(30_000), "nothing gets through: {before:?}");
 
     browser.open(&player.idle_page()).await;
-    browser.wait_until("window.playmark?.pending >= 6").await;
+    browser.wait_until("window.playmark?.pending >= 3").await;
     // First all requests arrive but all responses are lost. Then the page repeats them.
     site.set_mode(ProxyMode::DropResponses);
     let point = player.wait_for_resume_point(|point| point["position_ms"].as_u64() > Some(61_000)).await;

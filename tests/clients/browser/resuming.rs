@@ -50,7 +50,7 @@ async fn reconnected_page_offers_a_newer_position_without_seeking() {
     player.wait_until_engaged().await;
     player.wait_until_acknowledged().await;
     browser.set_network(Network::Offline).await;
-    browser.wait_until("playmark.pending >= 4").await;
+    browser.play_for(4_000).await;
     browser.pause().await;
     play_on_other_device(&player).await;
     let position_ms = browser.position_ms().await;

@@ -488,13 +488,13 @@ window.fetch = async (url, request) => {
 };
 navigator.sendBeacon = () => true;
 
-/** The samples that the SDK has taken, because it puts each into its database, also offline. */
+/** The samples that the SDK has taken, because its queue adds each to a set of unsaved ones, also offline. */
 const takenSamples = [];
-const { put } = IDBObjectStore.prototype;
-IDBObjectStore.prototype.put = function (value, key) {
-  const isNew = !takenSamples.some((sample) => sample.key === key);
-  if (this.name === "samples" && isNew) takenSamples.push({ ...value, key });
-  return put.call(this, value, key);
+const { add } = Set.prototype;
+Set.prototype.add = function (value) {
+  const isSame = ({ session, seq }) => session === value.session && seq === value.seq;
+  if (value?.taken_at_ms && !takenSamples.some(isSame)) takenSamples.push({ ...value });
+  return add.call(this, value);
 };
 
 /** The SDK's time limits for its database and for a credential. */

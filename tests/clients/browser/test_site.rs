@@ -90,7 +90,7 @@ pub(super) enum ProxyMode {
     Forward,
     /// Delays heartbeats sent with `fetch` until the state is `Forward`. Beacons pass.
     DelayHeartbeats,
-    /// Delays the responses to batches and syncs until the state is `Forward`.
+    /// Delays the responses to queued heartbeats and syncs until the state is `Forward`.
     DelayResponses,
     /// Delivers requests but drops responses.
     DropResponses,
@@ -328,7 +328,8 @@ async fn forward_request(State(state): State<Arc<ProxyState>>, request: Request)
     let body = axum::body::to_bytes(body, 1 << 20).await.expect("the page sends it whole");
     let mode = *state.mode.borrow();
     let content: Value = serde_json::from_slice(&body).unwrap_or_default();
-    let is_batch = content.is_array();
+    // A heartbeat that the SDK repeats after a pause or an outage has no `sent_elapsed_ms`.
+    let is_batch = content.is_array() || content.get("sent_elapsed_ms").is_some();
     let incoming = ReceivedRequest {
         path: path.clone(),
         query: parts.uri.query().map(str::to_owned),

@@ -107,11 +107,13 @@ async fn page_stops_reporting_once_the_profile_is_closed() {
     assert_eq!(site.requests("/v1/sessions").len(), count, "it must not try again with each sample");
 }
 
-/// Returns the token in the response to a single heartbeat, or to a batch.
-fn find_token(site: &TestSite, is_single: bool) -> Option<Value> {
+/// Returns the token in the response to a repeated heartbeat, or to queued ones.
+fn find_token(site: &TestSite, is_repeated: bool) -> Option<Value> {
     let requests = site.heartbeat_requests();
     let mut answered = requests.iter().filter(|request| request.response.is_object());
-    let response = &answered.find(|request| request.body["position_ms"].is_u64() == is_single)?.response;
+    let lacks_clock = |heartbeat: &Value| heartbeat["sent_elapsed_ms"].is_null();
+    let is_wanted = |request: &&ReceivedRequest| request.heartbeats().iter().any(lacks_clock) == is_repeated;
+    let response = &answered.find(is_wanted)?.response;
     let results = response.get("results").or(response.get("heartbeats"))?;
     results.as_array()?.last()?.get("token").cloned()
 }

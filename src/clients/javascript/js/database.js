@@ -37,15 +37,13 @@ export class Database {
     this.#connection = null;
   }
 
-  putSamples(samples) {
+  /** Stores each changed sample that is in `queued`, and deletes the others, in one transaction. */
+  updateSamples(changed, queued) {
     this.#write("samples", (store) => {
-      for (const sample of samples) store.put(sample, sampleKey(sample));
-    });
-  }
-
-  deleteSamples(samples) {
-    this.#write("samples", (store) => {
-      for (const sample of samples) store.delete(sampleKey(sample));
+      for (const sample of changed) {
+        if (queued.includes(sample)) store.put(sample, sampleKey(sample));
+        else store.delete(sampleKey(sample));
+      }
     });
   }
 

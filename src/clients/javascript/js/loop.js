@@ -33,6 +33,12 @@ export class Loop {
     }, delay_ms);
   }
 
+  /** Schedules a run in place of the scheduled one. */
+  reschedule(delay_ms) {
+    this.#cancel();
+    this.schedule(delay_ms);
+  }
+
   /** Schedules a run after a failure, but not before `wait_ms` has passed. */
   retry(wait_ms) {
     this.#hasFailed = true;
@@ -42,14 +48,18 @@ export class Loop {
   /** Schedules no more runs. */
   stop() {
     this.#isStopped = true;
+    this.#cancel();
+  }
+
+  #cancel() {
     clearTimeout(this.#timer);
+    this.#timer = null;
   }
 
   async #runSteps() {
     // Lets the caller finish first. If a page adds commands in a loop, one request then has them all.
     await Promise.resolve();
-    clearTimeout(this.#timer);
-    this.#timer = null;
+    this.#cancel();
     try {
       let shouldContinue = true;
       while (shouldContinue) {

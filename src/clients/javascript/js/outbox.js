@@ -1,4 +1,4 @@
-import { readClocks, wallNow, withTimeout } from "./clock.js";
+import { monotonicNow, readClocks, wallNow, withTimeout } from "./clock.js";
 import { Database } from "./database.js";
 import { Loop } from "./loop.js";
 import { Nodes, isTransient } from "./nodes.js";
@@ -20,6 +20,8 @@ const TITLES_MAX = 100;
 const DATABASE_TIMEOUT_MS = 1_000;
 /** Time limit of the page's function `credential`, which may have to ask its own server. */
 const CREDENTIAL_TIMEOUT_MS = 10_000;
+/** Seeks that are closer together are a drag of the slider. Its last position waits this long. */
+const DRAG_GAP_MS = 400;
 /** Key of the latest node time in the database. */
 const SERVER_TIME_KEY = "last-server-time";
 
@@ -27,7 +29,7 @@ const JSON_TYPE = { "Content-Type": "application/json" };
 const TEXT_TYPE = { "Content-Type": "text/plain" }; // needs no CORS preflight
 
 /**
- * Opens sessions, requests tokens, and sends each sample in a heartbeat until a node accepts it.
+ * Opens sessions, requests tokens, and sends the queued samples in heartbeats until a node accepts them.
  *
  * Two loops empty the queue, each with its own timer and backoff. That of heartbeats needs only the tokens
  * of sessions. That of commands needs the page's credential, and also requests the missing tokens. So a
@@ -45,7 +47,9 @@ export class Outbox {
   #heartbeats = new Loop(() => this.#sendBatch("heartbeats"), (error) => this.#emitInternal(error));
   #commands = new Loop(() => this.#sendWithCredential(), (error) => this.#emitInternal(error));
   #canSync = true; // whether the credential permits `/v1/sync`
-  interval_ms = SAMPLE_INTERVAL_MS; // between two batches; nodes may request another
+  #interval_ms = SAMPLE_INTERVAL_MS; // between two batches; nodes may request another
+  #sent_ms = 0; // start of the current interval, by the monotonic clock
+  #seeked_ms = -Infinity; // time of the latest seek, by the same clock
 
   /** `context` has a `profile`, a `credential`, the page's `sessions`, and `emit` for events. */
   constructor(context, urls) {
@@ -70,6 +74,7 @@ export class Outbox {
     this.#commands.stop();
     await this.#ready;
     await this.send();
+    this.#queue.save();
     this.#loaded?.then(() => this.#database.close());
   }
 
@@ -107,7 +112,10 @@ export class Outbox {
     // A node that does not know what this device has played would return an older resume point.
     if (this.position(request.content)) await this.send();
     const response = await this.#requestAuthorized("/v1/sessions", () => request, "token");
-    if (response.status === 201) this.#recordServerTime(response.body.anchor_ms);
+    if (response.status === 201) {
+      this.#recordServerTime(response.body.anchor_ms);
+      this.#interval_ms = response.body.heartbeat_interval_ms;
+    }
     return response;
   }
 
@@ -174,14 +182,24 @@ export class Outbox {
     const { profile, device } = this.#context;
     const timeline = { session: randomUuid(), ...this.createTimeline() };
     const moment = { seq: 1, elapsed_ms: 0, taken_at_ms: wallNow() };
-    this.add({ profile, content, device, ...timeline, ...moment, command }, { now: true });
+    this.add({ profile, content, device, ...timeline, ...moment, command });
   }
 
-  /** Queues a sample, to be sent immediately or with the next batch. */
-  add(sample, { now }) {
+  /** Queues a sample or a command. Sends it immediately, unless the title plays or the viewer drags. */
+  add(sample) {
     this.#queue.add(sample);
-    if (now) this.send();
-    else (sample.token ? this.#heartbeats : this.#commands).schedule(this.interval_ms);
+    const now_ms = monotonicNow();
+    const loop = sample.token ? this.#heartbeats : this.#commands;
+    if (sample.event === "playing") {
+      // The interval counts from the latest request. From this sample, it would be a second too long.
+      loop.schedule(this.#interval_ms - (sample.token ? now_ms - this.#sent_ms : 0));
+    } else if (sample.event === "seeked" && now_ms - this.#seeked_ms < DRAG_GAP_MS) {
+      loop.reschedule(DRAG_GAP_MS);
+    } else {
+      this.#queue.save();
+      this.send();
+    }
+    if (sample.event === "seeked") this.#seeked_ms = now_ms;
   }
 
   /**
@@ -189,6 +207,7 @@ export class Outbox {
    * beacon has no response.
    */
   sendBeacon(session) {
+    this.#queue.save();
     const heartbeats = toHeartbeats(this.#queue.latest(session));
     const url = this.nodes.reliableUrl + this.nodes.withHint("/v1/heartbeats");
     try {
@@ -203,8 +222,7 @@ export class Outbox {
     // Without `sent_elapsed_ms`, the node compares its clock with the time of the sample. So it renews
     // the token of an old sample, whatever the device's clock has done since.
     const heartbeat = { ...toHeartbeat(sample), sent_elapsed_ms: undefined };
-    const request = { createBody: () => heartbeat, headers: TEXT_TYPE, member: "results" };
-    const response = await this.nodes.request("/v1/heartbeats", request);
+    const response = await this.#postHeartbeats("", () => heartbeat);
     return { ...response, body: response.body.results?.[0] ?? response.body };
   }
 
@@ -293,6 +311,8 @@ export class Outbox {
     if (!samples.length) return false;
     const isCommands = kind === "commands";
     const loop = isCommands ? this.#commands : this.#heartbeats;
+    // Before the request, because a sample that is taken meanwhile must wait for its own time.
+    const hasMore = isCommands || this.#queue.sendable(kind).length > samples.length;
     const response = await (isCommands ? this.#sendCommands(samples) : this.#sendHeartbeats(samples));
     if (isTransient(response.status)) {
       for (const sample of samples) sample.isRetry = true;
@@ -309,9 +329,9 @@ export class Outbox {
     }
 
     loop.backoff.reset();
-    this.interval_ms = response.interval_ms || this.interval_ms;
-    // The results are in the order of the samples. If the request failed as a whole, each has failed.
-    const results = response.body.results ?? samples.map(() => ({ problem: response.body }));
+    this.#interval_ms = response.interval_ms || this.#interval_ms;
+    // The results are in the order of the samples.
+    const results = response.body.results ?? samples.map(() => toResult(response));
     const isComplete = this.#removeSent(samples, results);
     for (const session of this.#context.sessions) {
       const own = results.filter((_, index) => samples[index]?.session === session.id);
@@ -320,7 +340,7 @@ export class Outbox {
     const problem = results.map((result) => result.problem).find(Boolean);
     if (problem) this.#emitProblem(problem);
     if (!isComplete) this.#handleUnreachable(loop, response);
-    return isComplete;
+    return isComplete && hasMore;
   }
 
   /**
@@ -338,8 +358,10 @@ export class Outbox {
       if (canDeriveToken && kindOf(problem) === "invalid-token") withRejectedToken.push(sample);
       else if (!isTransient(problem?.status ?? 200)) sent.push(sample);
     });
-    this.#queue.setToken(withRejectedToken, null);
-    if (withRejectedToken.length) this.#commands.schedule(0);
+    if (withRejectedToken.length) {
+      this.#queue.setToken(withRejectedToken, null);
+      this.#commands.schedule(0);
+    }
     this.#queue.remove(sent);
     if (sent.length) this.#context.emit("sent", { count: sent.length, samples: sent.map(toSentSample) });
     return sent.length + withRejectedToken.length === samples.length;
@@ -367,8 +389,13 @@ export class Outbox {
     // A delayed sample may be the last of its session, so no later one would repair its loss.
     const isDelayed = (sample) => sample.isRetry || sample.hasDerivedToken || isRestored(sample);
     const query = samples.some(isDelayed) ? "?durability=synced" : "";
-    const request = { createBody: () => toHeartbeats(samples), headers: TEXT_TYPE, member: "results" };
-    return this.nodes.request(`/v1/heartbeats${query}`, request);
+    this.#sent_ms = monotonicNow();
+    // A node answers a list with a list, but a single object usually with no body.
+    return this.#postHeartbeats(query, () => (samples.length > 1 ? toHeartbeats(samples) : toHeartbeat(samples[0])));
+  }
+
+  #postHeartbeats(query, createBody) {
+    return this.nodes.request(`/v1/heartbeats${query}`, { createBody, headers: TEXT_TYPE, member: "results" });
   }
 
   /** Posts to `/v1/sync`. A successful response has `member`. */
@@ -418,11 +445,19 @@ export class Outbox {
 
   /** Emits a temporary failure, and schedules a retry. */
   #handleUnreachable(loop, { status, body, wait_ms, isUnsent }) {
+    this.#queue.save(); // no further sample may follow, for example after a drag
     this.#context.emit("problem", { kind: "unreachable", status, detail: body?.detail });
     // Each seek during a `Retry-After` ends here. As failures, a few would raise the delay to a minute.
     if (isUnsent) loop.backoff.reset();
     loop.retry(wait_ms);
   }
+}
+
+/** The result of each item of a request whose response has no list of results. */
+function toResult({ status, body }) {
+  if (status === 204) return {};
+  // The request has failed as a whole. The error of a single heartbeat may have a renewed token.
+  return { problem: { ...body, token: undefined }, token: body.token, anchor_ms: body.anchor_ms };
 }
 
 /** The kind of a problem: the last part of its type. */

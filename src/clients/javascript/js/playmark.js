@@ -6,7 +6,7 @@
 //
 // A *session* is one load of one title. The SDK opens it at the nearest node and seeks to the resume
 // point. It takes a *sample* every second while the position changes, and immediately on a pause, a
-// seek and the end. A *heartbeat* carries each sample to a node, which dates it and stores a *report*.
+// seek and the end. A *heartbeat* carries a sample to a node, which dates it and stores a *report*.
 //
 // A *timeline* is a session token, and the clock readings when it was requested. Each sample keeps
 // its timeline and the time since its start, even if it is sent late or a newer token arrives. So
@@ -17,7 +17,7 @@
 //
 //   playhead.js  reads the media element, and separates the title from advertisements
 //   session.js   takes the sample, on its current timeline
-//   queue.js     keeps it until a node accepts it, also in IndexedDB (database.js)
+//   queue.js     keeps it until a node accepts it or the next replaces it, also in IndexedDB (database.js)
 //   outbox.js    converts it to a heartbeat (sample.js), sends batches, and retries (loop.js)
 //   nodes.js     selects the node, and fails over
 //

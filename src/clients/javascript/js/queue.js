@@ -1,7 +1,10 @@
-import { COMPLETED_SHARE, ENGAGED_MS, sampleKey, timelineKey } from "./sample.js";
+import { monotonicNow } from "./clock.js";
+import { COMPLETED_SHARE, ENGAGED_MS, isRestored, sampleKey, timelineKey } from "./sample.js";
 
-/** Maximum number of unsent samples: more than an hour of playing. */
+/** Maximum number of unsent samples. Playing needs only one, but each pause and seek adds one. */
 const QUEUE_MAX = 4_096;
+/** Time between two writes while a title plays, because televisions have the database in flash memory. */
+const SAVE_INTERVAL_MS = 5_000;
 /** Maximum number of heartbeats or commands in a request. Nodes accept no more commands. */
 const BATCH_MAX = 64;
 /** Maximum size of a request, below a node's limit of 64 KiB. */
@@ -27,10 +30,12 @@ const REWOUND_MS = 10_000;
 
 /**
  * Samples and commands that no node has accepted yet, in order. All except incognito ones are also
- * in the database. If there are more than `QUEUE_MAX`, the least important ones are dropped.
+ * in the database, as of the latest `save`. If there are more than `QUEUE_MAX`, the oldest are dropped.
  */
 export class Queue {
   #samples = [];
+  #unsaved = new Set(); // samples that were added, changed or removed since the latest `save`
+  #saved_ms = -Infinity; // by the monotonic clock
   #database;
   #onDrop;
 
@@ -43,10 +48,26 @@ export class Queue {
     return this.#samples.length;
   }
 
+  /** Adds a sample, in place of one that it continues. It may take a few seconds to reach the database. */
   add(sample) {
+    const previous = this.#samples.filter((each) => each.session === sample.session).pop();
+    if (previous && continues(sample, previous)) {
+      // Only the first sample after a change has the state.
+      if (sample.state === undefined) sample.state = previous.state;
+      this.remove([previous]);
+    }
     this.#samples.push(sample);
-    this.#store([sample]);
+    this.#noteChanges([sample]);
     this.#dropExcess();
+    if (monotonicNow() - this.#saved_ms >= SAVE_INTERVAL_MS) this.save();
+  }
+
+  /** Writes all changes to the database. */
+  save() {
+    if (!this.#unsaved.size) return;
+    this.#database.updateSamples(this.#unsaved, this.#samples);
+    this.#unsaved.clear();
+    this.#saved_ms = monotonicNow();
   }
 
   /** Adds the samples of earlier pages. */
@@ -56,38 +77,45 @@ export class Queue {
     // The monotonic clock starts again with each page, so their readings mean nothing here.
     for (const sample of older) sample.monotonic_start_ms = null;
     older.sort((a, b) => a.taken_at_ms - b.taken_at_ms || a.seq - b.seq);
-    this.#store(this.#samples); // added before the database was open
+    this.#noteChanges(this.#samples); // added before the database was open
     this.#samples = [...older, ...this.#samples];
     this.#dropExcess();
+    this.save();
   }
 
   remove(samples) {
     const removed = new Set(samples);
     this.#samples = this.#samples.filter((sample) => !removed.has(sample));
-    this.#database.deleteSamples(samples);
+    this.#noteChanges(samples);
+    // If this page's latest `playing` stays in the database, the next page only repeats it.
+    if (samples.some((sample) => sample.event !== "playing" || isRestored(sample))) this.save();
+  }
+
+  /** The `heartbeats` or `commands` that have a token. */
+  sendable(kind) {
+    const wantsCommands = kind === "commands";
+    return this.#samples.filter((sample) => sample.token && Boolean(sample.command) === wantsCommands);
   }
 
   /** The next batch of a kind: `heartbeats` with the token of the oldest one, or `commands`. */
   batch(kind) {
-    const wantsCommands = kind === "commands";
-    const first = this.#samples.find((sample) => sample.token && Boolean(sample.command) === wantsCommands);
+    const sendable = this.sendable(kind);
+    const [first] = sendable;
     if (!first) return [];
     const { token, profile } = first;
-    const isSameKind = first.command
-      ? (sample) => sample.command && sample.profile === profile
-      : (sample) => !sample.command && sample.token === token;
+    const fitsFirst = (sample) => (first.command ? sample.profile === profile : sample.token === token);
     const fitting = Math.floor(BATCH_BYTES_MAX / (token.length + HEARTBEAT_BYTES));
     // At least one, or a huge token would block the queue.
     const count = Math.min(BATCH_MAX, Math.max(1, fitting));
-    const batch = this.#samples.filter((sample) => sample.token && isSameKind(sample)).slice(0, count);
+    const batch = sendable.filter(fitsFirst).slice(0, count);
     // Commands may belong to several sessions, whose `seq` cannot be compared.
     return first.command ? batch : batch.sort((a, b) => a.seq - b.seq);
   }
 
   /** The latest samples of a session that have a token. */
   latest(session) {
-    const isIncluded = (sample) => sample.session === session && sample.token && !sample.command;
-    return this.#samples.filter(isIncluded).slice(-BEACON_MAX);
+    const samples = this.sendable("heartbeats").filter((sample) => sample.session === session);
+    return samples.slice(-BEACON_MAX);
   }
 
   /** The samples and commands of a title, except incognito ones. */
@@ -166,29 +194,30 @@ export class Queue {
   /** Sets or clears the token of samples. */
   setToken(samples, token) {
     for (const sample of samples) sample.token = token;
-    this.#store(samples);
+    this.#noteChanges(samples);
+    this.save();
   }
 
-  #store(samples) {
-    this.#database.putSamples(samples.filter((sample) => !sample.incognito));
+  #noteChanges(samples) {
+    for (const sample of samples) {
+      if (!sample.incognito) this.#unsaved.add(sample);
+    }
   }
 
-  /** Drops the oldest superseded samples. If that is not enough, drops the oldest others. */
   #dropExcess() {
-    const excess = this.#samples.length - QUEUE_MAX;
-    if (excess <= 0) return;
-    // A later sample of its session supersedes a `playing` one. But only one sample carries each new
-    // state, so the last sample with a state stays too.
-    const last = lastOfEachSession(this.#samples);
-    const lastWithState = lastOfEachSession(this.#samples.filter((sample) => sample.state !== undefined));
-    const isNeeded = (sample) => last.has(sample) || lastWithState.has(sample);
-    const isSuperseded = (sample) => sample.event === "playing" && !isNeeded(sample);
-    const superseded = this.#samples.filter(isSuperseded).slice(0, excess);
-    const others = this.#samples.filter((sample) => !superseded.includes(sample));
-    const dropped = [...superseded, ...others.slice(0, excess - superseded.length)];
+    const dropped = this.#samples.slice(0, -QUEUE_MAX);
     this.remove(dropped);
     dropped.forEach(this.#onDrop);
   }
+}
+
+/** Whether a sample makes the previous one of its session needless. */
+function continues(sample, previous) {
+  const isPlaying = sample.event === "playing" && previous.event === "playing";
+  // Offline, several timelines have no token.
+  const isSameTimeline = sample.token === previous.token && timelineKey(sample) === timelineKey(previous);
+  // If the player has fallen back to 0, only the previous sample has the viewer's place, or the end.
+  return isPlaying && isSameTimeline && sample.position_ms >= previous.position_ms;
 }
 
 /** Whether a node would store a sample, and prefer it to an earlier one. */
@@ -205,11 +234,4 @@ function isEnd({ position_ms, duration_ms, credits_ms, live, event }) {
   if (credits_ms !== undefined && event !== "ended") return false;
   // Without a length, both comparisons are false.
   return position_ms >= duration_ms * COMPLETED_SHARE && duration_ms - position_ms <= CREDITS_MAX_MS;
-}
-
-/** The set of the last sample of each session. */
-function lastOfEachSession(samples) {
-  const bySession = new Map();
-  for (const sample of samples) bySession.set(sample.session, sample);
-  return new Set(bySession.values());
 }

@@ -140,7 +140,7 @@ export class Session extends Emitter {
     if (!hasToken || content !== this.#request.content) return false;
     this.#seq += 1;
     const moment = { seq: this.#seq, elapsed_ms: this.#elapsed_ms, taken_at_ms: wallNow() };
-    this.#outbox.add({ ...this.#request, ...this.#timeline, ...moment, command }, { now: true });
+    this.#outbox.add({ ...this.#request, ...this.#timeline, ...moment, command });
     return true;
   }
 
@@ -282,7 +282,7 @@ export class Session extends Emitter {
     this.#retryLater(cause, wait_ms);
   }
 
-  #handleOpened(cause, { session, token, anchor_ms, heartbeat_interval_ms, resume }, start) {
+  #handleOpened(cause, { session, token, anchor_ms, resume }, start) {
     // An earlier seek belongs to another session.
     if (this.#ids.size && !this.#startEvent) this.#playhead.deliberate = false;
     this.#resetBackoff();
@@ -292,7 +292,6 @@ export class Session extends Emitter {
     this.#startTimeline({ session, token, ...start, last_server_time_ms: anchor_ms });
     // A session that continues another one keeps its playing time.
     if (cause === "start") this.#playhead.resetPlayed();
-    this.#outbox.interval_ms = heartbeat_interval_ms;
     this.#emit("opened", { session, resume: resume ?? null });
     // If this player stored the resume point, a seek would only move it back.
     if (resume && !this.#ids.has(resume.session)) this.#offerResume(resume, cause);
@@ -421,7 +420,7 @@ export class Session extends Emitter {
       state,
       taken_at_ms: wallNow(),
     };
-    this.#outbox.add(this.#lastSample, { now: sample.event !== "playing" });
+    this.#outbox.add(this.#lastSample);
   }
 
   /** Returns `false` if the page prevented the default action. */

@@ -33,7 +33,7 @@ const PROBE_PAUSE: Duration = Duration::from_millis(37);
 pub(crate) enum Traffic {
     /// The SDK's request at an interval of 1 s: a list of one heartbeat.
     Single,
-    /// The SDK's request at an interval of 10 s: a list of ten, of which the last one counts.
+    /// The request of a player that replaces no sample, every 10 s: a list of ten, of which the last one counts.
     Ten,
     /// A gateway's request: one heartbeat each of as many sessions as fit into 64 KiB.
     Batch,
