@@ -3,6 +3,7 @@
 //!
 //! `docs/evidence/simulation.md` explains how to use it and how to read a failure.
 
+pub mod accuracy;
 mod cells;
 mod disk;
 mod invariants;
@@ -11,8 +12,8 @@ mod members;
 mod model;
 mod network;
 mod node;
+mod params;
 mod players;
-mod profile;
 pub mod regressions;
 mod report;
 mod request;
@@ -22,7 +23,6 @@ pub mod suite;
 mod time;
 mod trace;
 pub mod transcript;
-pub mod workload;
 mod world;
 mod writers;
 
@@ -30,7 +30,7 @@ mod writers;
 pub const VERSION: u32 = 10;
 
 pub use invariants::{CheckMode, Violation};
-pub use profile::WorldKind;
+pub use params::WorldKind;
 pub use run::{RunOutcome, Scenario, run};
 pub use trace::TraceMode;
 pub use world::Stats;

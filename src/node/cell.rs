@@ -1,29 +1,29 @@
-//! The node as a member of a cell: its mark, and its part in a change of cells.
+//! The node as a member of a cell: its descriptor, and its part in a change of cells.
 
 use std::sync::Arc;
 
 use arc_swap::Guard;
 use playmark_core::{
-    cells::{CellMark, CellStatus, CopyPage, Merged, PAGE_BYTES_MAX, ReadFrom},
+    cells::{CellDescriptor, CellStatus, CopyPage, Merged, PAGE_BYTES_MAX, ReadFrom},
     crdt::{VersionVector, WallTime, WriteResult},
     playback::Write,
 };
 use tokio::task::spawn_blocking;
 
-use crate::{CellNote, DurabilityLevel, Handle, ReadError, WriteError};
+use crate::{DurabilityLevel, Handle, MemberInfo, ReadError, WriteError};
 
 impl Handle {
-    /// The mark of the node's cell. After the answer to a write, it is at least as new as that write.
-    pub fn mark(&self) -> Guard<Arc<CellMark>> {
-        self.shared.context.mark.load()
+    /// The descriptor of the node's cell. After the answer to a write, it is at least as new as that write.
+    pub fn descriptor(&self) -> Guard<Arc<CellDescriptor>> {
+        self.shared.context.descriptor.load()
     }
 
-    /// Advances the mark of the cell, and syncs it.
+    /// Advances the descriptor of the cell, and syncs it.
     ///
     /// # Errors
     /// See [`WriteError`].
-    pub async fn write_mark(&self, mark: &CellMark) -> Result<(), WriteError> {
-        self.write_unchecked(vec![mark.to_write()], DurabilityLevel::Synced).await.map(|_| ())
+    pub async fn write_descriptor(&self, descriptor: &CellDescriptor) -> Result<(), WriteError> {
+        self.write_unchecked(vec![descriptor.to_write()], DurabilityLevel::Synced).await.map(|_| ())
     }
 
     /// Says whether other cells are about to replace this one. The node then uses the reserve of its disk.
@@ -35,9 +35,9 @@ impl Handle {
     ///
     /// # Errors
     /// The driver is not running.
-    pub async fn set_note(&self, note: CellNote) -> Result<(), WriteError> {
+    pub async fn set_member_info(&self, info: MemberInfo) -> Result<(), WriteError> {
         self.upkeep(move |replica| {
-            replica.set_note(note);
+            replica.set_member_info(info);
             Ok(())
         })
         .await

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use playmark_core::{
     cells::{
-        Cell, CellMark, CellRouter, CellState, CellStatus, CopyPage, Layout, Merged, MissingWrites, Pass,
-        ReadFrom, ReshardError, ReshardHost, ReshardProgress, reshard,
+        Cell, CellDescriptor, CellRouter, CellState, CellStatus, CopyPage, Layout, Merged, MissingWrites,
+        Pass, ReadFrom, ReshardError, ReshardHost, ReshardProgress, reshard,
     },
     crdt::{Monotonic, VersionVector, WallTime, WriteResult},
     driver::WriteResponse,
@@ -18,7 +18,7 @@ use super::{
     mishaps::{Effect, Mishap, Moment, StepKind},
     operator::PATIENCE,
 };
-use crate::{Violation, node::Incarnation, profile::pick, time::SimTime};
+use crate::{Violation, node::Incarnation, params::pick, time::SimTime};
 
 /// Pause between two rounds, as in the real command.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -191,11 +191,11 @@ impl ReshardHost for Command<'_> {
             if layout.fingerprint() != fingerprint || layout.successors(own).next().is_none() {
                 return Err(StepError::Interrupted);
             }
-            let mark = service.running(process)?.mark.retired(&layout, own);
-            // The mark is synced with this horizon, so each drained node has heard of it.
-            let horizon = service.node(process.place).disk.image().horizon();
-            service.write_mark(process, &mark)?;
-            let cell = &mut service.cells[process.place.cell];
+            let descriptor = service.running(process)?.descriptor.retired(&layout, own);
+            // The descriptor is synced with this horizon, so each drained node has heard of it.
+            let horizon = service.node(process.node_index).disk.image().horizon();
+            service.write_descriptor(process, &descriptor)?;
+            let cell = &mut service.cells[process.node_index.cell];
             if cell.horizon == WallTime::default() {
                 cell.horizon = horizon;
             }
@@ -205,8 +205,8 @@ impl ReshardHost for Command<'_> {
 
     fn serve(&mut self, cell: &str) -> Result<(), StepError> {
         self.call(cell, StepKind::Serve, |service, process| {
-            let mark = service.running(process)?.mark.serving();
-            service.write_mark(process, &mark)
+            let descriptor = service.running(process)?.descriptor.serving();
+            service.write_descriptor(process, &descriptor)
         })
     }
 
@@ -230,13 +230,13 @@ impl ReshardHost for Command<'_> {
 impl Service {
     /// Reaches a random node of a cell, which must accept steps.
     fn reach_node(&mut self, cell: usize) -> Result<Process, StepError> {
-        let places: Vec<_> = self.places_of(cell).collect();
-        let place = if self.plan.reaches_all_nodes { pick(&mut self.rng, &places) } else { places[0] };
-        let process = self.process_at(place).filter(|_| self.is_reachable(cell));
+        let nodes: Vec<_> = self.nodes_of(cell).collect();
+        let node_index = if self.plan.reaches_all_nodes { pick(&mut self.rng, &nodes) } else { nodes[0] };
+        let process = self.process_at(node_index).filter(|_| self.is_reachable(cell));
         let process = process.ok_or(StepError::Unavailable)?;
         let layout = self.layout_of(process).ok_or(StepError::Interrupted)?;
         let incarnation = self.running(process)?;
-        let router = CellRouter::new(&layout, &self.cells[cell].entry.name, &incarnation.mark);
+        let router = CellRouter::new(&layout, &self.cells[cell].entry.name, &incarnation.descriptor);
         if router.is_err() || !incarnation.replica().readiness().is_caught_up() {
             return Err(StepError::Unavailable);
         }
@@ -248,12 +248,12 @@ impl Service {
     }
 
     fn read_status(&mut self, process: Process, writes: &VersionVector) -> Result<CellStatus, StepError> {
-        let place = process.place;
-        self.exchange_members(place.cell);
-        let members = &self.cells[place.cell].members[place.node];
-        let name = self.name_of(place);
+        let node_index = process.node_index;
+        self.exchange_members(node_index.cell);
+        let members = &self.cells[node_index.cell].members[node_index.node];
+        let name = self.name_of(node_index);
         let mut others = Vec::new();
-        for replica in members.others(&name, &self.node(place).region) {
+        for replica in members.others(&name, &self.node(node_index).region) {
             others.push((members.get(replica).expect("it is a member").name.clone(), Some(replica)));
         }
         others.sort();
@@ -273,35 +273,35 @@ impl Service {
         horizon: WallTime,
         kind: StepKind,
     ) -> Result<Merged, StepError> {
-        let place = process.place;
+        let node_index = process.node_index;
         let incarnation = self.running(process)?;
-        if incarnation.mark.state == CellState::Retired {
+        if incarnation.descriptor.state == CellState::Retired {
             return Err(StepError::Interrupted);
         }
-        let now = self.node(place).now(self.now, incarnation);
+        let now = self.node(node_index).now(self.now, incarnation);
         for write in writes {
             if !self.may_access(process, &write.key.title.profile)? {
                 return Err(StepError::Unavailable);
             }
         }
-        let incarnation = self.cells[place.cell].world.node_mut(place.node).incarnation.as_mut();
+        let incarnation = self.cells[node_index.cell].world.node_mut(node_index.node).incarnation.as_mut();
         incarnation.expect("it runs").driver.replica_mut().inherit_horizon(horizon, now);
         let written = self.write_synced(process, writes.to_vec())?;
-        self.record_merge(place);
+        self.record_merge(node_index);
         // The thread of the request runs again a little later.
         self.advance_up_to(if kind == StepKind::LastMerge { self.plan.merge_delay_ms_max } else { 1 })?;
         let stored = written.outcomes.iter().filter(|outcome| outcome.result == WriteResult::Stored).count();
         Ok(Merged::new(self.running(process)?.replica(), stored))
     }
 
-    fn write_mark(&mut self, process: Process, mark: &CellMark) -> Result<(), StepError> {
-        self.record(|service| format!("{} writes {mark:?}", service.name_of(process.place)));
-        self.write_synced(process, vec![mark.to_write()]).map(drop)
+    fn write_descriptor(&mut self, process: Process, descriptor: &CellDescriptor) -> Result<(), StepError> {
+        self.record(|service| format!("{} writes {descriptor:?}", service.name_of(process.node_index)));
+        self.write_synced(process, vec![descriptor.to_write()]).map(drop)
     }
 
     fn write_synced(&mut self, process: Process, writes: Vec<Write>) -> Result<WriteResponse, StepError> {
         self.answers.clear();
-        let number = self.submit_synced(process.place, writes);
+        let number = self.submit_synced(process.node_index, writes);
         let deadline = self.now.plus(STEP_TIMEOUT);
         while self.incarnation(process).is_some() && self.handle_next_event(deadline)? {
             if let Some(answer) = self.answers.remove(&number) {

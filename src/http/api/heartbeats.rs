@@ -51,13 +51,13 @@ pub(crate) async fn send_heartbeats(
 ) -> Result<Response, Problem> {
     let durability = parse_durability(request.uri())?;
     let media_type = body::parse_media_type(request.headers());
-    let places = if app.cells.is_some() { ingest::parse_places(request.headers()) } else { Vec::new() };
+    let seqs = if app.cells.is_some() { ingest::parse_seqs(request.headers()) } else { Vec::new() };
     let bytes = body::read_bytes(&app, request.into_body()).await?;
     // Before the parsing, so that an overloaded node rejects a request cheaply.
     let reservation = app.node.reserve(ingest::estimate_count(&bytes))?;
     let Heartbeats { mut items, form } = ingest::parse_heartbeats(media_type, &bytes).await?;
-    for (heartbeat, place) in items.iter_mut().flatten().zip(places) {
-        heartbeat.seq.get_or_insert(place);
+    for (heartbeat, seq) in items.iter_mut().flatten().zip(seqs) {
+        heartbeat.seq.get_or_insert(seq);
     }
     let ignored = name_ignored(items.iter().flatten().flat_map(|item| &item.ignored));
     let has_token = items.iter().flatten().any(|item| item.token.is_some());
@@ -89,13 +89,13 @@ pub(crate) async fn send_heartbeats(
     Ok(response)
 }
 
-/// Names the members that were ignored because their values have no meaning.
-fn name_ignored<'a>(members: impl IntoIterator<Item = &'a Ignored>) -> Option<HeaderValue> {
-    let mut names: Vec<_> = members.into_iter().map(|member| member.name).collect();
+/// Names the fields that were ignored because their values have no meaning.
+fn name_ignored<'a>(fields: impl IntoIterator<Item = &'a Ignored>) -> Option<HeaderValue> {
+    let mut names: Vec<_> = fields.into_iter().map(|field| field.name).collect();
     if names.is_empty() {
         return None;
     }
     names.sort_unstable();
     names.dedup();
-    Some(HeaderValue::from_str(&names.join(", ")).expect("names of members are ASCII"))
+    Some(HeaderValue::from_str(&names.join(", ")).expect("names of fields are ASCII"))
 }

@@ -391,17 +391,18 @@ export class Outbox {
     const query = samples.some(isDelayed) ? "?durability=synced" : "";
     this.#sent_ms = monotonicNow();
     // A node answers a list with a list, but a single object usually with no body.
-    return this.#postHeartbeats(query, () => (samples.length > 1 ? toHeartbeats(samples) : toHeartbeat(samples[0])));
+    const createBody = () => (samples.length > 1 ? toHeartbeats(samples) : toHeartbeat(samples[0]));
+    return this.#postHeartbeats(query, createBody);
   }
 
   #postHeartbeats(query, createBody) {
-    return this.nodes.request(`/v1/heartbeats${query}`, { createBody, headers: TEXT_TYPE, member: "results" });
+    return this.nodes.request(`/v1/heartbeats${query}`, { createBody, headers: TEXT_TYPE, field: "results" });
   }
 
-  /** Posts to `/v1/sync`. A successful response has `member`. */
-  async #sync(createBody, member, profile = this.#context.profile) {
+  /** Posts to `/v1/sync`. A successful response has `field`. */
+  async #sync(createBody, field, profile = this.#context.profile) {
     const createRequest = () => ({ profile, ...createBody() });
-    const response = await this.#requestAuthorized("/v1/sync", createRequest, member);
+    const response = await this.#requestAuthorized("/v1/sync", createRequest, field);
     if (response.status === 200) this.#recordServerTime(response.body.now_ms);
     return response;
   }
@@ -413,7 +414,7 @@ export class Outbox {
   }
 
   /** Sends a request with the page's credential. */
-  async #requestAuthorized(path, createBody, member) {
+  async #requestAuthorized(path, createBody, field) {
     let token = this.#context.credential;
     try {
       if (typeof token === "function") token = await withTimeout(token(), CREDENTIAL_TIMEOUT_MS);
@@ -423,7 +424,7 @@ export class Outbox {
       return { status: 0, body: { detail } }; // as an outage, because the function may recover
     }
     const headers = token ? { ...JSON_TYPE, Authorization: `Bearer ${token}` } : JSON_TYPE;
-    return this.nodes.request(path, { createBody, headers, member, hasPreflight: true });
+    return this.nodes.request(path, { createBody, headers, field, hasPreflight: true });
   }
 
   /** Remembers the latest time of a node. Nodes use it as a lower bound for offline sessions. */

@@ -6,7 +6,7 @@ use std::{
 };
 
 use axum::http::Uri;
-use playmark_core::cells::{CellMark, CellRouter, Contradiction, Layout};
+use playmark_core::cells::{CellDescriptor, CellRouter, Contradiction, Layout};
 use playmark_node::{Counter, Handle};
 use rand::seq::SliceRandom;
 use thread_local::ThreadLocal;
@@ -29,7 +29,7 @@ pub(crate) struct RemoteCell {
     pub(crate) name: String,
     pub(super) addresses: Vec<Address>,
     /// One for each request that waits for its response.
-    pub(super) places: Semaphore,
+    pub(super) permits: Semaphore,
     /// Requests of clients that the cell has answered with a status below 500.
     pub(crate) answered: Counter,
     /// Requests of clients that got no answer, or a server error.
@@ -79,7 +79,7 @@ impl Directory {
             let remote = RemoteCell {
                 name: entry.name.clone(),
                 addresses: urls.map(Address::new).collect(),
-                places: Semaphore::new(FORWARDS_MAX),
+                permits: Semaphore::new(FORWARDS_MAX),
                 answered: Counter::default(),
                 failed: Counter::default(),
             };
@@ -88,14 +88,15 @@ impl Directory {
         Ok(Self { fingerprint: layout.fingerprint(), layout, remotes })
     }
 
-    /// Creates the router of a node with this mark.
+    /// Creates the router of a node with this descriptor.
     pub(crate) fn router<'a>(
         &'a self,
         node: &Handle,
-        mark: &'a CellMark,
+        descriptor: &'a CellDescriptor,
     ) -> Result<CellRouter<'a>, Contradiction> {
-        let router = CellRouter::new(&self.layout, node.name().cluster(), mark)?;
-        // A new cell with all shards has the default mark. If it is listed first by mistake, that mark fits.
+        let router = CellRouter::new(&self.layout, node.name().cluster(), descriptor)?;
+        // A new cell with all shards has the default descriptor. If it is listed first by mistake, that
+        // descriptor fits.
         if self.layout.successors(router.own()).next().is_some() && node.is_empty() {
             return Err(Contradiction::NewBeforeOld);
         }

@@ -2,25 +2,23 @@
 //!
 //! `tests/bench/rivals/run` installs the dependencies and runs this. The results are in
 //! docs/evidence/comparison.md and docs/evidence/performance.md. All designs have the same HTTP server, and get the same
-//! [`workload`]. They take turns, so changes on a shared machine affect all.
+//! [`traffic`]. They take turns, so changes on a shared machine affect all.
 //!
 //! The main figure is the CPU time of all servers for a heartbeat. A rate would also measure the load
 //! generator, which shares the cores.
 #![expect(clippy::disallowed_methods, reason = "it tells how fast others are; no run of it sees the time")]
 
-mod client;
 mod costs;
 mod designs;
 mod failures;
 mod frontends;
-mod load;
 mod logins;
 mod page;
 mod process;
 mod servers;
-mod workload;
+mod traffic;
 
-use std::{path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::Parser;
@@ -28,8 +26,8 @@ use clap::Parser;
 use costs::Pace;
 use designs::{Kind, Programs};
 use failures::{Fault, Victim};
-use load::Traffic;
 use page::{Failure, Figures};
+use traffic::Traffic;
 
 /// Playmark's allocator: this program is a server too.
 #[global_allocator]
@@ -39,9 +37,6 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Parser)]
 #[command(bin_name = "tests/bench/rivals/run")]
 struct Flags {
-    /// The `playmark` binary to start: a release build.
-    #[arg(long)]
-    playmark: PathBuf,
     /// Measures only these designs.
     #[arg(long, value_delimiter = ',')]
     designs: Vec<Kind>,
@@ -55,7 +50,7 @@ struct Flags {
     #[arg(long, default_value_t = 15)]
     seconds: u64,
     /// Number of sessions.
-    #[arg(long, default_value_t = workload::SESSIONS)]
+    #[arg(long, default_value_t = traffic::SESSIONS)]
     sessions: usize,
     /// Writes the tables into the pages in `docs`.
     #[arg(long, conflicts_with_all = ["designs", "traffic", "rounds", "seconds", "sessions"])]
@@ -110,11 +105,7 @@ fn main() -> Result<()> {
 }
 
 fn compare(flags: &Flags) -> Result<()> {
-    let programs = Programs {
-        own: std::env::current_exe()?,
-        playmark: flags.playmark.clone(),
-        issuer: logins::Issuer::new()?,
-    };
+    let programs = Programs { own: std::env::current_exe()?, issuer: logins::Issuer::new()? };
     // One thread for all players, so that they take little from the servers.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut figures = Figures::default();

@@ -1,0 +1,145 @@
+//! How far the answers of nodes are from what viewers wanted.
+
+use std::{collections::BTreeMap, fmt::Write};
+
+/// The systems that are compared.
+pub const SYSTEMS: [&str; 5] =
+    ["Playmark", "server time, from 90 s", "server time", "device time", "arrival time"];
+
+/// Errors above this are wrong. Players report once a second.
+const WRONG_MS: u64 = 1_000;
+/// Errors above this annoy viewers: they have to search for the place.
+pub const FAR_OFF_MS: u64 = 90_000;
+
+/// The errors of each system in milliseconds. `None` if it does not know such a thing.
+pub(super) type Errors = [Option<u64>; SYSTEMS.len()];
+
+/// Results of a population.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct AccuracyStats {
+    /// Number of sessions.
+    pub sessions: u64,
+    /// Number of sessions that started offline.
+    pub offline: u64,
+    /// Number of sessions of episodes.
+    pub episode_sessions: u64,
+    /// Number of episodes that viewers played as far as they wanted to.
+    pub finished_episodes: u64,
+    /// Number of those that they left for the next one before the credits.
+    pub skipped_episodes: u64,
+    /// Number of breaks in the middle of an episode.
+    pub breaks_in_episodes: u64,
+    /// Number of breaks between two episodes of a show.
+    pub breaks_between_episodes: u64,
+    /// Number of marks as watched or unwatched.
+    pub marks: u64,
+    /// Number of samples.
+    pub samples: u64,
+    /// Number of reports that reached a node.
+    pub arrivals: u64,
+    /// The errors of all answers, by question.
+    answers: BTreeMap<String, Vec<Errors>>,
+    /// What Playmark must never do: reject a valid report, return what was deleted, or mix up players.
+    pub violations: Vec<String>,
+}
+
+/// The error of a yes or no.
+pub(super) fn error_if(is_wrong: bool) -> u64 {
+    if is_wrong { u64::MAX } else { 0 }
+}
+
+/// The errors if only Playmark can answer.
+pub(super) fn only_playmark(error: Option<u64>) -> Errors {
+    [error, None, None, None, None]
+}
+
+impl AccuracyStats {
+    pub(super) fn add_answer(&mut self, question: &str, errors: Errors) {
+        self.answers.entry(question.to_owned()).or_default().push(errors);
+    }
+
+    pub(super) fn merge(&mut self, other: &Self) {
+        self.sessions += other.sessions;
+        self.offline += other.offline;
+        self.episode_sessions += other.episode_sessions;
+        self.finished_episodes += other.finished_episodes;
+        self.skipped_episodes += other.skipped_episodes;
+        self.breaks_in_episodes += other.breaks_in_episodes;
+        self.breaks_between_episodes += other.breaks_between_episodes;
+        self.marks += other.marks;
+        self.samples += other.samples;
+        self.arrivals += other.arrivals;
+        for (question, errors) in &other.answers {
+            self.answers.entry(question.clone()).or_default().extend(errors);
+        }
+        self.violations.extend_from_slice(&other.violations);
+    }
+
+    /// Number of answers to a question.
+    pub fn answers(&self, question: &str) -> usize {
+        self.answers.get(question).map_or(0, Vec::len)
+    }
+
+    /// Percentage of a system's answers to a question that are off by more than `limit_ms`. `None` if it
+    /// gives no such answers.
+    pub fn percent_above(&self, limit_ms: u64, question: &str, system: usize) -> Option<f64> {
+        let mut wrong = 0;
+        let mut count = 0_u32;
+        for answer in self.answers.get(question)? {
+            wrong += u32::from(answer[system]? > limit_ms);
+            count += 1;
+        }
+        Some(100.0 * f64::from(wrong) / f64::from(count))
+    }
+
+    /// The Markdown table for the docs: percentages of answers that are over 1 s off, and over 90 s.
+    pub fn table(&self) -> String {
+        let mut table = format!("| | answers | {} |\n|---|---|---|---|---|---|---|\n", SYSTEMS.join(" | "));
+        for question in self.answers.keys() {
+            let _ = write!(table, "| {question} | {} |", self.answers(question));
+            for system in 0..SYSTEMS.len() {
+                let _ = match [WRONG_MS, FAR_OFF_MS]
+                    .map(|limit_ms| self.percent_above(limit_ms, question, system))
+                {
+                    [Some(wrong), Some(far_off)] => write!(table, " {wrong:.2} / {far_off:.2} |"),
+                    _ => write!(table, " – |"),
+                };
+            }
+            table.push('\n');
+        }
+        table
+    }
+
+    /// Percentage of sessions that are episodes.
+    pub fn episodes_percent(&self) -> u64 {
+        percent(self.episode_sessions, self.sessions)
+    }
+
+    /// Percentage of the breaks in shows that lie between two episodes.
+    pub fn between_episodes_percent(&self) -> u64 {
+        percent(self.breaks_between_episodes, self.breaks_between_episodes + self.breaks_in_episodes)
+    }
+
+    /// Percentage of finished episodes that viewers left for the next one before the credits.
+    pub fn skipped_percent(&self) -> u64 {
+        percent(self.skipped_episodes, self.finished_episodes)
+    }
+
+    /// The counts as text.
+    pub fn summary(&self) -> String {
+        let Self { sessions, offline, marks, samples, arrivals, .. } = self;
+        let episodes = self.episodes_percent();
+        let between = self.between_episodes_percent();
+        let skipped = self.skipped_percent();
+        format!(
+            "{sessions} sessions ({offline} started offline), {marks} marks, {samples} samples in {arrivals} reports.\n\
+             {episodes} % of the sessions are episodes, and {between} % of the breaks in a show lie between two episodes.\n\
+             Viewers leave {skipped} % of the episodes for the next one before the credits."
+        )
+    }
+}
+
+/// A share, rounded to the nearest percent.
+fn percent(part: u64, whole: u64) -> u64 {
+    (100 * part + whole / 2) / whole.max(1)
+}
