@@ -138,7 +138,8 @@ impl Type {
     fn challenge(&self) -> Option<&'static str> {
         match self.name {
             "unauthenticated" => Some("Bearer realm=\"playmark\""),
-            "invalid-token" => Some("Playmark-Token"),
+            // Swift's Foundation on Linux crashes on a challenge without a parameter.
+            "invalid-token" => Some("Playmark-Token realm=\"playmark\""),
             _ => None,
         }
     }

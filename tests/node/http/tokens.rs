@@ -30,7 +30,11 @@ async fn forged_or_modified_token_is_rejected() {
     for token in ["", "none", "pm1.", "pm1.====", &token[4..], &token[..middle], &changed, &forged].repeat(2)
     {
         let response = node.post_heartbeat(&heartbeat_with_token(token, 1)).await;
-        assert!(response.headers().contains_key(header::WWW_AUTHENTICATE), "{token}");
+        assert_eq!(
+            response.headers()[header::WWW_AUTHENTICATE],
+            "Playmark-Token realm=\"playmark\"",
+            "{token}"
+        );
         expect_problem(response, 401, "invalid-token", token).await;
     }
     node.assert_no_writes("forged tokens").await;
