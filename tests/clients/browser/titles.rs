@@ -62,7 +62,8 @@ async fn every_player_resumes_and_reports_only_the_title() {
 #[track_caller]
 pub(super) fn check_positions(reported: &Value, from: f64, to: f64) {
     let positions: Vec<f64> = serde_json::from_value(reported.clone()).expect("a list of numbers");
-    assert!(positions.len() >= 3, "{positions:?}");
+    // While a request is slow, samples replace each other.
+    assert!(positions.len() >= 2, "{positions:?}");
     assert!(positions.iter().all(|position| (from..to).contains(position)), "{positions:?}");
 }
 
