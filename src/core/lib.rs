@@ -2,10 +2,11 @@
 //!
 //! It has no runtime, sockets, files or clocks. Time and randomness are arguments, so a simulator can
 //! run it in virtual time. The layers: [`crdt`] → [`playback`] → [`store`] → [`replica`] →
-//! [`cells`] → [`driver`].
+//! [`cells`] → [`driver`]. [`deferral`] lets heartbeats wait in front of the driver.
 
 pub mod cells;
 pub mod crdt;
+pub mod deferral;
 pub mod driver;
 pub mod membership;
 pub mod playback;

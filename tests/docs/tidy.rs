@@ -13,6 +13,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("core/crdt", &[]),
     ("core/playback", &["crdt"]),
     ("core/store", &["crdt"]),
+    ("core/deferral", &["crdt", "playback"]),
     ("core/membership", &["crdt"]),
     ("core/replica", &["crdt", "store"]),
     ("core/cells", &["crdt", "playback", "replica", "store"]),

@@ -36,7 +36,8 @@ pub struct MemberStatus {
     pub has_mark: bool,
     /// Whether it has synced the writes that the caller asks about.
     pub has_writes: bool,
-    /// Whether it has a layout and has synced the mark, and this node holds all that it held before the mark.
+    /// Whether it has a layout and has synced the mark, and this node holds all that it held before the mark,
+    /// including the heartbeats that it had deferred.
     pub is_drained: bool,
 }
 
@@ -62,7 +63,7 @@ impl CellStatus {
             note: replica.note(),
             has_mark,
             has_writes: replica.synced().covers_all(writes),
-            is_drained: is_up && has_mark,
+            is_drained: is_up && has_mark && !replica.note().is_some_and(|note| note.may_defer),
         }];
         for (name, id) in others {
             let Some(peer) = id.and_then(|id| replica.peers().get(&id)) else {

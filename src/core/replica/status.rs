@@ -131,8 +131,8 @@ impl Statuses {
             number: link.sent,
             received: link.received,
             note: self.note,
-            // Only cells need it, so other clusters save the reads.
-            is_covered: self.note.is_some() && !core.has_uncovered_writes()?,
+            // Only cells need it, so other clusters save the reads. Earlier builds ignore `may_defer`, but not this.
+            is_covered: self.note.is_some_and(|note| !note.may_defer) && !core.has_uncovered_writes()?,
         };
         link.unconfirmed.get_or_insert_with(|| status.clone());
         Ok(Some(Transmit { to, message: Message::Status(status) }))

@@ -80,7 +80,7 @@ pub struct Status {
     /// What the sender says about itself as a member of a cell. Absent if it knows no other cells.
     #[serde(rename = "10", default, skip_serializing_if = "Option::is_none")]
     pub note: Option<CellNote>,
-    /// Whether the sender has a note, and its vector covers all of its registers.
+    /// Whether the sender has a note, defers no heartbeats, and its vector covers all of its registers.
     #[serde(rename = "11", default, skip_serializing_if = "std::ops::Not::not")]
     pub is_covered: bool,
 }
@@ -103,6 +103,10 @@ pub struct CellNote {
     /// Whether its disk is full, so that it stores nothing that others send.
     #[serde(rename = "5", default, skip_serializing_if = "std::ops::Not::not")]
     pub is_disk_full: bool,
+    /// Whether it may have acknowledged heartbeats that it has not committed. False only if its table of
+    /// deferred heartbeats is closed and empty.
+    #[serde(rename = "6", default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_defer: bool,
 }
 
 impl Status {

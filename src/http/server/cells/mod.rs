@@ -199,6 +199,7 @@ impl Cells {
                 driver_percent: node.driver_load_percent(),
                 misses_successor: !directory.reaches_successors(node.name().cluster()),
                 is_disk_full: node.health().drops_peer_data(),
+                may_defer: false,
             };
             // It fails while the store is reopened.
             let _ = node.set_note(latest).await;

@@ -1,0 +1,57 @@
+//! Decides whether a heartbeat may wait.
+
+use std::time::Duration;
+
+use crate::{
+    crdt::{Stamp, WallTime},
+    playback::{Claims, Event, Heartbeat, RENEW_BEHIND_MS, Sample, TitleState, Write},
+};
+
+/// How far a heartbeat is ahead of the stored position that it continues.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Lead {
+    /// By its date or by its position, whichever is more.
+    pub ahead: Duration,
+    /// The stamp of the stored position.
+    pub stored: Stamp,
+}
+
+/// Whether an accepted heartbeat with a token can be answered without a commit, if it [`continues`] its title.
+///
+/// It must have its own date, be recent, and need no new token.
+pub fn may_wait(heartbeat: &Heartbeat, claims: &Claims, state: &TitleState, now: WallTime) -> bool {
+    let Some(elapsed_ms) = heartbeat.elapsed_ms else { return false };
+    // Only the replica knows whether an old sample has expired.
+    let is_recent = now.ms_since(claims.anchor.plus_ms(elapsed_ms)) <= RENEW_BEHIND_MS;
+    let sent_elapsed_ms = heartbeat.sent_elapsed_ms.unwrap_or_default();
+    is_recent && claims.renew_if_needed(sent_elapsed_ms, state, now).is_none()
+}
+
+/// Returns the lead of a heartbeat whose writes only continue the committed title. `None` if they say anything
+/// else. The position is the last of the writes.
+pub fn continues(writes: &[Write], state: &TitleState) -> Option<Lead> {
+    let (position, others) = writes.split_last()?;
+    let stored = state.register(position.key.slot)?;
+    if position.stamp.time <= stored.stamp.time {
+        return None;
+    }
+    // After a mark, a dismissal or a report of another device, this heartbeat changes the answer.
+    if state.registers.iter().any(|(_, register)| register.stamp.time > stored.stamp.time) {
+        return None;
+    }
+    // Each heartbeat repeats the next title and the end.
+    for write in others {
+        if state.register(write.key.slot)?.value != write.value {
+            return None;
+        }
+    }
+    let before = Sample::decode(&stored.value).ok()?;
+    let mut after = Sample::decode(&position.value).ok()?;
+    let moved_ms = after.position_ms.checked_sub(before.position_ms)?;
+    after.position_ms = before.position_ms;
+    if after != before || after.event != Event::Playing {
+        return None;
+    }
+    let later_ms = position.stamp.time.ms_since(stored.stamp.time);
+    Some(Lead { ahead: Duration::from_millis(moved_ms.max(later_ms)), stored: stored.stamp })
+}

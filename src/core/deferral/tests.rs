@@ -1,0 +1,209 @@
+use std::{num::NonZeroUsize, time::Duration};
+
+use super::*;
+use crate::{
+    crdt::{Dot, Monotonic, Now, Register, Slot, Stamp, TitleId, WallTime},
+    playback::{
+        Deletion, DeletionScope, Event, ProfileState, Sample, SessionId, TitleState, Write,
+        slot::{self, NEXT, WATCHED},
+    },
+};
+
+const SESSION: SessionId = SessionId::from_bytes([7; 16]);
+
+#[test]
+fn only_a_film_that_plays_on_continues() {
+    let state = stored(&episode(0));
+    let ahead = |writes: &[Write]| continues(writes, &state).map(|lead| lead.ahead.as_secs());
+    assert_eq!(ahead(&episode(3)), Some(3));
+    assert_eq!(ahead(&[report(1, 606, Event::Playing)]), Some(6), "by its position");
+    assert_eq!(ahead(&[report(4, 600, Event::Playing)]), Some(4), "by its date");
+    assert_eq!(ahead(&episode(0)), None, "a retry");
+    assert_eq!(ahead(&[report(1, 599, Event::Playing)]), None, "backwards");
+    assert_eq!(ahead(&[report(1, 601, Event::Paused)]), None);
+    assert_eq!(ahead(&[write(NEXT, 1, b"other"), playing(1)]), None);
+    assert_eq!(ahead(&[write(slot::completed(SESSION), 1, b"end"), playing(1)]), None);
+
+    assert_eq!(continues(&[playing(1)], &TitleState::default()), None);
+    let paused = stored(&[report(0, 600, Event::Paused)]);
+    assert_eq!(continues(&[playing(1)], &paused), None);
+    assert_eq!(continues(&[report(1, 600, Event::Paused)], &paused), None);
+    assert_eq!(continues(&[playing(2)], &stored(&[playing(0), write(WATCHED, 1, b"")])), None);
+}
+
+#[test]
+fn window_grows_with_the_load() {
+    let seconds =
+        [0, 999, 1_000, 2_700, 5_000, u64::MAX].map(|load| Window::for_load(load).length().as_secs());
+    assert_eq!(seconds, [0, 0, 2, 5, 10, 10]);
+}
+
+#[test]
+fn entry_is_due_when_it_fills_the_window_or_two_seconds_after_it_would_have() {
+    let table = table();
+    let state = stored(&[playing(0)]);
+    assert_eq!(defer(&table, &[playing(3)], &state), Some(Deferred::Latest));
+    assert_eq!(table.due(0, at(11)), []);
+    assert_eq!(table.due(0, at(12)).len(), 1);
+    assert_eq!(defer(&table, &[playing(10)], &state), Some(Deferred::Latest));
+    assert_eq!(table.due(0, at(10))[0].to_writes(&state), [playing(10)]);
+}
+
+#[test]
+fn rare_reports_and_jumps_do_not_wait() {
+    let table = table();
+    let state = stored(&[playing(0)]);
+    assert_eq!(defer(&table, &[playing(10)], &state), None);
+    defer(&table, &[playing(1)], &state);
+    assert_eq!(defer(&table, &[report(2, 613, Event::Playing)], &state), None);
+    assert_eq!(table.defer(&[playing(2)], &state, Window::OFF, at(2), &mut Vec::new()), None);
+}
+
+#[test]
+fn later_heartbeat_postpones_an_entry_only_if_a_commit_covers_it() {
+    for (stored_s, due_s) in [(4, 12), (5, 17)] {
+        let table = table();
+        defer(&table, &[playing(5)], &stored(&[playing(0)]));
+        defer(&table, &[playing(6)], &stored(&[playing(stored_s)]));
+        assert_eq!(table.due(0, at(due_s - 1)), []);
+        assert_eq!(table.due(0, at(due_s)).len(), 1);
+    }
+}
+
+#[test]
+fn entry_that_has_changed_during_its_commit_stays() {
+    let table = table();
+    let state = stored(&[playing(0)]);
+    defer(&table, &[playing(2)], &state);
+    assert_eq!(defer(&table, &[playing(1)], &state), Some(Deferred::Obsolete));
+    let promoted = only_entry(&table);
+    assert_eq!(promoted.stamp(), playing(2).stamp);
+    defer(&table, &[playing(3)], &state);
+    table.remove(&promoted);
+    table.remove(&only_entry(&table));
+    assert!(table.is_empty());
+}
+
+#[test]
+fn promotion_replaces_registers_and_creates_none() {
+    let table = table();
+    defer(&table, &episode(5), &stored(&episode(0)));
+    let entry = only_entry(&table);
+    assert_eq!(entry.to_writes(&stored(&episode(0))), episode(5));
+    assert_eq!(entry.to_writes(&stored(&episode(6))), []);
+    assert_eq!(entry.to_writes(&stored(&[playing(0)])), [playing(5)]);
+    assert_eq!(entry.to_writes(&stored(&[write(slot::TOMBSTONE, 1, b"")])), []);
+
+    let deletion = Deletion { scope: DeletionScope::Span(4_000, 6_000), stamp: playing(7).stamp };
+    let Write { key, stamp, value } = deletion.to_write(&title().profile);
+    let profile = ProfileState::new(&[(key.slot, Register::new(&key, stamp, Dot::default(), value))]);
+    assert_eq!(entry.to_writes(&TitleState { profile, ..stored(&episode(0)) }), []);
+}
+
+#[test]
+fn full_table_takes_no_further_session_until_one_leaves() {
+    let table = Table::new(NonZeroUsize::MIN, 1_000);
+    let of_other = |seconds| Write { key: title().key(slot::clip(SESSION)), ..playing(seconds) };
+    let state = stored(&[playing(0), of_other(0)]);
+    defer(&table, &[playing(1)], &state);
+    assert_eq!(defer(&table, &[of_other(1)], &state), None);
+    assert_eq!(defer(&table, &[playing(2)], &state), Some(Deferred::Latest));
+    table.remove(&only_entry(&table));
+    assert_eq!(defer(&table, &[of_other(1)], &state), Some(Deferred::Latest));
+}
+
+#[test]
+fn closed_table_is_drained_when_it_is_empty() {
+    let table = table();
+    let state = stored(&[playing(0)]);
+    assert!(!table.is_drained());
+    defer(&table, &[playing(1)], &state);
+    table.close();
+    assert_eq!(defer(&table, &[playing(2)], &state), None);
+    assert!(!table.is_drained());
+    table.remove(&only_entry(&table));
+    assert!(table.is_drained());
+}
+
+#[test]
+fn replay_finds_the_latest_intact_record() {
+    let state = stored(&episode(0));
+    let mut log = Vec::new();
+    let mut ends = Vec::new();
+    for seconds in [2, 1, 3] {
+        table().defer(&episode(seconds), &state, Window::FULL, at(3), &mut log);
+        ends.push(log.len());
+    }
+    let replay = |file: &[u8]| {
+        let table = table();
+        let ignored = Replay::new(&table).read(file);
+        let entries = table.due(0, Monotonic::default());
+        (entries.iter().flat_map(|entry| entry.to_writes(&state)).collect::<Vec<_>>(), ignored)
+    };
+    assert_eq!(replay(&log), (episode(3), 0));
+    for place in ends[1]..ends[2] {
+        assert_eq!(replay(&log[..place]), (episode(2), place - ends[1]));
+        let mut damaged = log.clone();
+        damaged[place] ^= 1;
+        assert_eq!(replay(&damaged).0, episode(2));
+    }
+    assert_eq!(replay(&[0; 64]), (Vec::new(), 64));
+}
+
+#[test]
+fn files_outlive_the_wait_of_their_entries() {
+    let mut generations = Generations::after(Some(4), at(0));
+    generations.advance(at(20));
+    assert_eq!(generations.current(), 6);
+    assert!(!generations.may_delete(at(31)));
+    assert!(generations.may_delete(at(32)));
+}
+
+/// Offers writes at the time of their date, and checks that they are logged if they wait.
+fn defer(table: &Table, writes: &[Write], state: &TitleState) -> Option<Deferred> {
+    let now = Now::at_ms(writes[0].stamp.time.as_ms()).mono;
+    let mut log = Vec::new();
+    let deferred = table.defer(writes, state, Window::FULL, now, &mut log);
+    assert_eq!(deferred.is_none(), log.is_empty());
+    deferred
+}
+
+fn only_entry(table: &Table) -> Entry {
+    let [entry] = table.of_profile(&title().profile.next_generation()).try_into().expect("it has one entry");
+    entry
+}
+
+fn table() -> Table {
+    Table::new(NonZeroUsize::MIN, 1 << 20)
+}
+
+fn stored(writes: &[Write]) -> TitleState {
+    let mut state = TitleState::default();
+    state.apply(writes);
+    state
+}
+
+fn episode(seconds: u64) -> Vec<Write> {
+    vec![write(NEXT, seconds, b"e2"), playing(seconds)]
+}
+
+fn playing(seconds: u64) -> Write {
+    report(seconds, 600 + seconds, Event::Playing)
+}
+
+fn report(seconds: u64, position_s: u64, event: Event) -> Write {
+    write(slot::session(SESSION), seconds, &Sample::new(position_s * 1_000, event).encode())
+}
+
+fn write(slot: Slot, seconds: u64, value: &[u8]) -> Write {
+    let stamp = Stamp { time: WallTime::from_ms(seconds * 1_000), counter: 0, writer: *SESSION.as_bytes() };
+    Write { key: title().key(slot), stamp, value: value.into() }
+}
+
+fn title() -> TitleId {
+    TitleId::parse("ada", "e1").expect("they are ids")
+}
+
+fn at(seconds: u64) -> Monotonic {
+    Monotonic::since_start(Duration::from_secs(seconds))
+}
