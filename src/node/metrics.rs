@@ -7,6 +7,8 @@ use std::{
     time::Duration,
 };
 
+use playmark_util::per_thread::PerThread;
+
 /// Upper bounds of a histogram's buckets in microseconds. One more bucket has the rest.
 pub const DURATION_BOUNDS_US: [u64; 13] = [
     500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 200_000, 500_000, 1_000_000, 2_000_000,
@@ -32,9 +34,28 @@ impl Counter {
     }
 }
 
-/// Counts durations. Recording one increments two counters, so it costs next to nothing.
+/// A counter for each request: each thread adds to its own part.
 #[derive(Debug, Default)]
-pub struct Histogram {
+pub struct PerThreadCounter(PerThread<Counter>);
+
+impl PerThreadCounter {
+    /// Adds `count`.
+    pub fn add(&self, count: u64) {
+        self.0.local().add(count);
+    }
+
+    /// The current value.
+    pub fn total(&self) -> u64 {
+        self.0.all().map(Counter::total).sum()
+    }
+}
+
+/// Counts durations. Recording one increments two counters of the thread, so it costs next to nothing.
+#[derive(Debug, Default)]
+pub struct Histogram(PerThread<Durations>);
+
+#[derive(Debug, Default)]
+struct Durations {
     buckets: [Counter; DURATION_BOUNDS_US.len() + 1],
     sum_us: Counter,
 }
@@ -43,13 +64,14 @@ impl Histogram {
     /// Counts a duration.
     pub fn record(&self, duration: Duration) {
         let us = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
-        self.buckets[DURATION_BOUNDS_US.partition_point(|bound| *bound < us)].add(1);
-        self.sum_us.add(us);
+        let local = self.0.local();
+        local.buckets[DURATION_BOUNDS_US.partition_point(|bound| *bound < us)].add(1);
+        local.sum_us.add(us);
     }
 
     /// The counts of all buckets.
     pub fn counts(&self) -> DurationCounts {
-        array::from_fn(|index| self.buckets[index].total())
+        array::from_fn(|index| self.0.all().map(|part| part.buckets[index].total()).sum())
     }
 
     /// Writes the histogram in the text format of Prometheus, if it has data.
@@ -66,7 +88,8 @@ impl Histogram {
             let _ = writeln!(lines, "{name}_bucket{{{labels}{separator}le=\"{bound}\"}} {count}");
         }
         if count > 0 {
-            let sum = Duration::from_micros(self.sum_us.total()).as_secs_f64();
+            let sum_us = self.0.all().map(|part| part.sum_us.total()).sum();
+            let sum = Duration::from_micros(sum_us).as_secs_f64();
             let _ = write!(text, "{lines}{name}_sum{{{labels}}} {sum}\n{name}_count{{{labels}}} {count}\n");
         }
     }
@@ -82,7 +105,7 @@ pub struct Counters {
     /// Times of syncs, which make commits survive a power failure.
     pub syncs: Histogram,
     /// Heartbeats that were acknowledged, whether or not they changed anything.
-    pub heartbeats: Counter,
+    pub heartbeats: PerThreadCounter,
     /// Writes rejected because the queue was full.
     pub writes_rejected: Counter,
     /// Links closed because the peer violated the replication protocol.

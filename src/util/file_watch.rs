@@ -8,11 +8,15 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{
+            AtomicU64,
+            Ordering::{Relaxed, SeqCst},
+        },
     },
     time::Duration,
 };
 
+use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
@@ -50,13 +54,23 @@ type FileVersion = (i64, i64, u64);
 
 /// The content of files, as of their last valid version.
 #[derive(Clone, Debug)]
-pub struct Reloaded<T>(watch::Receiver<Loaded<T>>);
+pub struct Reloaded<T> {
+    /// Requests read it without a lock.
+    loaded: Arc<Loaded<T>>,
+    reloads: watch::Receiver<()>,
+}
 
 #[derive(Debug)]
 struct Loaded<T> {
-    content: Arc<T>,
-    /// Number of reloads before this content.
-    generation: u64,
+    content: ArcSwap<T>,
+    /// Number of reloads. It grows after the content has changed.
+    generation: AtomicU64,
+}
+
+impl<T> Loaded<T> {
+    fn new(content: T) -> Arc<Self> {
+        Arc::new(Self { content: ArcSwap::from_pointee(content), generation: AtomicU64::new(0) })
+    }
 }
 
 impl<T: Send + Sync + 'static> Reloaded<T> {
@@ -71,7 +85,9 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
     ) -> Result<Self, E> {
         // Before reading them, so that no change is missed.
         let mut files: Vec<_> = paths.into_iter().map(|path| (path.to_owned(), file_version(path))).collect();
-        let (sender, receiver) = watch::channel(Loaded { content: Arc::new(read()?), generation: 0 });
+        let loaded = Loaded::new(read()?);
+        let (sender, reloads) = watch::channel(());
+        let reloaded = Self { loaded: Arc::clone(&loaded), reloads };
         LAST_SUCCESS_MS.store(Clock::wall().as_ms(), Relaxed);
         let mut reload = signal(SignalKind::hangup()).expect("the runtime handles signals");
         tokio::spawn(async move {
@@ -84,10 +100,9 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
                 let Some((first, _)) = files.first() else { return };
                 match read() {
                     Ok(latest) => {
-                        sender.send_modify(|loaded| {
-                            loaded.content = Arc::new(latest);
-                            loaded.generation += 1;
-                        });
+                        loaded.content.store(Arc::new(latest));
+                        loaded.generation.fetch_add(1, SeqCst);
+                        sender.send_replace(());
                         changed();
                         // Last, because scripts wait for these and then use the new content.
                         RELOAD_ERRORS.lock().remove(first);
@@ -104,7 +119,7 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
                 }
             }
         });
-        Ok(Self(receiver))
+        Ok(reloaded)
     }
 
     /// Like [`Reloaded::start`], for one file with credentials. Errors name the file.
@@ -119,18 +134,23 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
 
     /// Content that never changes.
     pub fn fixed(content: T) -> Self {
-        Self(watch::channel(Loaded { content: Arc::new(content), generation: 0 }).1)
+        Self { loaded: Loaded::new(content), reloads: watch::channel(()).1 }
     }
 
     /// Returns the last valid content.
     pub fn current(&self) -> Arc<T> {
-        Arc::clone(&self.0.borrow().content)
+        self.loaded.content.load_full()
+    }
+
+    /// The same for a short use. It changes no reference count that threads share.
+    pub fn load(&self) -> Guard<Arc<T>> {
+        self.loaded.content.load()
     }
 
     /// Waits until the current content is another than this one.
     pub async fn wait_until_replaced(&self, content: &Arc<T>) {
-        let mut receiver = self.0.clone();
-        if receiver.wait_for(|loaded| !Arc::ptr_eq(&loaded.content, content)).await.is_err() {
+        let mut receiver = self.reloads.clone();
+        if receiver.wait_for(|()| !Arc::ptr_eq(&self.load(), content)).await.is_err() {
             // It never changes.
             std::future::pending::<()>().await;
         }
@@ -138,7 +158,7 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
 
     /// Returns the number of reloads so far.
     pub fn generation(&self) -> u64 {
-        self.0.borrow().generation
+        self.loaded.generation.load(SeqCst)
     }
 }
 

@@ -9,6 +9,7 @@ pub mod durable;
 pub mod fairness;
 pub mod file_watch;
 pub mod pem;
+pub mod per_thread;
 pub mod throttle;
 pub mod timeout;
 

@@ -170,7 +170,7 @@ impl Auth {
             let Some(keys) = &self.keys else {
                 return Err(invalid_credential("it is a key, but this node has no auth.keys_file"));
             };
-            return keys.current().find(credential);
+            return keys.load().find(credential);
         }
         let Some(tokens) = &self.tokens else {
             return Err(invalid_credential(

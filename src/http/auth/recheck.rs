@@ -5,11 +5,7 @@
 
 use std::{future::ready, sync::Arc};
 
-use axum::{
-    body::{Body, HttpBody},
-    http::HeaderValue,
-    response::Response,
-};
+use axum::{body::Body, http::HeaderValue, response::Response};
 use futures_util::StreamExt;
 use playmark_core::crdt::WallTime;
 use playmark_node::Handle;
@@ -32,11 +28,8 @@ impl Recheck {
         Self { auth, header, credential, verified_by: None }
     }
 
-    /// Makes a streamed response end with the credential. Other responses are complete already.
+    /// Makes a streamed response end with the credential.
     pub(crate) fn apply(mut self, response: Response, node: &Handle) -> Response {
-        if response.body().size_hint().exact().is_some() {
-            return response;
-        }
         // A copy, because the original keeps the whole buffer of the request alive.
         self.header = HeaderValue::from_bytes(self.header.as_bytes()).expect("it is a header's value");
         self.header.set_sensitive(true);

@@ -21,7 +21,7 @@ use hyper::{
 };
 use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
-    server::graceful::{GracefulShutdown, Watcher},
+    server::graceful::Watcher,
 };
 use playmark_util::fairness::next_slice;
 use rustix::net::sockopt::set_tcp_user_timeout;
@@ -95,11 +95,10 @@ pub async fn serve(
     routes: impl Respond,
     tls: Option<Tls>,
     connections: Connections,
-    workers: Workers,
+    mut workers: Workers,
     stop: impl Future<Output = ()>,
 ) {
     let service = Arc::new(Service::new(routes, tls));
-    let graceful = GracefulShutdown::new();
     let mut stop = std::pin::pin!(stop);
     loop {
         let accepted = async {
@@ -111,16 +110,15 @@ pub async fn serve(
             () = &mut stop => break,
         };
         let service = Arc::clone(&service);
-        let watcher = graceful.watcher();
         let set_task = guard.task_setter();
-        set_task(workers.spawn(async move {
+        set_task(workers.spawn(|watcher| async move {
             // An error means that the client has left, or speaks another protocol.
             let _ = service.handle_connection(stream, peer, &guard, watcher).await;
             drop(guard);
         }));
     }
     drop(listener);
-    if timeout(GRACEFUL_SHUTDOWN_TIMEOUT, graceful.shutdown()).await.is_err() {
+    if timeout(GRACEFUL_SHUTDOWN_TIMEOUT, workers.close_connections()).await.is_err() {
         tracing::warn!("some requests were not answered within {GRACEFUL_SHUTDOWN_TIMEOUT:?}");
     }
     workers.shutdown().await;
@@ -174,9 +172,10 @@ impl<R: Respond> Service<R> {
         let http1 = if guard.is_proxied() { &self.proxied_http1 } else { &self.http1 };
         // Registers the socket with the runtime of this worker.
         let stream = Socket::new(TcpStream::from_std(stream)?, Arc::clone(activity));
-        let handler = service_fn(|request| {
-            route_request(Arc::clone(&self.routes), request, peer, Arc::clone(activity))
-        });
+        // Each request clones it, so each connection has its own count.
+        let routes = Arc::new(Arc::clone(&self.routes));
+        let handler =
+            service_fn(|request| route_request(Arc::clone(&routes), request, peer, Arc::clone(activity)));
         let Some(tls) = &self.tls else {
             return Ok(watcher.watch(http1.serve_connection(TokioIo::new(stream), handler)).await?);
         };
@@ -231,7 +230,7 @@ async fn accept(listener: &TcpListener) -> (std::net::TcpStream, SocketAddr) {
 }
 
 async fn route_request(
-    routes: Arc<impl Respond>,
+    routes: Arc<Arc<impl Respond>>,
     request: hyper::Request<Incoming>,
     peer: SocketAddr,
     activity: Arc<Activity>,

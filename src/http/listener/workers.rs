@@ -10,6 +10,8 @@
 
 use std::{io, num::NonZero, sync::Arc, thread, time::Duration};
 
+use futures_util::future::join_all;
+use hyper_util::server::graceful::{GracefulShutdown, Watcher};
 use tokio::{
     runtime::{self, Handle},
     sync::oneshot,
@@ -28,6 +30,8 @@ struct Worker {
     runtime: Handle,
     /// Counts connections. The worker has one reference, and each connection another.
     connection_refs: Arc<()>,
+    /// One for each worker, because a connection takes its lock whenever it is polled.
+    graceful: GracefulShutdown,
     stop_on_drop: oneshot::Sender<()>,
     stopped: oneshot::Receiver<()>,
 }
@@ -52,21 +56,31 @@ impl Workers {
         Self(vec![Worker {
             runtime: Handle::current(),
             connection_refs: Arc::default(),
+            graceful: GracefulShutdown::new(),
             stop_on_drop,
             stopped,
         }])
     }
 
     /// Runs `serve` on the worker with the fewest connections. The handle closes the connection.
-    pub(super) fn spawn<F: Future<Output = ()> + Send + 'static>(&self, serve: F) -> AbortHandle {
+    pub(super) fn spawn<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        serve: impl FnOnce(Watcher) -> F,
+    ) -> AbortHandle {
         let least_busy = self.0.iter().min_by_key(|worker| Arc::strong_count(&worker.connection_refs));
         let worker = least_busy.expect("there is one for each core");
         let connection_ref = Arc::clone(&worker.connection_refs);
+        let serve = serve(worker.graceful.watcher());
         let task = worker.runtime.spawn(async move {
             serve.await;
             drop(connection_ref);
         });
         task.abort_handle()
+    }
+
+    /// Asks all connections to close after their requests, and waits until they have.
+    pub(super) async fn close_connections(&mut self) {
+        join_all(self.0.iter_mut().map(|worker| std::mem::take(&mut worker.graceful).shutdown())).await;
     }
 
     /// Stops all workers and their connections, and waits for threads that still use the store.
@@ -93,7 +107,13 @@ impl Worker {
             runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
             drop(stopped_on_drop);
         })?;
-        Ok(Self { runtime: handle, connection_refs: Arc::default(), stop_on_drop, stopped })
+        Ok(Self {
+            runtime: handle,
+            connection_refs: Arc::default(),
+            graceful: GracefulShutdown::new(),
+            stop_on_drop,
+            stopped,
+        })
     }
 }
 
@@ -111,7 +131,7 @@ mod tests {
         let mut threads_at_start = Vec::new();
         for _ in 0..4 {
             let (stop, stopped) = oneshot::channel();
-            workers.spawn(connection(sender.clone(), stopped));
+            workers.spawn(|_| connection(sender.clone(), stopped));
             stops.push(stop);
             threads_at_start.push(receiver.recv().await.flatten().expect("a name"));
         }
@@ -130,7 +150,7 @@ mod tests {
     async fn shutdown_ends_open_connections() {
         let workers = Workers(vec![Worker::start(0).expect("a thread")]);
         let (guard, stopped) = oneshot::channel::<()>();
-        workers.spawn(async move {
+        workers.spawn(|_| async move {
             let _guard = guard;
             std::future::pending::<()>().await;
         });

@@ -8,7 +8,7 @@ use std::{
 
 use axum::{
     extract::Request,
-    http::{HeaderMap, Method, Uri, header, uri::Authority},
+    http::{HeaderMap, HeaderValue, Method, Uri, header, uri::Authority},
 };
 use ipnet::IpNet;
 use playmark_node::{Handle, ReadError, WriteError};
@@ -224,12 +224,11 @@ impl RequestGuard {
         Ok(())
     }
 
-    /// The check for a streamed response, if the request has a valid credential.
-    pub(super) fn recheck(&self, request_auth: &RequestAuth, headers: &HeaderMap) -> Option<Recheck> {
+    /// The check for a streamed response, if the request has a valid credential in this `Authorization`.
+    pub(super) fn recheck(&self, request_auth: &RequestAuth, header: HeaderValue) -> Option<Recheck> {
         let auth = self.auth.as_ref()?;
-        let value = headers.get(header::AUTHORIZATION)?;
         let credential = request_auth.principal().ok()?.credential()?;
-        Some(Recheck::new(Arc::clone(auth), value.clone(), Arc::clone(credential)))
+        Some(Recheck::new(Arc::clone(auth), header, Arc::clone(credential)))
     }
 }
 
@@ -335,8 +334,6 @@ pub(crate) fn check_writable(node: &Handle, method: &Method) -> Result<(), Probl
 
 #[cfg(test)]
 mod tests {
-    use axum::http::HeaderValue;
-
     use super::*;
 
     #[test]

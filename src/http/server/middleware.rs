@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use axum::{
-    body::Body,
+    body::{Body, HttpBody},
     extract::Request,
     http::{HeaderName, HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
@@ -104,15 +104,17 @@ pub(crate) fn run<F: Future<Output = Response>>(
     request: Request,
     handler: impl FnOnce(Request) -> F,
 ) -> impl Future<Output = Response> {
-    let recheck = app.guard.recheck(auth, request.headers());
+    let authorization = request.headers().get(header::AUTHORIZATION).cloned();
     // In a box, so that an idle connection does not keep the memory of the largest handler.
     let running = Box::pin(handler(request)).instrument(exchange.logged.span());
     async move {
-        match (with_timeout(REQUEST_TIMEOUT, running).await, recheck) {
-            (Some(response), Some(recheck)) => recheck.apply(response, &app.node),
-            (Some(response), None) => response,
-            (None, _) => timed_out(),
+        let Some(response) = with_timeout(REQUEST_TIMEOUT, running).await else { return timed_out() };
+        if response.body().size_hint().exact().is_none()
+            && let Some(recheck) = authorization.and_then(|header| app.guard.recheck(auth, header))
+        {
+            return recheck.apply(response, &app.node);
         }
+        response
     }
 }
 

@@ -5,6 +5,7 @@
 
 use std::{path::Path, sync::Arc};
 
+use arc_swap::Guard;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use playmark_core::{
     crdt::WallTime,
@@ -34,9 +35,9 @@ impl Tokens {
         self.0.current().fingerprint()
     }
 
-    /// The current keys, which verify tokens.
-    pub(crate) fn keys(&self) -> Arc<TokenKeys> {
-        self.0.current()
+    /// The current keys, which verify tokens. Drop them before an `await`.
+    pub(crate) fn keys(&self) -> Guard<Arc<TokenKeys>> {
+        self.0.load()
     }
 }
 

@@ -184,8 +184,7 @@ impl Routing<'_> {
     }
 
     async fn try_route(&self, request: Outgoing) -> Result<Response, Problem> {
-        let directory = self.cells.directory();
-        let mark = self.app.node.mark().clone();
+        let (directory, mark) = self.cells.for_request(&self.app.node);
         let router = match directory.router(&self.app.node, &mark) {
             Ok(router) => router,
             Err(contradiction) => {

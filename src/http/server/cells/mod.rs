@@ -30,7 +30,7 @@ use playmark_core::{
     playback::to_ms,
 };
 use playmark_node::{CellNote, Handle, Readiness, WriteError};
-use playmark_util::file_watch::Reloaded;
+use playmark_util::{file_watch::Reloaded, per_thread::LocalRefs};
 use tokio::time::{Instant, sleep};
 
 use self::{client::CellClient, directory::RemoteCell};
@@ -65,6 +65,8 @@ pub struct CellsOptions {
 #[derive(Debug)]
 pub struct Cells {
     directory: Reloaded<Directory>,
+    directory_refs: LocalRefs<Directory>,
+    mark_refs: LocalRefs<CellMark>,
     client: CellClient,
     /// The forwarded requests of viewers.
     waiting: Places,
@@ -89,12 +91,24 @@ impl Cells {
             }
         };
         let directory = Reloaded::start([file.as_path()], read, || {})?;
-        Ok(Self { directory, client: CellClient::new(tls)?, waiting: Places::default(), node })
+        Ok(Self {
+            directory,
+            directory_refs: LocalRefs::default(),
+            mark_refs: LocalRefs::default(),
+            client: CellClient::new(tls)?,
+            waiting: Places::default(),
+            node,
+        })
     }
 
     /// The current list of cells.
     pub(crate) fn directory(&self) -> Arc<Directory> {
         self.directory.current()
+    }
+
+    /// The list of cells and the node's mark, for the duration of a request.
+    pub(crate) fn for_request(&self, node: &Handle) -> (Arc<Arc<Directory>>, Arc<Arc<CellMark>>) {
+        (self.directory_refs.share(&self.directory.load()), self.mark_refs.share(&node.mark()))
     }
 
     /// Counts a request against the share of its viewer, until the result is dropped.

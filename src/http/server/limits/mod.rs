@@ -63,9 +63,9 @@ pub(crate) struct Limits {
 impl Limits {
     pub(super) fn new(options: LimitOptions) -> Self {
         Self {
-            addresses: Limiter::new("address", options.address_requests_per_s, MonotonicClock),
-            subjects: Limiter::new("subject", options.subject_requests_per_s, MonotonicClock),
-            keys: Limiter::new("key", options.key_requests_per_s, MonotonicClock),
+            addresses: Limiter::new("address", options.address_requests_per_s, &MonotonicClock),
+            subjects: Limiter::new("subject", options.subject_requests_per_s, &MonotonicClock),
+            keys: Limiter::new("key", options.key_requests_per_s, &MonotonicClock),
             titles_per_profile: options.titles_per_profile,
             streams_per_viewer: options.streams_per_viewer,
         }

@@ -4,10 +4,14 @@ use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
 use parking_lot::Mutex;
+use playmark_util::per_thread::PerThread;
 
 /// Responses since the start of the node. The routes, statuses and error types limit its size.
 #[derive(Debug, Default)]
-pub(crate) struct ResponseCounts(Mutex<BTreeMap<(u16, &'static str), RouteCounts>>);
+pub(crate) struct ResponseCounts(PerThread<Mutex<Counts>>);
+
+/// The responses of one thread, by status and reason.
+type Counts = BTreeMap<(u16, &'static str), RouteCounts>;
 
 /// Number of responses by the pattern of the route.
 type RouteCounts = BTreeMap<String, u64>;
@@ -16,7 +20,7 @@ impl ResponseCounts {
     /// Counts a response. `reason` is the type of the error, if it is one.
     pub(in crate::server) fn record(&self, pattern: Option<&str>, status: StatusCode, reason: &'static str) {
         let pattern = pattern.unwrap_or_default();
-        let mut counts = self.0.lock();
+        let mut counts = self.0.local().lock();
         let routes = counts.entry((status.as_u16(), reason)).or_default();
         // Allocates only for the first response.
         match routes.get_mut(pattern) {
@@ -27,12 +31,15 @@ impl ResponseCounts {
 
     /// Returns handler, status, reason and count.
     pub(crate) fn counts(&self) -> Vec<(String, String, &'static str, u64)> {
-        let mut rows = Vec::new();
-        for ((status, reason), routes) in &*self.0.lock() {
-            for (pattern, count) in routes {
-                rows.push((pattern.clone(), status.to_string(), *reason, *count));
+        let mut totals = BTreeMap::<_, u64>::new();
+        for counts in self.0.all() {
+            for (&(status, reason), routes) in &*counts.lock() {
+                for (pattern, count) in routes {
+                    *totals.entry((status, reason, pattern.clone())).or_default() += count;
+                }
             }
         }
-        rows
+        let rows = totals.into_iter();
+        rows.map(|((status, reason, pattern), count)| (pattern, status.to_string(), reason, count)).collect()
     }
 }

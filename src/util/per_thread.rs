@@ -1,0 +1,67 @@
+//! State of which each thread has its own copy.
+//!
+//! A lock or a counter that all threads write moves between their cores each time. With many cores, that limits
+//! the requests of the whole node.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use thread_local::ThreadLocal;
+
+/// One value for each thread, which other threads can read. It outlives its thread, and passes to a new one.
+#[derive(Debug, Default)]
+pub struct PerThread<T: Send>(ThreadLocal<Aligned<T>>);
+
+/// Two values never share a cache line.
+#[derive(Debug, Default)]
+#[repr(align(128))]
+struct Aligned<T>(T);
+
+impl<T: Default + Send + Sync> PerThread<T> {
+    /// The value of this thread.
+    pub fn local(&self) -> &T {
+        &self.0.get_or_default().0
+    }
+
+    /// The values of all threads that have used theirs.
+    pub fn all(&self) -> impl Iterator<Item = &T> {
+        self.0.iter().map(|aligned| &aligned.0)
+    }
+}
+
+/// Shares a value that seldom changes, with a reference count for each thread.
+///
+/// A thread keeps an old value alive until it asks for a newer one.
+#[derive(Debug)]
+pub struct LocalRefs<T: Send + Sync>(PerThread<Mutex<Option<Arc<Arc<T>>>>>);
+
+impl<T: Send + Sync> Default for LocalRefs<T> {
+    fn default() -> Self {
+        Self(PerThread::default())
+    }
+}
+
+impl<T: Send + Sync> LocalRefs<T> {
+    /// Returns a reference to `current`, which changes only this thread's count.
+    pub fn share(&self, current: &Arc<T>) -> Arc<Arc<T>> {
+        let mut local = self.0.local().lock();
+        local.take_if(|known| !Arc::ptr_eq(&**known, current));
+        Arc::clone(local.get_or_insert_with(|| Arc::new(Arc::clone(current))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn thread_counts_once_and_follows_a_new_value() {
+        let refs = LocalRefs::default();
+        let first = Arc::new(1);
+        let shared = [refs.share(&first), refs.share(&first)];
+        assert_eq!(Arc::strong_count(&first), 2);
+        drop(shared);
+        assert_eq!(**refs.share(&Arc::new(2)), 2);
+        assert_eq!(Arc::strong_count(&first), 1);
+    }
+}
