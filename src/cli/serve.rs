@@ -257,6 +257,8 @@ impl RunningNode {
         let too_slow = |_| anyhow!("the node did not shut down within {SHUTDOWN_TIMEOUT:?}");
         let stopping_since = Instant::now();
         let _ = timeout(SHUTDOWN_TIMEOUT, servers).await.map_err(too_slow)?;
+        // Before a handover, after which no peer takes writes of this node.
+        handle.drain_deferred().await;
         // A handover has its own limit.
         let time_left = SHUTDOWN_TIMEOUT.saturating_sub(stopping_since.elapsed());
         let departure = match self.pod {

@@ -7,13 +7,14 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::LazyLock};
 
 use axum::{
     Router,
-    extract::{Request, State},
+    extract::Request,
     http::{HeaderMap, HeaderValue, Method, StatusCode},
     response::{IntoResponse, Response},
     routing::MethodRouter,
 };
 use futures_util::future::BoxFuture;
 use percent_encoding::percent_decode_str;
+use playmark_core::crdt::ProfileId;
 use tower_service::Service;
 use utoipa::openapi::OpenApi;
 use utoipa_axum::{
@@ -215,7 +216,8 @@ impl Routes {
     ) -> Response {
         let Some(endpoint) = target.endpoint else { return Problem::NOT_FOUND.into_response() };
         let app = &self.app;
-        let handler = Handler { app, endpoint, purpose: exchange.arrival.policy.purpose, auth };
+        let purpose = exchange.arrival.policy.purpose;
+        let handler = Handler { app, endpoint, purpose, profile: target.profile.as_deref(), auth };
         match cells::enter(Admitted { app, exchange, auth, cell: target.cell.as_deref(), local: &handler }) {
             Ok(None) => handler.run(request).await,
             // In a box, so that the requests of a node without cells do not have its size.
@@ -255,22 +257,34 @@ struct Handler<'a> {
     app: &'a App,
     endpoint: &'a Endpoint,
     purpose: Purpose,
+    /// The profile in the path.
+    profile: Option<&'a str>,
     auth: &'a RequestAuth,
 }
 
 impl Handler<'_> {
     async fn run(&self, mut request: Request) -> Response {
-        let Self { app, endpoint: Endpoint { pattern, router, .. }, purpose, auth } = *self;
+        let Self { app, endpoint: Endpoint { pattern, router, .. }, purpose, profile, auth } = *self;
         // Before the read: the node may catch up before it responds.
-        let is_stale = purpose == Purpose::Read && app.node.is_behind();
+        let mut is_stale = purpose == Purpose::Read && app.node.is_behind();
         if let Err(problem) = check_node(&app.node, purpose, request.method()) {
             return problem.into_response();
         }
         // Nearly all requests are heartbeats. They need nothing of axum's router, which allocates a dozen times.
         if pattern == heartbeats::PATH && request.method() == Method::POST {
-            return heartbeats::send_heartbeats(State(app.clone()), auth.clone(), request)
-                .await
-                .into_response();
+            return heartbeats::respond(app, auth, request).await.into_response();
+        }
+        // The request must see the heartbeats that this node has acknowledged.
+        if let Some(Ok(profile)) = profile.map(ProfileId::parse_normalized) {
+            match purpose {
+                Purpose::Read => is_stale |= !app.node.promote_for_read(&profile).await,
+                Purpose::Write => {
+                    if let Err(error) = app.node.promote_profile(&profile).await {
+                        return Problem::from(error).into_response();
+                    }
+                }
+                Purpose::Operate => {}
+            }
         }
         request.extensions_mut().insert(auth.clone());
         let Ok(mut response) = router.clone().call(request).await;

@@ -31,6 +31,11 @@ impl Handle {
         self.shared.context.health.report_replacement(is_being_replaced);
     }
 
+    /// Whether the node may have deferred heartbeats, now or later. If not, all of them are committed.
+    pub fn may_defer(&self) -> bool {
+        !self.deferrals().table.is_drained()
+    }
+
     /// Sets what the node tells the other members of its cell.
     ///
     /// # Errors
@@ -51,6 +56,8 @@ impl Handle {
         // While it restarts, a node lists no members, and would speak for the whole cell.
         let incarnations = self.counters().incarnations.total();
         let was_ready = self.is_ready();
+        // The replica knows this only once the node has a note.
+        let may_defer = self.may_defer();
         let name = self.name().to_string();
         // Before and after, so that a node that is removed or returns meanwhile is in one of the lists.
         let mut given_up = self.given_up_members();
@@ -63,7 +70,10 @@ impl Handle {
         if !was_ready || self.counters().incarnations.total() != incarnations {
             return Err(WriteError::Restarting);
         }
-        let status = status.map_err(|_| WriteError::Restarting)?;
+        let mut status = status.map_err(|_| WriteError::Restarting)?;
+        if let Some(own) = status.members.first_mut() {
+            own.is_drained &= !may_defer;
+        }
         Ok(CellStatus { given_up: given_up.into_iter().collect(), ..status })
     }
 

@@ -11,7 +11,8 @@ use playmark_util::clock::Clock;
 
 use super::{
     Counters, arrivals::Arrivals, backup::ErasureLog, changes::Subscribers, damage::DamageNotice,
-    health::Health, mark::PublishedMark, members::MembersFile, purge_schedule::PurgeSchedule,
+    deferral::Deferrals, health::Health, mark::PublishedMark, members::MembersFile,
+    purge_schedule::PurgeSchedule,
 };
 
 /// State that all incarnations, and all handles, share.
@@ -30,6 +31,7 @@ pub(super) struct NodeContext {
     pub(super) origin: Mutex<Origin>,
     pub(super) mark: PublishedMark,
     pub(super) members_file: MembersFile,
+    pub(super) deferrals: Deferrals,
 }
 
 impl NodeContext {
@@ -38,6 +40,7 @@ impl NodeContext {
         let is_retired = mark.state == CellState::Retired;
         self.mark.store(mark);
         if is_retired {
+            self.deferrals.table.close();
             // Nothing changes here any more. Clients connect again, and reach the successor.
             self.subscribers.close();
         }

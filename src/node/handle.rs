@@ -17,6 +17,7 @@ use playmark_core::{
         ContentId, Dot, Key, Monotonic, Now, Origin, ProfileId, Register, ReplicaId, Span, TitleId,
         VALUE_BYTES_MAX, Version, VersionVector, WallTime,
     },
+    deferral::Window,
     playback::{ProfileState, ReadRegister, SessionId, TitleState},
     replica::{SetDigest, is_restored},
     store::{CachedReader, Read, StoreError, TitleRegisters},
@@ -311,6 +312,16 @@ impl Handle {
         }
         self.shared.context.counters.writes_rejected.add(writes as u64);
         Err(WriteError::Full)
+    }
+
+    /// The same for heartbeats. If a player's may be deferred, it only checks that the queue has room, because all
+    /// threads share the count.
+    pub fn reserve_for_heartbeats(&self, writes: usize) -> Result<Option<Reservation>, WriteError> {
+        let has_room = writes <= PLAYER_WRITES_MAX.min(self.shared.write_permits.available_permits());
+        if has_room && self.deferral_window() != Window::OFF {
+            return Ok(None);
+        }
+        self.reserve(writes).map(Some)
     }
 
     /// Reads a title from committed state.

@@ -16,6 +16,8 @@
 //! - Several owners: the order *committed, acknowledged, sent* would be hard to verify.
 //! - An unbounded inbox: under load, every answer would be late.
 //!
+//! Under load, most heartbeats wait in front of the driver, and one in ten is written (see `deferral`).
+//!
 //! `changes` reads the change index, as feeds do, and notifies subscribers.
 //!
 //! If the store fails, the current incarnation ends and waiting writers get an unknown outcome. The
@@ -31,6 +33,7 @@ mod changes;
 mod cluster_name;
 mod context;
 mod damage;
+mod deferral;
 mod handle;
 mod health;
 pub mod identity;
@@ -60,12 +63,13 @@ pub use changes::{
     Subscription, TAIL_ENTRIES_MAX,
 };
 pub use cluster_name::DEFAULT_CLUSTER;
+pub use deferral::{Deferral, DeferralOptions};
 pub use handle::{
     COVERED_TIMEOUT, Handle, InboxLevel, LastFailure, ReadError, Reservation, WRITE_TIMEOUT, WriteError,
 };
 pub use health::{HealthFlags, RESERVE_BYTES, STALL_TIMEOUT, Stall};
 pub use incarnation::{EVENTS_MAX, StartError};
-pub use metrics::{Counter, Counters, DURATION_BOUNDS_US, DurationCounts, Histogram};
+pub use metrics::{Counter, Counters, DURATION_BOUNDS_US, DurationCounts, Histogram, PerThreadCounter};
 pub use options::{LINGER, Options, Replication};
 pub use playmark_core::replica::{AntiEntropyStats, CellNote, GcOptions, GcState, Readiness, SOLO_TIMEOUT};
 pub use playmark_transport::{NodeName, PeerState, PeerStatus, RemovalMode, RemovalReceipt, RemoveError};

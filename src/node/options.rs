@@ -11,7 +11,7 @@ use playmark_core::{
 use playmark_rocks::RocksOptions;
 use playmark_transport::{Advertise, NodeName, PeerAddress, TlsPaths, TransportOptions};
 
-use crate::identity;
+use crate::{DeferralOptions, identity};
 
 /// How long small commits are collected before they are sent.
 ///
@@ -41,6 +41,8 @@ pub struct Options {
     pub reserve_bytes: u64,
     /// Size of the title cache in bytes.
     pub title_cache_bytes: u64,
+    /// Settings for deferred heartbeats.
+    pub deferral: DeferralOptions,
     /// Limits for the resources that RocksDB uses.
     pub rocks: RocksOptions,
     /// Settings for replication; `None` for a single node.

@@ -2,12 +2,13 @@
 //!
 //! An erasure takes effect immediately, but its data stays readable on the disk. A *purge* removes it, in this order:
 //!
-//! 1. **Registers** that a deletion of a series or a span only hides, because they arrived after it. Likewise
+//! 1. **The log of deferred heartbeats**, after their promotion.
+//! 2. **Registers** that a deletion of a series or a span only hides, because they arrived after it. Likewise
 //!    those of a generation that a closing has overtaken.
-//! 2. **Index entries** of deleted titles, which have their keys. They get the key of the tombstone.
-//! 3. **The journal**, which has all recent changes. The tables get the changes of steps 1 and 2 with that.
-//! 4. **RocksDB's files**, with old values and the keys of deleted ones.
-//! 5. **The erasure log**, which names the erased titles of profiles that were closed later.
+//! 3. **Index entries** of deleted titles, which have their keys. They get the key of the tombstone.
+//! 4. **The journal**, which has all recent changes. The tables get the changes of steps 2 and 3 with that.
+//! 5. **RocksDB's files**, with old values and the keys of deleted ones.
+//! 6. **The erasure log**, which names the erased titles of profiles that were closed later.
 //!
 //! The long reads run on blocking threads, and pause for as long as they have run. The driver only takes short
 //! steps. A purge that is interrupted starts again.
@@ -92,6 +93,8 @@ pub(super) async fn watch_damaged_store(node: Handle, store: PathBuf) {
 async fn purge(node: &Handle, began: WallTime) -> Result<()> {
     ensure!(!node.health().is_disk_full, "the disk is full");
     let incarnation = node.counters().incarnations.total();
+    // First, so that the later steps remove what it writes.
+    node.flush_deferred().await?;
     let erased = Arc::new(scan_profiles(node).await?);
     while node.upkeep(|replica| Ok(replica.is_pruning())).await? {
         sleep(BUSY_PAUSE).await;

@@ -33,6 +33,7 @@ use crate::{
     backup::ErasureLog,
     context::NodeContext,
     damage::{self, DamageNotice},
+    deferral::{Deferrals, run_sweeps},
     health::{start_watchdog, watch_disk},
     incarnation::{PreviousIncarnation, RunningIncarnation},
     mark::PublishedMark,
@@ -81,6 +82,7 @@ impl Node {
             origin: Mutex::default(),
             mark: PublishedMark::default(),
             members_file: members::MembersFile::new(options.members.clone()),
+            deferrals: Deferrals::new(&options.store, options.deferral),
         });
         let running = match RunningIncarnation::start(&options, &context, None) {
             Err(error) if error.is_store_damaged() => {
@@ -90,6 +92,7 @@ impl Node {
             }
             result => result?,
         };
+        context.deferrals.replay(running.incarnation.replica, clock.now().mono);
         start_watchdog(&context.health, clock).map_err(StartError::Thread)?;
         let mut tasks = JoinSet::new();
         tasks.spawn(watch_disk(options.store.clone(), options.reserve_bytes, Arc::clone(&context.health)));
@@ -105,6 +108,7 @@ impl Node {
         let handle = Handle::new(options.name.clone(), Arc::clone(&context), incarnation);
         log_start(&handle, None);
         tasks.spawn(record_arrivals(handle.clone(), Arc::clone(&context)));
+        tasks.spawn(run_sweeps(handle.clone()));
         tasks.spawn(run_purges(handle.clone()));
         tasks.spawn(watch_damaged_store(handle.clone(), options.store.clone()));
         let (shutdown, shutdown_requested) = oneshot::channel();
@@ -135,10 +139,11 @@ impl Node {
         (&mut self.supervisor).await.unwrap_or(Err(NodeError::Panicked))
     }
 
-    /// Shuts down: rejects new requests, commits and answers queued writes, syncs, and notifies the
-    /// peers.
+    /// Shuts down: rejects new requests, commits deferred heartbeats and queued writes, syncs, and notifies
+    /// the peers.
     pub async fn shut_down(self) -> Result<(), NodeError> {
         self.handle.stop_accepting();
+        self.handle.drain_deferred().await;
         // Fails if the node has already ended.
         let _ = self.shutdown.send(());
         self.supervisor.await.unwrap_or(Err(NodeError::Panicked))

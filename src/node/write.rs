@@ -110,7 +110,7 @@ impl Handle {
 
     /// Commits writes in one turn. `committed` has the outcomes of the request's earlier commits, which its
     /// durability must cover too.
-    async fn commit(
+    pub(super) async fn commit(
         &self,
         writes: Vec<Write>,
         committed: Vec<WriteOutcome>,

@@ -9,6 +9,7 @@
 //! | RocksDB's write buffers | 1/16, at most 48 MB; up to four times that on a slow disk | 24 MB |
 //! | large requests and responses | 1/16 | 24 MB |
 //! | verified logins | 1/32 | 12 MB |
+//! | deferred heartbeats | 1/32 | 12 MB |
 //! | connections | 1/8 | 48 MB |
 //!
 //! The rest is for the program, queues of a fixed size, links and the allocator.
@@ -50,6 +51,11 @@ impl MemoryLimit {
     /// Size of the cache of verified bearer tokens.
     pub(super) const fn login_cache_bytes(self) -> u64 {
         self.bytes / 32
+    }
+
+    /// Size of the table of deferred heartbeats.
+    pub(super) fn deferral_bytes(self) -> usize {
+        self.fraction(32)
     }
 
     /// The limits of RocksDB.

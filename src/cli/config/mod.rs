@@ -22,9 +22,9 @@ use figment::{
     providers::{Env, Format, Serialized, Toml},
     value::{Dict, Uncased, UncasedStr, Value},
 };
-use playmark_core::{crdt::Region, playback::Policy};
+use playmark_core::{crdt::Region, deferral::Window, playback::Policy};
 use playmark_http::server::cells::{CellTls, CellsOptions};
-use playmark_node::{BackupOptions, GcOptions};
+use playmark_node::{BackupOptions, DeferralOptions, GcOptions};
 use playmark_transport::NodeName;
 use strsim::levenshtein;
 
@@ -176,6 +176,7 @@ fn read(reader: &mut Reader<'_>) -> Option<Config> {
     let memory = memory_mb.map_or_else(MemoryLimit::detect, |mb| MemoryLimit::from_bytes(mb * MEGABYTE));
     http.login_cache_bytes = memory.login_cache_bytes();
     let cache_mb = reader.integer("title_cache_mb", TITLE_CACHE_MB);
+    let window_s = reader.integer("playback.deferral_window_s", 0..=Window::FULL.length().as_secs());
     let retention_days = reader.integer("retention_days", RETENTION_DAYS);
     let backups = read_backups(reader);
     let secret = match reader.string("tokens.secret_file") {
@@ -210,6 +211,10 @@ fn read(reader: &mut Reader<'_>) -> Option<Config> {
         erasures,
         reserve_bytes: reserve_mb.unwrap_or(playmark_node::RESERVE_BYTES / MEGABYTE) * MEGABYTE,
         title_cache_bytes: cache_mb.map_or(memory.title_cache_bytes(), |mb| mb * MEGABYTE),
+        deferral: DeferralOptions {
+            window: window_s.map(|seconds| Window::new(Duration::from_secs(seconds))),
+            table_bytes: memory.deferral_bytes(),
+        },
         rocks: memory.rocks(),
         replication,
         gc: GcOptions {

@@ -98,6 +98,9 @@ metrics! {
         }).collect();
     "playmark_heartbeats_total" counter "" "acknowledged heartbeats"
         |s| count(s.status.heartbeats_total);
+    "playmark_deferral_window_seconds" gauge ""
+        "how far other nodes can be behind a title that plays at this node, 0 if it defers no heartbeats"
+        |s| one(seconds(s.status.deferral_window_ms));
     "playmark_write_queue_length" gauge "" "number of waiting writes"
         |s| count(s.status.write_queue.len as u64);
     "playmark_write_queue_capacity" gauge "" "maximum number of waiting writes"

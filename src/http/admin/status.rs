@@ -82,6 +82,10 @@ pub struct StatusView {
     pub http_certificate_expires_ms: Option<u64>,
     /// Heartbeats acknowledged since the node started.
     pub heartbeats_total: u64,
+    /// The window of deferred heartbeats: how far other nodes can be behind a title that plays here. 0 if the node
+    /// writes each heartbeat at once.
+    #[serde(default)]
+    pub deferral_window_ms: u64,
     /// Writes rejected since the node started, because the queue was full.
     pub writes_rejected_total: u64,
     /// Links closed since the node started, because the peer violated the protocol.
@@ -310,6 +314,7 @@ pub(super) async fn collect_status(app: &App) -> Result<StatusView, Problem> {
         certificate_expires_ms: node.certificate_expires().map(WallTime::as_ms),
         http_certificate_expires_ms: app.tls.as_ref().map(|tls| tls.expires().as_ms()),
         heartbeats_total: counters.heartbeats.total(),
+        deferral_window_ms: to_ms(app.node.deferral_window().length()),
         writes_rejected_total: counters.writes_rejected.total(),
         protocol_violations_total: counters.protocol_violations.total(),
         frames_dropped_total: counters.frames_dropped.total(),

@@ -27,7 +27,9 @@ pub(crate) const PATH: &str = "/v1/heartbeats";
     path = "/v1/heartbeats",
     tag = "playback",
     summary = "Send heartbeats",
-    description = "The node responds after the commit. An invalid heartbeat is rejected alone. Heartbeats with \
+    description = "The node responds after the commit. A busy node defers a `playing` heartbeat that only \
+        continues the stored position: it logs it, responds without a dot, and writes it within 13 s. \
+        `durability=synced` prevents that. An invalid heartbeat is rejected alone. Heartbeats with \
         a token need no other credential. Retries of them change nothing, at any node. You can also send a \
         single object. If it is valid and the player need not react, the response is 204.",
     params(DurabilityQuery),
@@ -48,19 +50,24 @@ pub(crate) async fn send_heartbeats(
     auth: RequestAuth,
     request: Request,
 ) -> Result<Response, Problem> {
+    respond(&app, &auth, request).await
+}
+
+/// Answers a request. It borrows the state, because all threads share its reference count.
+pub(crate) async fn respond(app: &App, auth: &RequestAuth, request: Request) -> Result<Response, Problem> {
     let durability = parse_durability(request.uri())?;
     let media_type = body::parse_media_type(request.headers());
     let places = if app.cells.is_some() { ingest::parse_places(request.headers()) } else { Vec::new() };
-    let bytes = body::read_bytes(&app, request.into_body()).await?;
+    let bytes = body::read_bytes(app, request.into_body()).await?;
     // Before the parsing, so that an overloaded node rejects a request cheaply.
-    let reservation = app.node.reserve(ingest::estimate_count(&bytes))?;
+    let reservation = app.node.reserve_for_heartbeats(ingest::estimate_count(&bytes))?;
     let Heartbeats { mut items, form } = ingest::parse_heartbeats(media_type, &bytes).await?;
     for (heartbeat, place) in items.iter_mut().flatten().zip(places) {
         heartbeat.seq.get_or_insert(place);
     }
     let ignored = name_ignored(items.iter().flatten().flat_map(|item| &item.ignored));
     let has_token = items.iter().flatten().any(|item| item.token.is_some());
-    let (results, achieved) = ingest::accept(&app, &auth, items, durability, Some(reservation)).await?;
+    let (results, achieved) = ingest::accept(app, auth, items, durability, reservation).await?;
 
     // To encode hundreds of results takes a slice of its own.
     Slice::for_list(results.len()).renew_if_over().await;

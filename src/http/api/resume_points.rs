@@ -187,13 +187,14 @@ pub(crate) async fn open_session(
 ) -> Result<(StatusCode, Json<OpenedSession>), Problem> {
     let OpenSession { profile: Profile(profile), content: Content(content), live, row, .. } = request;
     auth.require_profile(&[Scope::Play], &profile)?;
+    let is_promoted = app.node.promote_for_read(&profile).await;
     let title = TitleId { profile: find_open_generation(&app, profile)?, content };
     let device = request.device.map(Into::into);
     let series = request.series.map(Into::into);
     let incognito = request.incognito.unwrap_or_default();
     let live = live.unwrap_or_default();
 
-    let is_behind = app.node.is_behind();
+    let is_behind = app.node.is_behind() || !is_promoted;
     let state = app.node.title(&title)?;
     let claims =
         Claims { series, incognito, live, row, ..new_claims(&app, title, device, Rights::ALL, &state) };

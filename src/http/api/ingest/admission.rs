@@ -3,12 +3,11 @@
 use std::{collections::HashMap, sync::Arc};
 
 use playmark_core::{
-    crdt::{TitleId, WallTime},
-    playback::{
-        self, Accepted, Claims, Heartbeat, RejectReason, Sender, TitleState, TokenKeys, Write, accept,
-    },
+    crdt::{ProfileId, TitleId, WallTime},
+    deferral::{Deferred, may_wait},
+    playback::{self, Accepted, Claims, Heartbeat, RejectReason, Sender, TitleState, Write, accept, slot},
 };
-use playmark_node::ReadError;
+use playmark_node::{Deferral, ReadError};
 
 use crate::{
     api::{
@@ -25,8 +24,10 @@ pub(super) struct Admitted<'a> {
     pub(super) heartbeat: &'a Heartbeat,
     /// Without its writes, which have joined those of the request.
     pub(super) accepted: Accepted,
-    /// The place of its position among the writes of the request. `None` if it has nothing to write.
+    /// The place of its position among the writes of the request. `None` if it has nothing to write now.
     pub(super) last_write: Option<usize>,
+    /// `Some` if its writes wait in front of the driver.
+    pub(super) deferred: Option<Deferred>,
     /// The claims of its token, if it has one.
     pub(super) claims: Option<Arc<Claims>>,
     /// The tombstone and the settings of its profile.
@@ -52,7 +53,8 @@ pub(super) struct Admission<'a> {
     /// Titles with heartbeats that the node dates itself, as earlier ones of this request leave them.
     changed: HashMap<TitleId, TitleState>,
     quota: TitleQuota,
-    keys: Arc<TokenKeys>,
+    /// `None` if no heartbeat of the request may wait.
+    deferral: Option<Deferral<'a>>,
     /// The previous heartbeat's token with its claims. The SDK sends up to ten heartbeats with the same one.
     verified: Option<(&'a str, Arc<Claims>)>,
     /// What the valid heartbeats write, in their order.
@@ -60,7 +62,13 @@ pub(super) struct Admission<'a> {
 }
 
 impl<'a> Admission<'a> {
-    pub(super) fn new(app: &'a App, auth: &'a RequestAuth, now: WallTime, heartbeats: usize) -> Self {
+    pub(super) fn new(
+        app: &'a App,
+        auth: &'a RequestAuth,
+        now: WallTime,
+        heartbeats: usize,
+        deferral: Option<Deferral<'a>>,
+    ) -> Self {
         let writes = Vec::with_capacity(heartbeats);
         Self {
             app,
@@ -68,14 +76,21 @@ impl<'a> Admission<'a> {
             now,
             changed: HashMap::new(),
             quota: TitleQuota::default(),
-            keys: app.tokens.keys(),
+            deferral,
             verified: None,
             writes,
         }
     }
 
-    pub(super) fn into_writes(self) -> Vec<Write> {
-        self.writes
+    /// Logs the deferred heartbeats, and returns the writes of the others.
+    pub(super) async fn finish(
+        self,
+        admitted: &[Result<Admitted<'_>, Problem>],
+    ) -> Result<Vec<Write>, Problem> {
+        if let Some(deferral) = self.deferral {
+            deferral.finish(|| deferred_profiles(admitted)).await?;
+        }
+        Ok(self.writes)
     }
 
     pub(super) async fn admit(&mut self, heartbeat: &'a Heartbeat) -> Result<Admitted<'a>, Problem> {
@@ -89,7 +104,14 @@ impl<'a> Admission<'a> {
             self.auth.require_profile(&[Scope::Play], &profile)?;
             (TitleId { profile: find_open_generation(self.app, profile)?, content }, session)
         };
-        let state = match self.changed.get(&title) {
+        let has_date = heartbeat.elapsed_ms.is_some() && claims.is_some();
+        if !has_date {
+            // The node dates it after all that the title has, and compares it with the last position.
+            self.app.node.promote_profile(&title.profile).await?;
+        }
+        let changed = self.changed.get(&title);
+        let is_committed = changed.is_none();
+        let state = match changed {
             Some(changed) => changed.clone(),
             None => self.app.node.title(&title)?,
         };
@@ -108,9 +130,24 @@ impl<'a> Admission<'a> {
             }
             self.quota.reserve(self.app, &title, &state, position.stamp).await?;
         }
+        let mut deferred = None;
+        if let (Some(deferral), Some(claims)) = (&mut self.deferral, &claims)
+            && is_committed
+            && may_wait(heartbeat, claims, &state, self.now)
+        {
+            deferred = deferral.defer(&accepted.writes, &state);
+        }
+        if deferred.is_some() {
+            accepted.writes.clear();
+        }
+        let has_position = accepted.writes.last().is_some_and(|write| slot::is_position(write.key.slot));
+        if accepted.requires_sync && !has_position {
+            // A player that stops without a position has its last one in the table. The sync must cover that.
+            self.app.node.promote_profile(&title.profile).await?;
+        }
         let profile = state.profile.clone();
         // The node has dated this one itself. The next one of the request must get a later date, so it must see it.
-        if heartbeat.elapsed_ms.is_none() || claims.is_none() {
+        if !has_date {
             let mut changed = state;
             changed.apply(&accepted.writes);
             self.changed.insert(title, changed);
@@ -118,7 +155,7 @@ impl<'a> Admission<'a> {
         let has_writes = !accepted.writes.is_empty();
         self.writes.extend(std::mem::take(&mut accepted.writes));
         let last_write = has_writes.then(|| self.writes.len() - 1);
-        Ok(Admitted { heartbeat, accepted, last_write, claims, profile })
+        Ok(Admitted { heartbeat, accepted, last_write, deferred, claims, profile })
     }
 
     fn verify(&mut self, token: &'a str) -> Result<Arc<Claims>, Problem> {
@@ -127,7 +164,7 @@ impl<'a> Admission<'a> {
         {
             return Ok(Arc::clone(claims));
         }
-        let claims = Arc::new(self.keys.verify(token)?);
+        let claims = Arc::new(self.app.tokens.keys().verify(token)?);
         self.verified = Some((token, Arc::clone(&claims)));
         Ok(claims)
     }
@@ -144,4 +181,10 @@ impl<'a> Admission<'a> {
             None => problem,
         }
     }
+}
+
+/// The profiles of the heartbeats that wait.
+fn deferred_profiles<'a>(admitted: &'a [Result<Admitted<'_>, Problem>]) -> Vec<&'a ProfileId> {
+    let deferred = admitted.iter().flatten().filter(|item| item.deferred.is_some());
+    deferred.map(|item| &item.accepted.title.profile).collect()
 }

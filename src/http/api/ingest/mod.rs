@@ -1,7 +1,7 @@
 //! Accepts heartbeats, for the heartbeat endpoint and for offline sync.
 //!
 //! A request's heartbeats are validated ([`admission`]), then written together. Invalid ones are
-//! rejected alone.
+//! rejected alone. Under load, those that only continue the stored position are [deferred](playmark_core::deferral).
 
 mod admission;
 mod results;
@@ -9,7 +9,10 @@ mod results;
 pub(super) use results::{HeartbeatResults, ItemResult, ItemStatus};
 
 use axum::http::{HeaderMap, HeaderName};
-use playmark_core::playback::{HEARTBEATS_MAX, Heartbeat, Write, fill_defaults};
+use playmark_core::{
+    crdt::Now,
+    playback::{HEARTBEATS_MAX, Heartbeat, Write, fill_defaults},
+};
 use playmark_node::{DurabilityLevel, Reservation, WriteResponse};
 use playmark_util::fairness::Slice;
 use serde_json::value::RawValue;
@@ -150,8 +153,9 @@ pub(super) async fn accept(
     reservation: Option<Reservation>,
 ) -> Result<(Vec<Result<ItemResult, Problem>>, DurabilityLevel), Problem> {
     fill_defaults(heartbeats.iter_mut().flatten());
-    let now = app.node.now().wall;
-    let mut admission = Admission::new(app, auth, now, heartbeats.len());
+    let Now { wall: now, mono } = app.node.now();
+    let deferral = if durability == DurabilityLevel::Process { app.node.begin_deferral(mono) } else { None };
+    let mut admission = Admission::new(app, auth, now, heartbeats.len(), deferral);
     let mut admitted = Vec::with_capacity(heartbeats.len());
     let mut slice = Slice::for_list(heartbeats.len());
     for heartbeat in &heartbeats {
@@ -165,9 +169,12 @@ pub(super) async fn accept(
     }
     // It was an estimate. The write reserves its own places, now that the number of registers is known.
     drop(reservation);
-    let written = write(app, &admitted, admission.into_writes(), durability).await?;
+    let writes = admission.finish(&admitted).await?;
+    let written = write(app, &admitted, writes, durability).await?;
     let results = build_results(app, &admitted, &written, now).await?;
-    Ok((results, written.durability))
+    // A pause is synced, but the client learns what all heartbeats of its request have survived.
+    let has_deferred = admitted.iter().flatten().any(|item| item.deferred.is_some());
+    Ok((results, if has_deferred { DurabilityLevel::Process } else { written.durability }))
 }
 
 /// Separates errors of a heartbeat from errors of the node. The latter fail the whole request,

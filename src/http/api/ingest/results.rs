@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use playmark_core::{
     crdt::{Dot, WallTime, WriteResult},
-    playback,
+    deferral::Deferred,
+    playback::{self, Heartbeat},
 };
 use playmark_node::{WriteOutcome, WriteResponse};
 use playmark_util::fairness::Slice;
@@ -41,7 +42,7 @@ pub(in crate::api) enum ItemStatus {
 #[derive(Serialize, utoipa::ToSchema)]
 pub(in crate::api) struct ItemResult {
     result: ItemStatus,
-    /// The write that is current now.
+    /// The write that is current now. A deferred heartbeat has none yet.
     #[serde(with = "As::<Option<DisplayFromStr>>")]
     #[schema(value_type = Option<schemas::Dot>)]
     pub(in crate::api) dot: Option<Dot>,
@@ -79,6 +80,14 @@ impl From<Problem> for ItemResult {
 impl ItemResult {
     pub(in crate::api) fn new(result: ItemStatus, dot: Option<Dot>) -> Self {
         Self { result, dot, token: None, anchor_ms: None, resume: None, ignored: None, problem: None }
+    }
+
+    fn of_heartbeat(heartbeat: &Heartbeat, status: ItemStatus, dot: Option<Dot>) -> Self {
+        let mut result = Self::new(status, dot);
+        for member in &heartbeat.ignored {
+            result.ignored.get_or_insert_default().insert(member.name, member.reason.clone());
+        }
+        result
     }
 
     /// Whether the player must react: another session won, or the token changes.
@@ -124,6 +133,14 @@ fn build_result(
     now: WallTime,
 ) -> Result<ItemResult, Problem> {
     let Admitted { heartbeat, accepted, .. } = admitted;
+    if let Some(deferred) = admitted.deferred {
+        // Its session has the latest register, and its token is good. It has no dot yet.
+        let status = match deferred {
+            Deferred::Latest => ItemStatus::Stored,
+            Deferred::Obsolete => ItemStatus::Acknowledged,
+        };
+        return Ok(ItemResult::of_heartbeat(heartbeat, status, None));
+    }
     let outcome = admitted.last_write.map(|place| written.outcomes[place]);
     if let Some(horizon) = outcome.and_then(|outcome| outcome.rejected_before()) {
         return Err(Problem::too_old(horizon));
@@ -145,10 +162,7 @@ fn build_result(
             dot = dot.or_else(|| Some(title.resume().position?.dot));
         }
     }
-    let mut result = ItemResult::new(status, dot);
-    for member in &heartbeat.ignored {
-        result.ignored.get_or_insert_default().insert(member.name, member.reason.clone());
-    }
+    let mut result = ItemResult::of_heartbeat(heartbeat, status, dot);
     // Only the last result of a session has the renewed token and the resume point.
     let has_news = reply.renewed.is_some() || reply.resume_point.is_some();
     if !has_news || later.iter().flatten().any(|other| other.is_same_session(admitted)) {

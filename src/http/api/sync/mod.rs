@@ -123,6 +123,7 @@ pub(crate) async fn sync(
         auth.require_profile(&[Scope::Read, Scope::Events], &profile)?;
     }
 
+    app.node.promote_profile(&profile).await?;
     profile = find_open_generation(&app, profile)?;
 
     let now = app.node.now().wall;

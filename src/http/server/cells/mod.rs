@@ -213,7 +213,7 @@ impl Cells {
                 driver_percent: node.driver_load_percent(),
                 misses_successor: !directory.reaches_successors(node.name().cluster()),
                 is_disk_full: node.health().drops_peer_data(),
-                may_defer: false,
+                may_defer: node.may_defer(),
             };
             // It fails while the store is reopened.
             let _ = node.set_note(latest).await;

@@ -1,0 +1,99 @@
+//! Heartbeats that wait in front of the driver: the files, the threads and the clock for
+//! [`playmark_core::deferral`], which has the rules.
+//!
+//! The thread of a request puts them into the table and its own [`log`] ([`Deferral`]). One task
+//! [sweeps](sweep) the table. Apart from a shard of the table, a request writes nothing that threads share.
+//!
+//! # Invariants
+//!
+//! 1. A record is appended after its entry is in the table. So the sweep that allows the deletion of a file has
+//!    seen all its entries.
+//! 2. A node promotes only after it has caught up. It then knows what its peers have erased.
+//! 3. A node reads only files that its own replica has written.
+
+mod log;
+mod promotion;
+mod request;
+mod sweep;
+
+pub use request::Deferral;
+pub(super) use sweep::run_sweeps;
+
+use std::{
+    num::NonZeroUsize,
+    path::Path,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
+};
+
+use playmark_core::{
+    crdt::{Monotonic, ReplicaId},
+    deferral::{Generations, Table, Window},
+    playback::to_ms,
+};
+use tokio::sync::Mutex;
+
+use self::log::Log;
+
+/// Number of shards of the table. Threads then seldom meet, and a request finds its profile among 200 entries if
+/// 200,000 viewers play.
+const SHARDS: NonZeroUsize = NonZeroUsize::new(1_024).expect("it is not zero");
+
+/// Settings for deferred heartbeats.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DeferralOptions {
+    /// A fixed window. `None` lets it grow with the load.
+    pub window: Option<Window>,
+    /// Memory for the table, at about 750 bytes for each session. Heartbeats that do not fit are written immediately.
+    pub table_bytes: usize,
+}
+
+impl Default for DeferralOptions {
+    /// The share of a node with 1 GB of memory.
+    fn default() -> Self {
+        Self { window: None, table_bytes: 32 * 1024 * 1024 }
+    }
+}
+
+/// The deferred heartbeats of a node. They outlive incarnations.
+#[derive(Debug)]
+pub(super) struct Deferrals {
+    pub(super) table: Table,
+    log: Log,
+    /// Locked while files are begun or deleted.
+    generations: Mutex<Generations>,
+    fixed_window: Option<Window>,
+    window_ms: AtomicU64,
+}
+
+impl Deferrals {
+    /// Creates an empty table. The log is in a directory beside the store.
+    pub(super) fn new(store: &Path, options: DeferralOptions) -> Self {
+        Self {
+            table: Table::new(SHARDS, options.table_bytes),
+            log: Log::new(store.with_extension("deferred")),
+            generations: Mutex::new(Generations::after(None, Monotonic::default())),
+            fixed_window: options.window,
+            window_ms: to_ms(options.window.unwrap_or(Window::OFF).length()).into(),
+        }
+    }
+
+    /// Reads what an earlier process of this replica has logged. Call it once, after the store is locked.
+    pub(super) fn replay(&self, replica: ReplicaId, now: Monotonic) {
+        let generations = Generations::after(self.log.replay(replica, &self.table), now);
+        self.log.begin_generation(generations.current());
+        *self.generations.try_lock().expect("no task runs yet") = generations;
+    }
+
+    /// The window for heartbeats that arrive now.
+    pub(super) fn window(&self) -> Window {
+        if self.log.has_failed() {
+            return Window::OFF;
+        }
+        Window::new(Duration::from_millis(self.window_ms.load(Relaxed)))
+    }
+
+    fn set_window(&self, window: Window) {
+        self.window_ms.store(to_ms(window.length()), Relaxed);
+    }
+}

@@ -1,0 +1,98 @@
+//! Writes deferred heartbeats.
+
+use std::time::Duration;
+
+use playmark_core::{
+    crdt::{Monotonic, ProfileId},
+    deferral::Entry,
+};
+use playmark_util::timeout::with_timeout;
+use tokio::task::yield_now;
+
+use super::Deferrals;
+use crate::{DurabilityLevel, Handle, ReadError, Readiness, Reservation, WriteError};
+
+/// Number of entries in one commit. Most have two writes, and the commit takes about 0.3 ms.
+const COMMIT_ENTRIES: usize = 64;
+
+/// Maximum time that a read waits for a promotion. Players wait a second for a resume point.
+const READ_TIMEOUT: Duration = Duration::from_millis(500);
+
+impl Handle {
+    /// Commits the deferred heartbeats of a profile, so that the request that follows sees them.
+    ///
+    /// # Errors
+    /// See [`WriteError`].
+    pub async fn promote_profile(&self, profile: &ProfileId) -> Result<(), WriteError> {
+        let entries = self.deferrals().table.of_profile(profile);
+        if entries.is_empty() {
+            return Ok(());
+        }
+        // In a box, because few requests come here, and all would have its size.
+        Box::pin(self.promote(&entries)).await
+    }
+
+    /// The same before a read, which must also work if the driver is overloaded. Returns whether it has succeeded.
+    pub async fn promote_for_read(&self, profile: &ProfileId) -> bool {
+        with_timeout(READ_TIMEOUT, self.promote_profile(profile)).await == Some(Ok(()))
+    }
+
+    /// Commits the entries that are due at this time. After an error, it still tries those of other titles.
+    pub(super) async fn promote_due(&self, at: Monotonic) -> Result<(), WriteError> {
+        let table = &self.deferrals().table;
+        let mut result = Ok(());
+        let mut due = Vec::new();
+        for shard in 0..table.shards() {
+            due.extend(table.due(shard, at));
+            if due.len() < COMMIT_ENTRIES && shard + 1 < table.shards() {
+                continue;
+            }
+            match self.promote(&due).await {
+                // The driver has stalled, and each further commit would wait as long.
+                Err(WriteError::OutcomeUnknown) => return Err(WriteError::OutcomeUnknown),
+                promoted => result = result.and(promoted),
+            }
+            due.clear();
+            yield_now().await;
+        }
+        result
+    }
+
+    async fn promote(&self, entries: &[Entry]) -> Result<(), WriteError> {
+        let mut result = Ok(());
+        // One commit, unless there are twice as many as a sweep collects.
+        for entries in entries.chunks(2 * COMMIT_ENTRIES) {
+            // A peer may have erased the title while this node was down.
+            if !self.health().readiness.is_some_and(Readiness::is_caught_up) {
+                return Err(WriteError::Restarting);
+            }
+            let mut writes = Vec::with_capacity(2 * entries.len());
+            let mut promoted = Vec::with_capacity(entries.len());
+            for entry in entries {
+                match self.title(&entry.key().title) {
+                    Ok(state) => writes.extend(entry.to_writes(&state)),
+                    // The cell has no register that the entry could replace.
+                    Err(ReadError::ForeignProfile) => {}
+                    Err(ReadError::Store(_) | ReadError::Restarting) => {
+                        result = Err(WriteError::Restarting);
+                        continue;
+                    }
+                }
+                promoted.push(entry);
+            }
+            if !writes.is_empty() {
+                let Reservation(permit) = self.reserve(writes.len())?;
+                self.commit(writes, Vec::new(), permit, DurabilityLevel::Process).await?;
+            }
+            // Only now, so that no read misses them.
+            for entry in promoted {
+                self.deferrals().table.remove(entry);
+            }
+        }
+        result
+    }
+
+    pub(crate) fn deferrals(&self) -> &Deferrals {
+        &self.shared.context.deferrals
+    }
+}

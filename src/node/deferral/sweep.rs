@@ -1,0 +1,129 @@
+//! Promotes what is due, deletes old files of the log, and sets the window.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use playmark_core::{
+    cells::CellState,
+    crdt::Monotonic,
+    deferral::{Generations, SWEEP_INTERVAL, WAIT_MAX, Window},
+    playback::to_ms,
+};
+use playmark_util::throttle::Throttle;
+use tokio::{
+    task::spawn_blocking,
+    time::{MissedTickBehavior, interval, sleep, timeout},
+};
+
+use crate::{Handle, WriteError};
+
+/// Time over which the load is measured. Players report once a second, and may all do so at the same moment.
+const LOAD_PERIOD: Duration = Duration::from_secs(2);
+
+/// Time without a complete sweep after which nothing is deferred. It limits the size of the log.
+const INCOMPLETE_MAX: Duration = Duration::from_secs(20);
+
+/// Maximum time for the promotions of a shutdown. The next start promotes the rest.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Pause while the driver's queue is full.
+const BUSY_PAUSE: Duration = Duration::from_millis(100);
+
+/// Minimum interval between two warnings about files that cannot be deleted.
+const WARNING_INTERVAL: Duration = Duration::from_mins(10);
+
+/// Sweeps the table until it is dropped.
+pub(crate) async fn run_sweeps(node: Handle) {
+    let deferrals = node.deferrals();
+    let mut ticks = interval(SWEEP_INTERVAL);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut load = Load::default();
+    let mut completed_at = node.now().mono;
+    let warnings = Throttle::default();
+    loop {
+        ticks.tick().await;
+        let began_at = node.now().mono;
+        // The last copy to the successors waits for all entries.
+        let is_retired = node.mark().state == CellState::Retired;
+        let up_to = if is_retired { began_at.plus(WAIT_MAX) } else { began_at };
+        if node.promote_due(up_to).await.is_ok() {
+            completed_at = began_at;
+            let mut generations = deferrals.generations.lock().await;
+            if generations.may_delete(began_at) {
+                if let Err(error) = node.delete_earlier_files(*generations).await
+                    && warnings.is_due(WARNING_INTERVAL)
+                {
+                    tracing::warn!(error = format!("{error:#}"), "old files stay: check the disk");
+                }
+                node.advance_generation(&mut generations);
+            }
+        }
+        let now = node.now().mono;
+        load.update(node.counters().heartbeats.total(), now);
+        deferrals.set_window(if is_retired || now.since(completed_at) > INCOMPLETE_MAX {
+            Window::OFF
+        } else {
+            deferrals.fixed_window.unwrap_or_else(|| Window::for_load(load.heartbeats_per_s))
+        });
+    }
+}
+
+impl Handle {
+    /// Lets no further heartbeat wait, and commits those that do. Call it before the node leaves its cluster.
+    pub async fn drain_deferred(&self) {
+        let table = &self.deferrals().table;
+        table.close();
+        let drained = timeout(DRAIN_TIMEOUT, self.flush_deferred()).await;
+        if !matches!(drained, Ok(Ok(()))) && !table.is_empty() {
+            tracing::warn!(
+                sessions = table.len(),
+                "deferred heartbeats stay in the log until the next start"
+            );
+        }
+    }
+
+    /// Commits all deferred heartbeats, and deletes all files that the log has now.
+    pub(crate) async fn flush_deferred(&self) -> Result<()> {
+        let mut generations = self.deferrals().generations.lock().await;
+        self.advance_generation(&mut generations);
+        loop {
+            match self.promote_due(generations.earlier_due_at()).await {
+                Err(WriteError::Full) => sleep(BUSY_PAUSE).await,
+                promoted => break promoted.context("cannot write deferred heartbeats")?,
+            }
+        }
+        self.delete_earlier_files(*generations).await
+    }
+
+    fn advance_generation(&self, generations: &mut Generations) {
+        self.deferrals().log.begin_generation(generations.current() + 1);
+        // The time after that, so that all entries of the closed files came before it.
+        generations.advance(self.now().mono);
+    }
+
+    async fn delete_earlier_files(&self, generations: Generations) -> Result<()> {
+        let node = self.clone();
+        let deleted = spawn_blocking(move || node.deferrals().log.delete_before(generations.current()));
+        deleted.await?.context("cannot delete the log of deferred heartbeats")
+    }
+}
+
+/// The rate of heartbeats at this node.
+#[derive(Default)]
+struct Load {
+    /// In the last complete period.
+    heartbeats_per_s: u64,
+    counted: u64,
+    counted_at: Monotonic,
+}
+
+impl Load {
+    fn update(&mut self, total: u64, now: Monotonic) {
+        let elapsed = now.since(self.counted_at);
+        if elapsed >= LOAD_PERIOD {
+            self.heartbeats_per_s = (total - self.counted) * 1_000 / to_ms(elapsed);
+            self.counted = total;
+            self.counted_at = now;
+        }
+    }
+}
