@@ -13,6 +13,9 @@
 //! A request without an answer may have had an effect or not, so it explains positions but forbids
 //! none. The order of two sessions is open if they were active within [`Report::error_ms`], unless one
 //! of them resumed where the other one was.
+//!
+//! A deferred report counts like any other, unless its node has lost its disk since, or the stored position that it
+//! continues may have been erased or replaced. Then only that position counts, which is at most 12 s earlier.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -27,6 +30,9 @@ const PLAYED_MIN_MS: u64 = 3_000;
 
 /// Nodes may ignore the end of a session before this position.
 const POSITION_MIN_MS: u64 = 1_000;
+
+/// Maximum lead of a deferred report over the position that its node has stored.
+const DEFERRED_LEAD_MS: u64 = 12_000;
 
 /// The result of a check.
 #[derive(Debug)]
@@ -81,8 +87,19 @@ struct Sent<'a> {
     first: &'a Operation,
     /// Dots that nodes have named. Also those of a disk that was lost, which its peers may have.
     dots: Vec<&'a str>,
-    is_acknowledged: bool,
     is_everywhere: bool,
+    /// The best that a node has promised.
+    promise: Promise,
+}
+
+/// What became of a report at a node.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Promise {
+    Nothing,
+    /// The node has deferred it, and later lost its disk.
+    DeferredAndLost,
+    Deferred,
+    Committed,
 }
 
 /// An erasure, and the earliest and latest date that it can have.
@@ -110,7 +127,17 @@ pub fn check(history: &[Operation]) -> Verdict {
         match &operation.action {
             Action::Report { title, report, answer, dot } => {
                 let title = titles.entry(title).or_default();
-                title.add_report(operation, report, answer.unless_lost(is_lost), dot.as_deref());
+                let is_lost_later = lost_disks
+                    .iter()
+                    .any(|lost| lost.region == operation.region && operation.start_ms <= lost.end_ms);
+                let answer = answer.unless_lost(is_lost);
+                let promise = match answer {
+                    Answer::Ok | Answer::Everywhere => Promise::Committed,
+                    Answer::Deferred if is_lost_later => Promise::DeferredAndLost,
+                    Answer::Deferred => Promise::Deferred,
+                    Answer::Failed | Answer::Unknown => Promise::Nothing,
+                };
+                title.add_report(operation, report, answer, promise, dot.as_deref());
             }
             Action::Erase { title, up_to_ms, answer } => {
                 let title = titles.entry(title).or_default();
@@ -163,6 +190,7 @@ impl<'a> TitleHistory<'a> {
         operation: &'a Operation,
         report: &'a Report,
         answer: Answer,
+        promise: Promise,
         dot: Option<&'a str>,
     ) {
         if answer == Answer::Failed || !report.may_be_stored() {
@@ -172,14 +200,14 @@ impl<'a> TitleHistory<'a> {
             report,
             first: operation,
             dots: Vec::new(),
-            is_acknowledged: false,
             is_everywhere: false,
+            promise: Promise::Nothing,
         });
         if operation.start_ms < sent.first.start_ms {
             sent.first = operation;
         }
         sent.is_everywhere |= answer == Answer::Everywhere;
-        sent.is_acknowledged |= matches!(answer, Answer::Ok | Answer::Everywhere);
+        sent.promise = sent.promise.max(promise);
         sent.dots.extend(dot);
     }
 
@@ -187,7 +215,9 @@ impl<'a> TitleHistory<'a> {
         let (earliest_ms, latest_ms) = match (answer, up_to_ms) {
             (Answer::Failed, _) => return,
             (_, Some(up_to_ms)) => (up_to_ms, up_to_ms),
-            (Answer::Ok | Answer::Everywhere, None) => (operation.start_ms, operation.end_ms),
+            (Answer::Ok | Answer::Deferred | Answer::Everywhere, None) => {
+                (operation.start_ms, operation.end_ms)
+            }
             // A node that was paused executes it later, and erases what the viewer did meanwhile.
             (Answer::Unknown, None) => (operation.start_ms, u64::MAX),
         };
@@ -200,7 +230,7 @@ impl<'a> TitleHistory<'a> {
             return Some(problem);
         }
         let Some(position_ms) = read.position_ms else {
-            let lost = self.included(read).find(|sent| !self.may_be_erased(sent.report))?;
+            let lost = self.included(read).find(|sent| !self.may_be_erased(&self.certain(sent)))?;
             return Some(Problem::Outdated(lost.report.clone()));
         };
         let mut problem = Problem::Phantom;
@@ -212,7 +242,7 @@ impl<'a> TitleHistory<'a> {
                 problem = Problem::Erased;
                 continue;
             }
-            match self.included(read).find(|later| self.replaces(later.report, sent.report)) {
+            match self.included(read).find(|later| self.replaces(later, sent.report)) {
                 Some(later) => problem = Problem::Outdated(later.report.clone()),
                 None => return None,
             }
@@ -233,7 +263,7 @@ impl<'a> TitleHistory<'a> {
             let is_included = match read.includes {
                 Includes::PreviousHistory => sent.is_everywhere,
                 Includes::Write(dot) => sent.is_everywhere || sent.dots.contains(&dot.as_str()),
-                Includes::Everything => sent.is_acknowledged,
+                Includes::Everything => sent.promise != Promise::Nothing,
             };
             is_included && sent.report.must_be_stored()
         })
@@ -241,8 +271,37 @@ impl<'a> TitleHistory<'a> {
 
     /// Whether a node that has the first report cannot return the second. What erases a report also erases
     /// all earlier ones.
-    fn replaces(&self, report: &Report, other: &Report) -> bool {
+    fn replaces(&self, sent: &Sent<'_>, other: &Report) -> bool {
+        let report = sent.report;
+        if self.may_be_dropped(sent) {
+            let stored = report.continued();
+            let is_later = if report.session == other.session {
+                stored.at_ms > other.at_ms
+            } else {
+                stored.is_later(other)
+            };
+            return report.wins_over(other) && is_later;
+        }
         report.wins_over(other) && (report.is_later(other) || !self.may_be_erased(report))
+    }
+
+    /// The report, or the earliest one that its node may have stored instead.
+    fn certain(&self, sent: &Sent<'_>) -> Report {
+        if self.may_be_dropped(sent) { sent.report.continued() } else { sent.report.clone() }
+    }
+
+    /// Whether a deferred report may never have been written.
+    fn may_be_dropped(&self, sent: &Sent<'_>) -> bool {
+        match sent.promise {
+            Promise::Nothing | Promise::Committed => false,
+            Promise::DeferredAndLost => true,
+            Promise::Deferred => {
+                // A title keeps only one position near its start, of all sessions.
+                let has_rival =
+                    || self.reports.values().any(|other| other.report.session != sent.report.session);
+                self.may_be_erased(&sent.report.continued()) || !sent.report.counts() && has_rival()
+            }
+        }
     }
 
     fn is_erased(&self, report: &Report) -> bool {
@@ -264,7 +323,8 @@ impl<'a> TitleHistory<'a> {
     fn last_report(&self) -> Option<Operation> {
         let last = self.reads.iter().rfind(|read| *read.includes == Includes::Everything)?;
         let reports = self.reports.values().filter(|sent| Some(sent.report.position_ms) == last.position_ms);
-        let sent = reports.max_by_key(|sent| (sent.is_acknowledged, sent.report.at_ms, sent.report.seq))?;
+        let sent = reports
+            .max_by_key(|sent| (sent.promise != Promise::Nothing, sent.report.at_ms, sent.report.seq))?;
         let mut operation = sent.first.clone();
         if let Action::Report { answer, dot, .. } = &mut operation.action {
             *answer = Answer::Everywhere;
@@ -275,6 +335,11 @@ impl<'a> TitleHistory<'a> {
 }
 
 impl Report {
+    /// The earliest report that this one can continue, if it was deferred.
+    fn continued(&self) -> Self {
+        Self { at_ms: self.at_ms.saturating_sub(DEFERRED_LEAD_MS), ..self.clone() }
+    }
+
     /// Whether a node may store the position.
     fn may_be_stored(&self) -> bool {
         self.deliberate || self.played_ms >= PLAYED_MIN_MS
@@ -385,6 +450,28 @@ mod tests {
         assert!(is_outdated(problem_of(history.clone(), Some(100)).as_ref()));
         assert!(is_outdated(problem_of(history.clone(), None).as_ref()));
         assert_eq!(problem_of(history, Some(105)), Some(Problem::Phantom));
+    }
+
+    #[test]
+    fn deferred_report_is_lost_only_with_its_disk_and_only_for_twelve_seconds() {
+        let mut history = vec![
+            report("a", 1, 10, 100, Answer::Ok),
+            report("a", 2, 20, 110, Answer::Deferred),
+            report("a", 3, 30, 120, Answer::Deferred),
+        ];
+        assert!(is_outdated(problem_of(history.clone(), Some(110)).as_ref()));
+        history.push(operation("eu", 35, Action::LoseDisk));
+        assert_eq!(problem_of(history.clone(), Some(110)), None);
+        assert!(is_outdated(problem_of(history.clone(), Some(100)).as_ref()));
+        assert!(is_outdated(problem_of(history, None).as_ref()));
+    }
+
+    #[test]
+    fn deferred_report_is_erased_with_the_position_that_it_continues() {
+        for (at_s, may_be_erased) in [(30, true), (40, false)] {
+            let history = vec![erase(20, Answer::Ok), report("a", 2, at_s, 110, Answer::Deferred)];
+            assert_eq!(problem_of(history, None).is_none(), may_be_erased);
+        }
     }
 
     #[test]

@@ -104,6 +104,9 @@ pub struct Report {
 pub enum Answer {
     /// The node acknowledged it.
     Ok,
+    /// The node acknowledged a report without a dot. It has stored a position of the session that is at most 12 s
+    /// earlier.
+    Deferred,
     /// All regions had it at the end of the previous history.
     Everywhere,
     /// The node refused it, and changed nothing.

@@ -226,7 +226,7 @@ impl Run {
         let mut operations = recorder.take();
         for operation in &operations {
             match operation.action {
-                Action::Report { answer: Answer::Ok, .. } => self.totals.heartbeats += 1,
+                Action::Report { answer: Answer::Ok | Answer::Deferred, .. } => self.totals.heartbeats += 1,
                 Action::Erase { answer: Answer::Ok, .. } => self.totals.erasures += 1,
                 Action::Report { .. } | Action::Erase { .. } | Action::Read { .. } | Action::LoseDisk => {}
             }

@@ -84,6 +84,10 @@ impl SharedState {
 
 impl HeartbeatResult {
     fn answer(&self) -> Answer {
-        if self.result.as_deref() == Some("refused") { Answer::Failed } else { Answer::Ok }
+        match (self.result.as_deref(), &self.dot) {
+            (Some("refused"), _) => Answer::Failed,
+            (Some("superseded"), _) | (_, Some(_)) => Answer::Ok,
+            (_, None) => Answer::Deferred,
+        }
     }
 }
