@@ -5,6 +5,7 @@
 
 mod cells;
 mod cells_view;
+mod deferral;
 mod flaky;
 mod http;
 mod process;

@@ -1,12 +1,14 @@
 //! An HTTP client of a node.
 
-use std::{fmt::Write, net::SocketAddr};
+use std::{env, fmt::Write, net::SocketAddr};
 
 use playmark_http::admin::StatusView;
 use reqwest::{Body, Client, Response, StatusCode, header};
 use serde_json::{Value, json};
 
-use crate::{wait_for, wait_until, with_timeout, wrong_cell::is_through_wrong_cell};
+use crate::{
+    process::DEFERRAL_WINDOW, wait_for, wait_until, with_timeout, wrong_cell::is_through_wrong_cell,
+};
 
 /// Prefixes of the paths that only the address for operators has.
 const OPERATOR_PATHS: [&str; 3] = ["/v1/admin/", "/metrics", "/console"];
@@ -120,11 +122,17 @@ impl HttpClient {
     }
 
     /// Sends a heartbeat, and returns the dot of its acknowledgement.
+    ///
+    /// If all nodes of the run defer heartbeats, the dot can be empty. A node rejects that in a request.
+    #[expect(clippy::disallowed_methods, reason = "`tests/run` chooses")]
     pub async fn store_heartbeat(&self, heartbeat: &Value) -> String {
         let response = self.post_heartbeat(heartbeat).await;
         let status = response.status();
         let dot = response.headers().get("playmark-dot").cloned();
         assert!(status.is_success(), "{heartbeat}: {status} {}", response.text().await.expect("it is text"));
+        if dot.is_none() && env::var_os(DEFERRAL_WINDOW).is_some() {
+            return String::new();
+        }
         dot.expect("an acknowledgement has a dot").to_str().expect("it is ASCII").to_owned()
     }
 

@@ -28,6 +28,8 @@ struct Viewer {
     started_at: Instant,
     sent: u64,
     acknowledged: u64,
+    /// The last acknowledged pause.
+    synced: u64,
 }
 
 /// Viewers who survive the nodes that they use.
@@ -54,7 +56,14 @@ impl LoadGenerator {
         for number in 0..count {
             let content = format!("film/{number}");
             let session = if number % 2 == 0 { Some(node.open_session(&content).await) } else { None };
-            viewers.push(Viewer { content, session, started_at: Instant::now(), sent: 0, acknowledged: 0 });
+            viewers.push(Viewer {
+                content,
+                session,
+                started_at: Instant::now(),
+                sent: 0,
+                acknowledged: 0,
+                synced: 0,
+            });
         }
         Self { viewers }
     }
@@ -76,13 +85,24 @@ impl LoadGenerator {
 
     /// Checks that each position is between the last acknowledged one and the last sent one.
     pub async fn assert_nothing_lost(&self, node: &HttpClient) {
-        for Viewer { content, sent, acknowledged, .. } in &self.viewers {
+        self.assert_positions_from(node, |viewer| viewer.acknowledged).await;
+    }
+
+    /// The same from the last acknowledged pause, which must survive a power cut.
+    pub async fn assert_no_pause_lost(&self, node: &HttpClient) {
+        self.assert_positions_from(node, |viewer| viewer.synced).await;
+    }
+
+    async fn assert_positions_from(&self, node: &HttpClient, minimum: fn(&Viewer) -> u64) {
+        for viewer in &self.viewers {
+            let Viewer { content, sent, .. } = viewer;
+            let acknowledged = minimum(viewer);
             let point = node.resume_point(content).await;
             // An error is no lost position.
             let position_ms = point.get("position_ms").unwrap_or_else(|| panic!("{content}: {point}"));
             let position = position_ms.as_u64().unwrap_or_default() / STEP_MS;
             assert!(
-                position >= *acknowledged,
+                position >= acknowledged,
                 "{content} is at {position}, but {acknowledged} was acknowledged"
             );
             assert!(position <= *sent, "{content} is at {position}, but only {sent} were sent");
@@ -121,6 +141,10 @@ impl Viewer {
                 return self;
             }
             self.acknowledged = self.sent;
+            let pause = self.sent / PAUSED_ONE_IN * PAUSED_ONE_IN;
+            if pause + count > self.sent {
+                self.synced = pause;
+            }
             acknowledged.count.fetch_add(1, Ordering::Relaxed);
             acknowledged.changed.notify_one();
         }

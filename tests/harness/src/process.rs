@@ -23,6 +23,9 @@ use crate::{HttpClient, binary, wait_until, with_timeout, wrong_cell};
 /// Time for a node to catch up. One that has all data needs a few milliseconds.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// The variable that fixes the window of deferred heartbeats. Nodes inherit it from the step `full_window`.
+pub(crate) const DEFERRAL_WINDOW: &str = "PLAYMARK_PLAYBACK__DEFERRAL_WINDOW_S";
+
 /// A command line of `playmark serve`.
 #[derive(Clone)]
 pub struct ServeCommand {
@@ -92,6 +95,11 @@ impl ServeCommand {
     pub fn with_variable(mut self, name: &'static str, value: impl AsRef<OsStr>) -> Self {
         self.variables.push((name, value.as_ref().to_owned()));
         self
+    }
+
+    /// Fixes the window of deferred heartbeats.
+    pub fn with_deferral_window_s(self, seconds: u64) -> Self {
+        self.with_variable(DEFERRAL_WINDOW, seconds.to_string())
     }
 
     /// The directory of the log, the configuration and the data.

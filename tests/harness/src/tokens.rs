@@ -15,7 +15,12 @@ pub struct TokenSigner(TokenKeys);
 impl TokenSigner {
     /// Signs with the keys of the node in this home directory.
     pub fn from_home(home: &Path) -> Self {
-        let secret = fs::read_to_string(home.join("data/cluster.secret")).expect("a node has run here");
+        Self::from_file(&home.join("data/cluster.secret"))
+    }
+
+    /// Signs with the keys of this secret.
+    pub fn from_file(file: &Path) -> Self {
+        let secret = fs::read_to_string(file).expect("the secret exists");
         let digits =
             secret.trim().as_bytes().chunks(2).map(|pair| str::from_utf8(pair).expect("it is ASCII"));
         let bytes: Vec<u8> =

@@ -1,31 +1,83 @@
-//! Nodes that are killed while many clients send heartbeats.
+//! Nodes that are killed while many clients send heartbeats, or whose power fails.
+//!
+//! `PLAYMARK_KILLS` and `PLAYMARK_CUTS` ask for more rounds.
 
-use harness::{LoadGenerator, Node, ServeCommand, with_timeout};
+use std::env;
+
+use harness::{LoadGenerator, ServeCommand, with_timeout};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tempfile::TempDir;
 use tokio::process::Child;
+
+use crate::store::disk::Disk;
 
 /// Number of times that the node is killed.
 const ROUNDS: u32 = 8;
 const VIEWERS: usize = 12;
 /// Maximum number of acknowledgements before a kill.
 const ACKNOWLEDGED_MAX: u64 = 400;
+/// Maximum number of operations on files before a power cut. A start takes about a third of them.
+const OPERATIONS_MAX: u64 = 600;
 
 #[tokio::test]
 async fn no_acked_write_is_lost_if_a_node_is_killed_under_load() {
+    kill_under_load(0).await;
+}
+
+#[tokio::test]
+async fn no_deferred_heartbeat_is_lost_if_a_node_is_killed_under_load() {
+    kill_under_load(10).await;
+}
+
+#[tokio::test]
+async fn node_that_defers_heartbeats_keeps_its_pauses_through_a_power_cut() {
+    let mut rng = SmallRng::from_os_rng();
+    let home = TempDir::new().expect("a directory can be made");
+    let serve = ServeCommand::new(home.path()).with_deferral_window_s(10);
+    let node = serve.start().await;
+    let mut load = LoadGenerator::create(&node, VIEWERS).await;
+    node.stop().await;
+    for _ in 0..count_rounds("PLAYMARK_CUTS") {
+        let disk = Disk::new();
+        let wrapper = disk.wrapper(&[
+            // The path of the log begins with it too.
+            format!("PLAYMARK_IT_STORE={}", serve.store().display()),
+            format!("CUT_AFTER={}", rng.random_range(0..OPERATIONS_MAX)),
+            format!("CUT_SEED={}", rng.random::<u16>()),
+        ]);
+        let wrapper: Vec<_> = wrapper.iter().map(String::as_str).collect();
+        if let Ok(node) = serve.clone().run_under(&wrapper).try_start().await {
+            load = load.start(&node).wait_until_stopped().await;
+            node.wait_for_exit().await;
+        }
+        let node = serve.start().await;
+        load.assert_no_pause_lost(&node).await;
+        node.stop().await;
+    }
+    assert!(load.acknowledged() > 0);
+}
+
+#[expect(clippy::disallowed_methods, reason = "the environment asks for a longer run")]
+fn count_rounds(variable: &str) -> u32 {
+    env::var(variable).map_or(ROUNDS, |rounds| rounds.parse().expect("it is a number"))
+}
+
+async fn kill_under_load(window_s: u64) {
     let seed = SmallRng::from_os_rng().random();
     println!("seed {seed}");
     let mut rng = SmallRng::seed_from_u64(seed);
-    let (home, mut node) = Node::start_in_temp_dir().await;
+    let home = TempDir::new().expect("a directory can be made");
+    let serve = ServeCommand::new(home.path()).with_deferral_window_s(window_s);
+    let mut node = serve.start().await;
     let mut load = LoadGenerator::create(&node, VIEWERS).await;
-    for round in 0..ROUNDS {
+    for round in 0..count_rounds("PLAYMARK_KILLS") {
         let running_load = load.start(&node);
         let acks = rng.random_range(1..=ACKNOWLEDGED_MAX);
         running_load.wait_for_acks(acks).await;
         node.kill().await;
         load = running_load.wait_until_stopped().await;
         println!("round {round}: killed after {acks} acknowledgements");
-        node = Node::start_in(home.path()).await;
+        node = serve.start().await;
         load.assert_nothing_lost(&node).await;
     }
 }
