@@ -88,7 +88,7 @@ pub(super) fn run(flags: &ServeFlags) -> Result<(), Failure> {
     let runtime = runtime::Builder::new_multi_thread().enable_all().build()?;
     let result = runtime.block_on(async {
         let _watch = watch_log_filter(flags, filter).map_err(Failure::Usage)?;
-        serve(config, flags.kubernetes.pod()).await
+        Box::pin(serve(config, flags.kubernetes.pod())).await
     });
     // No thread may use the store while the exiting process tears down RocksDB.
     runtime.shutdown_timeout(THREADS_TIMEOUT);

@@ -3,7 +3,7 @@
 //! A lock or a counter that all threads write moves between their cores each time. With many cores, that limits
 //! the requests of the whole node.
 
-use std::sync::Arc;
+use std::{ops::Deref, sync::Arc};
 
 use parking_lot::Mutex;
 use thread_local::ThreadLocal;
@@ -29,11 +29,37 @@ impl<T: Default + Send + Sync> PerThread<T> {
     }
 }
 
+/// A reference to a shared value, whose clones change only a count of their own.
+#[derive(Debug)]
+#[expect(clippy::redundant_allocation, reason = "the outer one has the separate count")]
+pub struct LocalRef<T>(Arc<Arc<T>>);
+
+impl<T> LocalRef<T> {
+    /// Adds one to the shared count, for this reference and all its clones.
+    pub fn new(shared: &Arc<T>) -> Self {
+        Self(Arc::new(Arc::clone(shared)))
+    }
+}
+
+impl<T> Clone for LocalRef<T> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<T> Deref for LocalRef<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.0
+    }
+}
+
 /// Shares a value that seldom changes, with a reference count for each thread.
 ///
 /// A thread keeps an old value alive until it asks for a newer one.
 #[derive(Debug)]
-pub struct LocalRefs<T: Send + Sync>(PerThread<Mutex<Option<Arc<Arc<T>>>>>);
+pub struct LocalRefs<T: Send + Sync>(PerThread<Mutex<Option<LocalRef<T>>>>);
 
 impl<T: Send + Sync> Default for LocalRefs<T> {
     fn default() -> Self {
@@ -43,10 +69,10 @@ impl<T: Send + Sync> Default for LocalRefs<T> {
 
 impl<T: Send + Sync> LocalRefs<T> {
     /// Returns a reference to `current`, which changes only this thread's count.
-    pub fn share(&self, current: &Arc<T>) -> Arc<Arc<T>> {
+    pub fn share(&self, current: &Arc<T>) -> LocalRef<T> {
         let mut local = self.0.local().lock();
-        local.take_if(|known| !Arc::ptr_eq(&**known, current));
-        Arc::clone(local.get_or_insert_with(|| Arc::new(Arc::clone(current))))
+        local.take_if(|known| !Arc::ptr_eq(&*known.0, current));
+        local.get_or_insert_with(|| LocalRef::new(current)).clone()
     }
 }
 
@@ -61,7 +87,7 @@ mod tests {
         let shared = [refs.share(&first), refs.share(&first)];
         assert_eq!(Arc::strong_count(&first), 2);
         drop(shared);
-        assert_eq!(**refs.share(&Arc::new(2)), 2);
+        assert_eq!(*refs.share(&Arc::new(2)), 2);
         assert_eq!(Arc::strong_count(&first), 1);
     }
 }

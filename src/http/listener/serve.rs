@@ -23,7 +23,7 @@ use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
     server::graceful::Watcher,
 };
-use playmark_util::fairness::next_slice;
+use playmark_util::{fairness::next_slice, per_thread::LocalRef};
 use rustix::net::sockopt::set_tcp_user_timeout;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, join, split},
@@ -173,9 +173,9 @@ impl<R: Respond> Service<R> {
         // Registers the socket with the runtime of this worker.
         let stream = Socket::new(TcpStream::from_std(stream)?, Arc::clone(activity));
         // Each request clones it, so each connection has its own count.
-        let routes = Arc::new(Arc::clone(&self.routes));
+        let routes = LocalRef::new(&self.routes);
         let handler =
-            service_fn(|request| route_request(Arc::clone(&routes), request, peer, Arc::clone(activity)));
+            service_fn(|request| route_request(routes.clone(), request, peer, Arc::clone(activity)));
         let Some(tls) = &self.tls else {
             return Ok(watcher.watch(http1.serve_connection(TokioIo::new(stream), handler)).await?);
         };
@@ -230,7 +230,7 @@ async fn accept(listener: &TcpListener) -> (std::net::TcpStream, SocketAddr) {
 }
 
 async fn route_request(
-    routes: Arc<Arc<impl Respond>>,
+    routes: LocalRef<impl Respond>,
     request: hyper::Request<Incoming>,
     peer: SocketAddr,
     activity: Arc<Activity>,

@@ -30,7 +30,10 @@ use playmark_core::{
     playback::to_ms,
 };
 use playmark_node::{CellNote, Handle, Readiness, WriteError};
-use playmark_util::{file_watch::Reloaded, per_thread::LocalRefs};
+use playmark_util::{
+    file_watch::Reloaded,
+    per_thread::{LocalRef, LocalRefs},
+};
 use tokio::time::{Instant, sleep};
 
 use self::{client::CellClient, directory::RemoteCell};
@@ -107,7 +110,7 @@ impl Cells {
     }
 
     /// The list of cells and the node's mark, for the duration of a request.
-    pub(crate) fn for_request(&self, node: &Handle) -> (Arc<Arc<Directory>>, Arc<Arc<CellMark>>) {
+    pub(crate) fn for_request(&self, node: &Handle) -> (LocalRef<Directory>, LocalRef<CellMark>) {
         (self.directory_refs.share(&self.directory.load()), self.mark_refs.share(&node.mark()))
     }
 
