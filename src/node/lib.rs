@@ -63,14 +63,14 @@ pub use changes::{
     Subscription, TAIL_ENTRIES_MAX,
 };
 pub use cluster_name::DEFAULT_CLUSTER;
-pub use deferral::{Deferral, DeferralOptions};
+pub use deferral::Deferral;
 pub use handle::{
     COVERED_TIMEOUT, Handle, InboxLevel, LastFailure, ReadError, Reservation, WRITE_TIMEOUT, WriteError,
 };
 pub use health::{HealthFlags, RESERVE_BYTES, STALL_TIMEOUT, Stall};
 pub use incarnation::{EVENTS_MAX, StartError};
 pub use metrics::{Counter, Counters, DURATION_BOUNDS_US, DurationCounts, Histogram, PerThreadCounter};
-pub use options::{LINGER, Options, Replication};
+pub use options::{DeferralOptions, LINGER, Options, Replication};
 pub use playmark_core::replica::{AntiEntropyStats, CellNote, GcOptions, GcState, Readiness, SOLO_TIMEOUT};
 pub use playmark_transport::{NodeName, PeerState, PeerStatus, RemovalMode, RemovalReceipt, RemoveError};
 pub use purge_schedule::{PURGE_INTERVAL, PurgeStatus};

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, time::Duration}
 
 use playmark_core::{
     crdt::{Origin, ReplicaId, Version},
+    deferral::Window,
     membership::Members,
     playback::{self, slot::TOMBSTONE},
     replica::{GcOptions, Linger, ReplicaOptions, RetainRule, SOLO_TIMEOUT, StartMode},
@@ -11,7 +12,7 @@ use playmark_core::{
 use playmark_rocks::RocksOptions;
 use playmark_transport::{Advertise, NodeName, PeerAddress, TlsPaths, TransportOptions};
 
-use crate::{DeferralOptions, identity};
+use crate::identity;
 
 /// How long small commits are collected before they are sent.
 ///
@@ -49,6 +50,22 @@ pub struct Options {
     pub replication: Option<Replication>,
     /// How long registers are kept. It must be the same on every node.
     pub gc: GcOptions,
+}
+
+/// Settings for deferred heartbeats.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct DeferralOptions {
+    /// A fixed window. `None` lets it grow with the load.
+    pub window: Option<Window>,
+    /// Memory for the table, at about 750 bytes for each session. Heartbeats that do not fit are written immediately.
+    pub table_bytes: usize,
+}
+
+impl Default for DeferralOptions {
+    /// The share of a node with 1 GB of memory.
+    fn default() -> Self {
+        Self { window: None, table_bytes: 32 * 1024 * 1024 }
+    }
 }
 
 /// Where a node listens for peers, and which peers it dials.

@@ -34,26 +34,11 @@ use playmark_core::{
 use tokio::sync::Mutex;
 
 use self::log::Log;
+use crate::DeferralOptions;
 
 /// Number of shards of the table. Threads then seldom meet, and a request finds its profile among 200 entries if
 /// 200,000 viewers play.
 const SHARDS: NonZeroUsize = NonZeroUsize::new(1_024).expect("it is not zero");
-
-/// Settings for deferred heartbeats.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct DeferralOptions {
-    /// A fixed window. `None` lets it grow with the load.
-    pub window: Option<Window>,
-    /// Memory for the table, at about 750 bytes for each session. Heartbeats that do not fit are written immediately.
-    pub table_bytes: usize,
-}
-
-impl Default for DeferralOptions {
-    /// The share of a node with 1 GB of memory.
-    fn default() -> Self {
-        Self { window: None, table_bytes: 32 * 1024 * 1024 }
-    }
-}
 
 /// The deferred heartbeats of a node. They outlive incarnations.
 #[derive(Debug)]
