@@ -124,6 +124,18 @@ pub enum Bug {
     DeletionNotRecorded,
     /// A scan returns what the tables have, although memory has something newer.
     ScanWithoutMemory,
+    /// A session that has an entry stays deferred, even if another device has written its title since.
+    ContinuationRemembered,
+    /// A promotion writes a position whose register was erased.
+    PromotionCreatesRegister,
+    /// A promotion removes the entry of its session, even if a later heartbeat has replaced it.
+    ChangedEntryRemoved,
+    /// A file of the log is deleted before all of its entries were due.
+    LogDeletedEarly,
+    /// A heartbeat that is a whole window ahead still waits for a later one.
+    FullWindowNotDue,
+    /// A node acknowledges a heartbeat for which its table has no room, and does not write it.
+    FullTableDropsHeartbeat,
     /// Each generation of a profile belongs to the cell of its own shard.
     CellOfGeneration,
     /// A cell whose shards begin at 0 takes every profile for its own.
@@ -146,6 +158,8 @@ pub enum Bug {
     DrainedWithUncoveredWrites,
     /// A member counts as drained although it has no layout.
     DrainedWithoutLayout,
+    /// A member counts as drained although it still has deferred heartbeats.
+    DrainedWithDeferredHeartbeats,
     /// New cells serve without the last pass.
     LastPassSkipped,
     /// New cells serve before all of their nodes have the copy.

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use playmark_core::crdt::{Dot, Key, Origin, RegisterValue, Stamp, TitleId, Version, VersionVector};
+use playmark_core::{
+    crdt::{Dot, Key, Origin, RegisterValue, Stamp, TitleId, Version, VersionVector},
+    playback::Write,
+};
 
 /// The ledger of a world. Replicas do not see it.
 #[derive(Default, Debug)]
@@ -10,6 +13,8 @@ pub(crate) struct Ledger {
     // Invariant: the versions of each origin strictly increase.
     origins: BTreeMap<Origin, Vec<WriteRecord>>,
     fork: Option<Fork>,
+    /// The greatest deferred heartbeat of each key that a node has dropped, because the register was gone.
+    dropped: BTreeMap<Key, Stamp>,
 }
 
 /// An incarnation that was restored to an earlier state while it ran, and continued from there.
@@ -36,6 +41,13 @@ pub(crate) struct WriteRecord {
     pub(crate) value: RegisterValue,
 }
 
+impl WriteRecord {
+    pub(crate) fn new(write: &Write, version: Version) -> Self {
+        let Write { key, stamp, value } = write.clone();
+        Self { version, key, stamp, value }
+    }
+}
+
 impl Ledger {
     pub(crate) fn last_version(&self, origin: Origin) -> Version {
         self.records_of(origin).last().map_or(Version::ZERO, |record| record.version)
@@ -44,6 +56,22 @@ impl Ledger {
     /// Records a write. The caller has checked that versions increase.
     pub(crate) fn append(&mut self, origin: Origin, record: WriteRecord) {
         self.origins.entry(origin).or_default().push(record);
+    }
+
+    /// Records that a node has dropped a deferred heartbeat. The caller has checked that its register is gone.
+    pub(crate) fn record_drop(&mut self, key: &Key, stamp: Stamp) {
+        let greatest = self.dropped.entry(key.clone()).or_default();
+        *greatest = stamp.max(*greatest);
+    }
+
+    /// Whether a node has dropped this heartbeat, or a later one in its place.
+    pub(crate) fn is_dropped(&self, key: &Key, stamp: Stamp) -> bool {
+        self.dropped.get(key).is_some_and(|greatest| stamp <= *greatest)
+    }
+
+    /// Whether a node has dropped a heartbeat of this title.
+    pub(crate) fn has_dropped_from(&self, title: &TitleId) -> bool {
+        self.dropped.keys().any(|key| key.title == *title)
     }
 
     /// The write of a dot. A forked incarnation can have two.

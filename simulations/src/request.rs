@@ -2,7 +2,7 @@
 
 use playmark_core::{
     cells::CellState,
-    crdt::{Key, RegisterValue, Stamp, TitleId},
+    crdt::{Key, ProfileId, RegisterValue, Stamp, TitleId},
     driver::{DurabilityLevel, WriteResponse},
     playback::{Claims, Heartbeat, SessionId, Write},
 };
@@ -20,6 +20,36 @@ pub(crate) enum Request {
     Heartbeat(HeartbeatRequest),
     /// Writes that the node has routed to itself, as a member of a cell.
     Batch(Batch),
+    /// A viewer's erasure. No client waits for the response.
+    Erasure(Erasure),
+}
+
+impl Request {
+    /// The profile whose deferred heartbeats the request must see.
+    pub(crate) fn profile(&self) -> Option<&ProfileId> {
+        match self {
+            Self::Session(SessionRequest { title, .. }) | Self::Erasure(Erasure { title, .. }) => {
+                Some(&title.profile)
+            }
+            Self::Write(_) | Self::Heartbeat(_) | Self::Batch(_) => None,
+        }
+    }
+}
+
+/// Erases a title that plays, and maybe more of its profile.
+#[derive(Clone, Debug)]
+pub(crate) struct Erasure {
+    pub(crate) title: TitleId,
+    pub(crate) scope: ErasureScope,
+}
+
+/// What an [`Erasure`] covers.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ErasureScope {
+    Title,
+    Profile,
+    /// All times up to now. Only reads apply it.
+    Span,
 }
 
 /// Writes that share a commit.

@@ -82,6 +82,7 @@ pub fn run(scenario: Scenario) -> RunOutcome {
         }
         let mut rng = ChaCha8Rng::seed_from_u64(scenario.seed);
         let mut profile = Profile::draw(&mut rng, scenario.kind);
+        profile.draw_deferral(scenario.seed);
         if scenario.check_mode == CheckMode::Clients {
             profile = profile.for_clients(&mut rng);
         }

@@ -29,6 +29,7 @@ pub(crate) struct Summary {
     failure: Option<(Scenario, Violation)>,
     converged_ms: Vec<u64>,
     requests: u64,
+    deferred: u64,
     frames: u64,
     equal_rounds: u64,
     bytes: u64,
@@ -119,6 +120,7 @@ impl Summary {
         let stats = report.stats;
         self.converged_ms.push(stats.converged_ms);
         self.requests += stats.requests;
+        self.deferred += stats.deferred;
         self.frames += stats.frames;
         self.equal_rounds += stats.equal_rounds;
         self.bytes += stats.bytes;
@@ -137,6 +139,7 @@ impl Summary {
             [50, 99, 100].map(|percent| self.converged_ms[(count * percent / 100).min(count - 1)]);
         println!("convergence after the faults: p50 {p50} ms, p99 {p99} ms, max {max} ms");
         println!("{} anti-entropy rounds without a false alarm", self.equal_rounds);
+        println!("{} deferred heartbeats", self.deferred);
         println!(
             "per write: {:.1} frames, {:.0} bytes; per second: {:.0} seeds, {:.0} virtual s, {:.0} events",
             self.frames as f64 / self.requests.max(1) as f64,

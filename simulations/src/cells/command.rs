@@ -257,9 +257,13 @@ impl Service {
             others.push((members.get(replica).expect("it is a member").name.clone(), Some(replica)));
         }
         others.sort();
-        let status = CellStatus::read(self.running(process)?.replica(), name, others, writes);
+        let incarnation = self.running(process)?;
+        let mut status =
+            CellStatus::read(incarnation.replica(), name, others, writes).expect("memory can be read");
+        // A process that has just started has no note yet.
+        status.members[0].is_drained &= !incarnation.may_defer();
         let given_up = members.given_up().map(|member| member.name.clone()).collect();
-        Ok(CellStatus { given_up, ..status.expect("memory can be read") })
+        Ok(CellStatus { given_up, ..status })
     }
 
     fn has_casualty_in(&self, names: &[String]) -> bool {

@@ -72,8 +72,9 @@ impl Service {
             let Some(layout) = self.reload(process) else { continue };
             let cell = &mut self.cells[place.cell];
             let incarnation = cell.world.node_mut(place.node).incarnation.as_mut().expect("it runs");
+            let may_defer = incarnation.may_defer();
             let replica = incarnation.driver.replica_mut();
-            replica.set_note(CellNote { layout: layout.fingerprint(), ..CellNote::default() });
+            replica.set_note(CellNote { layout: layout.fingerprint(), may_defer, ..CellNote::default() });
             if replica.readiness().is_caught_up()
                 && replica.vector().is_empty()
                 && let Some(own) = layout.find(&cell.entry.name)

@@ -294,12 +294,14 @@ impl Service {
         Ok(())
     }
 
-    /// The acknowledgements for the profiles of a cell, except those that a power cut has voided.
+    /// The acknowledgements for the profiles of a cell, except those that a power cut has voided. A deferred
+    /// heartbeat is also void if its node has dropped it, because its register was gone.
     fn binding_for(&self, index: usize) -> impl Iterator<Item = &Acknowledgement> {
         self.promises.acknowledgements.iter().filter(
             move |Acknowledgement { write, place, unsynced_in, .. }| {
                 has_profile(&self.cells[index].entry, &write.key.title.profile)
                     && unsynced_in.is_none_or(|boots| boots == self.node(*place).boots)
+                    && !self.cells[place.cell].world.ledger().is_dropped(&write.key, write.stamp)
             },
         )
     }

@@ -14,6 +14,7 @@
 mod accidents;
 mod command;
 mod files;
+mod films;
 mod invariants;
 mod mishaps;
 mod operator;
@@ -35,6 +36,7 @@ use rand_chacha::ChaCha8Rng;
 use self::{
     accidents::Casualty,
     files::NodeFile,
+    films::Films,
     invariants::Promises,
     plan::Plan,
     requests::{Call, LocalPart},
@@ -62,6 +64,7 @@ struct Service {
     /// All layouts that the operator has ever given out.
     layouts: Vec<Rc<Layout>>,
     writers: Writers,
+    films: Films,
     /// Whether viewers send requests.
     has_load: bool,
     calls: BTreeMap<u64, Call>,
@@ -127,6 +130,8 @@ struct Process {
 enum Event {
     /// A viewer sends a request.
     Request,
+    /// A film sends a heartbeat.
+    Heartbeat,
     /// A call reaches its node.
     Arrive(u64),
     /// The response to a call reaches its sender.
@@ -155,6 +160,7 @@ pub(crate) fn run(
     trace.record(SimTime::default(), &[], &[], || format!("{plan:?}"));
     let mut service = Service {
         writers: Writers::new(plan.profile.load),
+        films: Films::default(),
         plan,
         now: SimTime::default(),
         events: BTreeMap::new(),
@@ -239,6 +245,7 @@ impl Service {
     fn handle_event(&mut self, event: Event) -> Result<(), Violation> {
         match event {
             Event::Request => self.send_request(),
+            Event::Heartbeat => self.send_heartbeat(),
             Event::Arrive(call) => self.handle_arrival(call)?,
             Event::Return(call) => self.handle_return(call)?,
             Event::Submit(number) => self.submit_part(number),
@@ -344,6 +351,7 @@ impl Service {
         for SimulatedCell { entry, world, .. } in &mut self.cells {
             let of_cell = world.stats();
             self.stats.events += of_cell.events;
+            self.stats.deferred += of_cell.deferred;
             self.stats.frames += of_cell.frames;
             self.stats.bytes += of_cell.bytes;
             self.stats.equal_rounds += of_cell.equal_rounds;

@@ -27,6 +27,9 @@ impl Service {
         let stages = self.plan.stages();
         self.schedule(Duration::ZERO, Event::Tick);
         self.schedule(Duration::ZERO, Event::Request);
+        if self.plan.profile.deferral.is_some() {
+            self.schedule(Duration::ZERO, Event::Heartbeat);
+        }
         self.start_service(&stages[0])?;
         for change in stages.windows(2) {
             let [before, after] = change else { unreachable!("a window has two") };

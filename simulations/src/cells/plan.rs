@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     network::chance,
-    profile::{Profile, pick, pick_or_default},
+    profile::{DeferralParams, Profile, pick, pick_or_default},
     time::WORLD_START,
 };
 
@@ -81,6 +81,11 @@ impl Plan {
             9 => plan.target_kill_at_switch(),
             4 | 10 => plan.allow_accidents(),
             _ => {}
+        }
+        let deferral_rng = &mut DeferralParams::stream(seed);
+        // The targeted plans need their timing.
+        if plan.targeted.is_none() && chance(deferral_rng, 50) {
+            plan.profile.deferral = Some(DeferralParams::draw_for_cells(deferral_rng));
         }
         plan
     }

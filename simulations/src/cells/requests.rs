@@ -88,10 +88,15 @@ impl Service {
                 writes.push(Write { key: request.key, stamp: request.stamp, value: request.value });
             }
         }
+        let place = self.select_entry_node();
+        self.send_writes(place, writes, durability);
+    }
+
+    /// Selects a node behind the load balancer.
+    pub(super) fn select_entry_node(&mut self) -> Place {
         let mut places = self.places();
         places.retain(|place| self.cells[place.cell].is_balanced);
-        let place = self.select_node(places);
-        self.send_writes(place, writes, durability);
+        self.select_node(places)
     }
 
     /// Sends a request of a viewer to a node.

@@ -1,14 +1,17 @@
 //! An acknowledged write survives every failure that its acknowledgement covers.
+//!
+//! A deferred heartbeat counts as a write once it is committed. Until then, [`deferred`](super::deferred) follows it.
 
 use playmark_core::driver::DurabilityLevel;
 
-use super::Violation;
+use super::{Violation, deferred::WaitingHeartbeats};
 use crate::{disk::DiskImage, ledger::WriteRecord, model};
 
 /// Acknowledgements of one machine that are still binding.
 #[derive(Default, Debug)]
 pub(crate) struct Acknowledgements {
     writes: Vec<(DurabilityLevel, WriteRecord)>,
+    pub(crate) deferred: WaitingHeartbeats,
 }
 
 impl Acknowledgements {
@@ -24,8 +27,16 @@ impl Acknowledgements {
         Ok(())
     }
 
+    /// Records the deferred heartbeats that a commit has covered.
+    pub(crate) fn add_promoted(&mut self, image: &DiskImage) {
+        for record in self.deferred.take_committed(image) {
+            self.writes.push((DurabilityLevel::Process, record));
+        }
+    }
+
     /// Drops acknowledgements that do not cover a power cut, and checks the others.
     pub(crate) fn handle_power_cut(&mut self, image: &DiskImage) -> Result<(), Violation> {
+        self.deferred = WaitingHeartbeats::default();
         self.writes.retain(|(durability, _)| *durability >= DurabilityLevel::Synced);
         self.check_all(image)
     }

@@ -9,6 +9,7 @@ pub(crate) mod causality;
 pub(crate) mod clock_agreement;
 pub(crate) mod clock_bounds;
 pub(crate) mod convergence;
+pub(crate) mod deferred;
 pub(crate) mod expiry;
 pub(crate) mod fork;
 pub(crate) mod index_complete;

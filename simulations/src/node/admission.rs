@@ -1,24 +1,26 @@
 //! Admission: handles a player's request before and after the replica.
 
 use playmark_core::{
-    crdt::WallTime,
-    playback::{Accepted, Claims, Policy, RejectReason, Rights, Sender, accept},
+    crdt::{Origin, WallTime},
+    playback::{
+        Accepted, Claims, CommandContext, DeletionScope, Policy, RejectReason, Rights, Sender, TitleState,
+        Write, accept,
+    },
 };
 
 use crate::{
     disk::Disk,
-    request::{HeartbeatRequest, SessionRequest},
+    request::{Erasure, ErasureScope, HeartbeatRequest, SessionRequest},
 };
 
 /// Validates a report against the committed state of its title.
 pub(super) fn admit_heartbeat(
     request: &HeartbeatRequest,
-    disk: &Disk,
+    state: &TitleState,
     wall: WallTime,
 ) -> Result<Accepted, RejectReason> {
-    let state = disk.image().title_state(&request.claims.title);
     let sender = Sender::Signed(&request.claims);
-    accept(&request.heartbeat, sender, &state, wall, &Policy::default())
+    accept(&request.heartbeat, sender, state, wall, &Policy::default())
 }
 
 /// Opens a session or renews its token. Returns `None` if its authorisation has expired.
@@ -30,4 +32,20 @@ pub(super) fn open_session(open: &SessionRequest, disk: &Disk, wall: WallTime) -
     let title = open.title.clone();
     let session = open.session;
     Some(Claims::open(title, session, None, Rights::ALL, &state, wall, &Policy::default()))
+}
+
+/// Dates an erasure. It has no lead, so that it often falls between a stored position and a deferred one.
+pub(super) fn erase(erasure: &Erasure, disk: &Disk, origin: Origin, wall: WallTime) -> Write {
+    let profile = &erasure.title.profile;
+    let title = match erasure.scope {
+        ErasureScope::Title => erasure.title.clone(),
+        ErasureScope::Profile | ErasureScope::Span => profile.profile_entry(),
+    };
+    let state = disk.image().title_state(&title);
+    let context = CommandContext { title: &title, state: &state, origin, now: wall, lead_ms: 0 };
+    match erasure.scope {
+        ErasureScope::Title => context.erase_title(),
+        ErasureScope::Profile => context.erase_profile(),
+        ErasureScope::Span => context.delete(DeletionScope::Span(0, u64::MAX)).to_write(profile),
+    }
 }

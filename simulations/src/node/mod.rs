@@ -1,6 +1,7 @@
 //! A node: one replica with its disk and clock, run by the real driver.
 
 mod admission;
+mod deferral;
 mod turn;
 
 use std::{
@@ -11,6 +12,7 @@ use std::{
 use playmark_core::{
     cells::CellMark,
     crdt::{Monotonic, Now, Origin, Region, ReplicaId, Version},
+    deferral::Window,
     driver::{Driver, WriteResponse},
     playback::{retain, slot::TOMBSTONE},
     replica::{
@@ -20,13 +22,17 @@ use playmark_core::{
     store::{Batch, CommitMode, FailedCommit, Read, Store},
 };
 
-use self::turn::{TurnHost, TurnState};
+use self::{
+    deferral::{Deferral, DeferralLog, Promotion},
+    turn::{TurnHost, TurnState},
+};
 use crate::{
     disk::{Disk, NodeStore},
     invariants::{
         CheckMode, Violation,
         acknowledged::Acknowledgements,
         clock_bounds::VersionBounds,
+        deferred::Waiting,
         index_complete, no_holes,
         readiness::{self, StartState},
     },
@@ -53,6 +59,10 @@ pub(crate) struct Node {
     /// The other nodes, as its next process will know them.
     pub(crate) members: BTreeSet<ReplicaId>,
     pub(crate) disk: Disk,
+    /// The log of deferred heartbeats, beside the store.
+    pub(crate) log: DeferralLog,
+    /// Memory for deferred heartbeats. `None` if its world has no window.
+    pub(crate) table_bytes_max: Option<usize>,
     pub(crate) clock: WallClock,
     /// Round-trip time of its links, as the transport would measure it.
     pub(crate) rtt: Duration,
@@ -79,6 +89,7 @@ pub(crate) struct Node {
 #[derive(Debug)]
 struct Backup {
     disk: Disk,
+    log: DeferralLog,
     origins: Vec<(Origin, Version)>,
     has_served: bool,
     /// The memory of the process at the time of the backup.
@@ -91,6 +102,8 @@ struct Backup {
 pub(crate) struct Incarnation {
     pub(crate) driver: Driver<NodeStore, Reply>,
     pub(crate) inbox: VecDeque<Input>,
+    /// `None` if its world has no window.
+    pub(crate) deferral: Option<Deferral>,
     /// The current connection to each peer.
     pub(crate) connections: BTreeMap<ReplicaId, Connection>,
     /// Time of the next turn. Events for other turns are stale.
@@ -115,21 +128,39 @@ pub(crate) struct Incarnation {
 #[derive(Clone, Debug)]
 pub(crate) struct Reply {
     records: Vec<WriteRecord>,
-    response: Response,
+    /// `None` if no client waits.
+    response: Option<Response>,
     requested_at: SimTime,
 }
 
 /// An input of a node.
 #[derive(Clone, Debug)]
 pub(crate) enum Input {
-    LinkUp { peer: ReplicaId, origin: Origin, region: Region, connection: Connection },
-    LinkDown { peer: ReplicaId, connection: Connection },
-    Frame { from: ReplicaId, connection: Connection, bytes: Vec<u8>, is_corrupt: bool },
+    LinkUp {
+        peer: ReplicaId,
+        origin: Origin,
+        region: Region,
+        connection: Connection,
+    },
+    LinkDown {
+        peer: ReplicaId,
+        connection: Connection,
+    },
+    Frame {
+        from: ReplicaId,
+        connection: Connection,
+        bytes: Vec<u8>,
+        is_corrupt: bool,
+    },
     Request(Request),
+    Promotion(Promotion),
+    /// A request that has waited for the promotion of its profile.
+    Promoted(Request),
 }
 
 /// Random faults and limits of a turn.
 #[derive(Clone, Copy, Default, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent faults")]
 pub(crate) struct TurnFaults {
     pub(crate) crash: Option<CrashPoint>,
     pub(crate) commit_failure: Option<FailedCommit>,
@@ -140,6 +171,10 @@ pub(crate) struct TurnFaults {
     pub(crate) syncs_early: Duration,
     /// Whether writes that need no sync are committed while the turn syncs.
     pub(crate) has_late_writes: bool,
+    pub(crate) window: Window,
+    /// Whether the log of deferred heartbeats cannot be written.
+    pub(crate) log_fails: bool,
+    pub(crate) sweep_fails: bool,
 }
 
 /// The step of its turn before which a process crashes.
@@ -167,6 +202,8 @@ pub(crate) struct TurnOutcome {
     /// The acknowledgements among them with their details, if clients record a history.
     pub(crate) receipts: Vec<(Response, WriteResponse)>,
     pub(crate) answers: Vec<BatchAnswer>,
+    /// The heartbeats that it has acknowledged without a commit.
+    pub(crate) deferred: Vec<Waiting>,
     pub(crate) closed: Vec<(ReplicaId, Connection)>,
     pub(crate) has_committed: bool,
     /// Whether the process has ended, by a crash or a failure of its store.
@@ -192,6 +229,8 @@ impl Node {
             region,
             members: BTreeSet::new(),
             disk,
+            log: DeferralLog::default(),
+            table_bytes_max: None,
             clock,
             rtt: Duration::ZERO,
             acknowledgements,
@@ -251,6 +290,7 @@ impl Node {
         self.incarnation = Some(Incarnation {
             driver: Driver::new(replica, ClockCheck::default(), sync_interval),
             inbox: VecDeque::new(),
+            deferral: self.open_deferral(now.mono),
             connections: BTreeMap::new(),
             next_turn: None,
             started: at,
@@ -264,6 +304,17 @@ impl Node {
             last_turn: now,
         });
         Ok(())
+    }
+
+    fn open_deferral(&self, now: Monotonic) -> Option<Deferral> {
+        self.table_bytes_max.map(|bytes_max| Deferral::open(&self.log, bytes_max, now))
+    }
+
+    /// Whether its process has deferred heartbeats, and has caught up, so that it will promote them.
+    pub(crate) fn has_heartbeats_to_promote(&self) -> bool {
+        let Some(incarnation) = &self.incarnation else { return false };
+        incarnation.is_serving
+            && incarnation.deferral.as_ref().is_some_and(|deferral| !deferral.table.is_empty())
     }
 
     fn caught_up_metadata(&self) -> Option<Vec<u8>> {
@@ -312,6 +363,8 @@ impl Node {
         let host = TurnHost {
             id: self.id,
             disk: &self.disk,
+            log: &mut self.log,
+            deferral: incarnation.deferral.as_mut(),
             rtt: self.rtt,
             acknowledgements: &mut self.acknowledgements,
             origins: &mut self.origins,
@@ -349,17 +402,19 @@ impl Node {
         let disk = self.disk.copy();
         let origins = self.origins.clone();
         let incarnation = self.incarnation.clone();
-        self.backup = Some(Backup { disk, origins, has_served: self.has_served, incarnation, taken_at });
+        let log = self.log.clone();
+        self.backup = Some(Backup { disk, log, origins, has_served: self.has_served, incarnation, taken_at });
     }
 
     /// Restores disk and memory from the backup, as with a virtual machine, and the process
     /// continues. Returns the time that the process does not know about.
     pub(crate) fn restore_with_memory(&mut self, at: SimTime, ledger: &mut Ledger) -> Duration {
         let Some(backup) = self.backup.take() else { return Duration::ZERO };
-        let Backup { disk, origins, has_served, incarnation, taken_at } = backup;
+        let Backup { disk, log, origins, has_served, incarnation, taken_at } = backup;
         let lost_time = at.since(taken_at);
         self.has_served = has_served;
         self.disk.restore(&disk);
+        self.log = log;
         self.origins = origins;
         self.acknowledgements = Acknowledgements::default();
         // Also if its process did not run: the next one continues the origin.
@@ -371,6 +426,7 @@ impl Node {
             incarnation.clients_since = at;
             incarnation.next_turn = None;
             incarnation.inbox.clear();
+            incarnation.deferral = self.open_deferral(incarnation.monotonic_at(at));
             incarnation
         });
         lost_time
@@ -387,9 +443,10 @@ impl Node {
 
     /// Restores the disk from the backup. Earlier acknowledgements are no longer binding.
     pub(crate) fn roll_back_disk(&mut self, ledger: &Ledger) -> Result<(), Violation> {
-        if let Some(Backup { disk, origins, has_served, .. }) = self.backup.take() {
+        if let Some(Backup { disk, log, origins, has_served, .. }) = self.backup.take() {
             self.has_served = has_served;
             self.disk.restore(&disk);
+            self.log = log;
             self.origins = origins;
             self.acknowledgements = Acknowledgements::default();
         }
@@ -419,7 +476,7 @@ impl Node {
     /// Replaces this machine by a new one.
     pub(crate) fn replace(&mut self, id: ReplicaId) {
         let new = Self::new(self.index, (id, self.region.clone()), self.clock, self.check_mode);
-        *self = Self { rtt: self.rtt, ..new };
+        *self = Self { rtt: self.rtt, table_bytes_max: self.table_bytes_max, ..new };
     }
 
     /// Checks a disk that lost its tail, and lowers the versions that its machine can still know.
@@ -442,6 +499,11 @@ impl Incarnation {
         self.driver.replica()
     }
 
+    /// Whether it may have deferred heartbeats, now or later.
+    pub(crate) fn may_defer(&self) -> bool {
+        self.deferral.as_ref().is_some_and(|deferral| !deferral.table.is_drained())
+    }
+
     /// Converts a time to the replica's monotonic time.
     fn monotonic_at(&self, at: SimTime) -> Monotonic {
         Monotonic::since_start(at.since(self.started) + self.skipped)
@@ -449,7 +511,11 @@ impl Incarnation {
 
     /// When the next turn is due.
     fn next_turn_at(&self, at: SimTime) -> SimTime {
-        if self.inbox.is_empty() { self.sim_time_at(self.driver.next_due()).max(at) } else { at }
+        let mut due = self.driver.next_due();
+        if let Some(deferral) = &self.deferral {
+            due = due.min(deferral.next_sweep);
+        }
+        if self.inbox.is_empty() { self.sim_time_at(due).max(at) } else { at }
     }
 
     /// Converts the replica's monotonic time back.

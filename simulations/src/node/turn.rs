@@ -8,6 +8,7 @@ use std::{
 use playmark_core::{
     cells::CellMark,
     crdt::{Now, Origin, ReplicaId, Version, VersionVector, WriteResult},
+    deferral::may_wait,
     driver::{Driver, DriverPhase, DurabilityLevel, Host, PeerEvent, WriteRequest, WriteResponse},
     playback,
     replica::{
@@ -18,7 +19,9 @@ use playmark_core::{
 };
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::{CrashPoint, Frame, Input, Reply, TurnFaults, TurnOutcome, admission};
+use super::{
+    CrashPoint, Deferral, DeferralLog, Frame, Input, Promotion, Reply, TurnFaults, TurnOutcome, admission,
+};
 use crate::{
     disk::{Disk, NodeStore},
     invariants::{
@@ -37,10 +40,15 @@ use crate::{
 /// Maximum number of inputs per turn. The rest waits for the next turn.
 const TURN_INPUTS_MAX: usize = 256;
 
+/// The answer to a deferred heartbeat. It has no dot.
+const DEFERRED: WriteResponse = WriteResponse { outcomes: Vec::new(), durability: DurabilityLevel::Process };
+
 /// What surrounds the driver during a turn: it injects the faults, and checks each step.
 pub(super) struct TurnHost<'a> {
     pub(super) id: ReplicaId,
     pub(super) disk: &'a Disk,
+    pub(super) log: &'a mut DeferralLog,
+    pub(super) deferral: Option<&'a mut Deferral>,
     pub(super) rtt: Duration,
     pub(super) acknowledgements: &'a mut Acknowledgements,
     /// See [`Node`](super::Node). The last one is the current one.
@@ -63,6 +71,10 @@ pub(super) struct TurnHost<'a> {
 /// What happens during the turn.
 #[derive(Default)]
 pub(super) struct TurnState {
+    /// The promotions that this turn commits.
+    pub(super) promotions: Vec<Promotion>,
+    /// What it leaves for a later turn.
+    pub(super) next_inputs: Vec<Input>,
     /// Events of links that the driver has not taken yet.
     events: VecDeque<Input>,
     /// Writes that the current commit will store, and their origins.
@@ -74,7 +86,7 @@ pub(super) struct TurnState {
     has_crashed: bool,
     /// The first violation.
     violation: Option<Violation>,
-    outcome: TurnOutcome,
+    pub(super) outcome: TurnOutcome,
 }
 
 /// What is known about a message before the driver handles it.
@@ -103,11 +115,15 @@ impl TurnHost<'_> {
     ) -> Result<TurnOutcome, Violation> {
         self.version_bounds.record_wall(self.now.wall);
         let requests = self.take_inputs(driver, inbox);
+        self.sweep(driver.replica().readiness());
         let result = self.run_steps(requests, driver);
         if result.is_err() {
             // A failed commit may have been applied. The next incarnation then continues from it.
             self.record_commit();
+        } else if !self.state.has_crashed {
+            self.finish_promotions();
         }
+        inbox.extend(std::mem::take(&mut self.state.next_inputs));
         self.check(|host| fork::check_clock(last_turn, host.now, host.state.was_clock_fork_found));
         self.check(|host| no_false_alarm::check(driver.replica(), host.ledger));
         self.check(|_| bounded::check(driver.replica()));
@@ -146,7 +162,7 @@ impl TurnHost<'_> {
     }
 
     /// Checks something, unless the process has crashed or a check has failed already.
-    fn check(&mut self, check: impl FnOnce(&mut Self) -> Result<(), Violation>) {
+    pub(super) fn check(&mut self, check: impl FnOnce(&mut Self) -> Result<(), Violation>) {
         if !self.state.has_crashed && self.state.violation.is_none() {
             self.state.violation = check(self).err();
         }
@@ -159,46 +175,104 @@ impl TurnHost<'_> {
         let mut requests = Requests::default();
         for input in inbox.drain(..inbox.len().min(TURN_INPUTS_MAX)) {
             match input {
-                Input::Request(_) if !is_serving => {}
-                Input::Request(Request::Session(request)) => requests.sessions.push(request),
-                Input::Request(Request::Heartbeat(request)) => {
-                    requests.writes.extend(self.admit_heartbeat(&request));
-                }
-                Input::Request(Request::Write(ClientWrite { number, key, stamp, value, durability })) => {
-                    let writes = vec![playback::Write { key, stamp, value }];
-                    requests.writes.push(self.to_write_request(writes, durability, Response::Stored(number)));
-                }
-                Input::Request(Request::Batch(Batch { number, writes, durability })) => {
-                    requests.writes.push(self.to_write_request(writes, durability, Response::Batch(number)));
-                }
                 Input::LinkUp { .. } | Input::LinkDown { .. } | Input::Frame { .. } => {
                     self.state.events.push_back(input);
+                }
+                Input::Request(_) | Input::Promoted(_) if !is_serving => {}
+                Input::Request(request) => {
+                    if let Some(request) = self.promote_before(request) {
+                        self.admit(request, &mut requests);
+                    }
+                }
+                Input::Promoted(request) => self.admit(request, &mut requests),
+                Input::Promotion(mut promotion) => {
+                    let writes = std::mem::take(&mut promotion.writes);
+                    requests.writes.push(self.to_write_request(writes, DurabilityLevel::Process, None));
+                    self.state.promotions.push(promotion);
                 }
             }
         }
         requests
     }
 
+    fn admit(&mut self, request: Request, requests: &mut Requests) {
+        match request {
+            Request::Session(request) => requests.sessions.push(request),
+            Request::Heartbeat(request) => requests.writes.extend(self.admit_heartbeat(&request)),
+            Request::Write(ClientWrite { number, key, stamp, value, durability }) => {
+                let writes = vec![playback::Write { key, stamp, value }];
+                requests.writes.push(self.to_write_request(
+                    writes,
+                    durability,
+                    Some(Response::Stored(number)),
+                ));
+            }
+            Request::Batch(batch) => requests.writes.extend(self.admit_batch(batch)),
+            Request::Erasure(erasure) => {
+                let (origin, _) = *self.origins.last().expect("`boot` adds an origin");
+                let writes = vec![admission::erase(&erasure, self.disk, origin, self.now.wall)];
+                requests.writes.push(self.to_write_request(writes, DurabilityLevel::Synced, None));
+            }
+        }
+    }
+
+    /// Returns the request for the driver, unless the heartbeat is rejected or deferred.
     fn admit_heartbeat(&mut self, request: &HeartbeatRequest) -> Option<WriteRequest<Reply>> {
         let HeartbeatRequest { player, sample, .. } = *request;
-        let Ok(accepted) = admission::admit_heartbeat(request, self.disk, self.now.wall) else {
+        let state = self.disk.image().title_state(&request.claims.title);
+        let Ok(accepted) = admission::admit_heartbeat(request, &state, self.now.wall) else {
             self.state.outcome.responses.push(Response::Rejected(player, sample));
             return None;
         };
+        let response = Response::Acknowledged(player, sample);
+        if may_wait(&request.heartbeat, &request.claims, &state, self.now.wall)
+            && self.defer(&accepted.writes, &state)
+        {
+            self.deliver(response, DEFERRED);
+            return None;
+        }
         let durability =
             if accepted.requires_sync { DurabilityLevel::Synced } else { DurabilityLevel::Process };
-        Some(self.to_write_request(accepted.writes, durability, Response::Acknowledged(player, sample)))
+        Some(self.to_write_request(accepted.writes, durability, Some(response)))
+    }
+
+    /// The same for a batch. It can be deferred if it is a single heartbeat.
+    fn admit_batch(&mut self, Batch { number, writes, durability }: Batch) -> Option<WriteRequest<Reply>> {
+        if let [write] = writes.as_slice()
+            && durability == DurabilityLevel::Process
+        {
+            let state = self.disk.image().title_state(&write.key.title);
+            if self.defer(&writes, &state) {
+                self.answer_batch(number, DEFERRED);
+                return None;
+            }
+        }
+        Some(self.to_write_request(writes, durability, Some(Response::Batch(number))))
     }
 
     fn to_write_request(
         &self,
         writes: Vec<playback::Write>,
         durability: DurabilityLevel,
-        response: Response,
+        response: Option<Response>,
     ) -> WriteRequest<Reply> {
-        let records = writes.iter().map(|write| to_record(write, Version::ZERO)).collect();
+        let records = writes.iter().map(|write| WriteRecord::new(write, Version::ZERO)).collect();
         let reply = Reply { records, response, requested_at: self.at };
         WriteRequest { writes, committed: Vec::new(), durability, reply }
+    }
+
+    fn answer_batch(&mut self, number: u64, written: WriteResponse) {
+        let published = self.mark.state;
+        let stored = self.disk.image().mark().state;
+        self.state.outcome.answers.push(BatchAnswer { number, written, published, stored });
+    }
+
+    /// Sends an acknowledgement.
+    fn deliver(&mut self, response: Response, written: WriteResponse) {
+        if self.check_mode == CheckMode::Clients {
+            self.state.outcome.receipts.push((response.clone(), written));
+        }
+        self.state.outcome.responses.push(response);
     }
 
     fn open_sessions(&mut self, requests: Vec<SessionRequest>) {
@@ -327,7 +401,7 @@ impl Host for TurnHost<'_> {
             WriteResult::Stored if !is_expired => {
                 self.check(|host| host.version_bounds.check(version));
                 let (origin, _) = *self.origins.last().expect("`boot` adds an origin");
-                self.state.staged.push((origin, to_record(write, version)));
+                self.state.staged.push((origin, WriteRecord::new(write, version)));
             }
             WriteResult::Stored | WriteResult::Superseded { .. } | WriteResult::Rejected { .. } => {
                 let stamp = write.stamp;
@@ -358,7 +432,11 @@ impl Host for TurnHost<'_> {
                     return Some(PeerEvent::Message { from, message, rtt: Some(self.rtt) });
                 }
                 // Of a link that has ended.
-                Input::LinkDown { .. } | Input::Frame { .. } | Input::Request(_) => {}
+                Input::LinkDown { .. }
+                | Input::Frame { .. }
+                | Input::Request(_)
+                | Input::Promotion(_)
+                | Input::Promoted(_) => {}
             }
         }
         None
@@ -390,14 +468,11 @@ impl Host for TurnHost<'_> {
         if self.state.has_crashed || reply.requested_at < self.clients_since {
             return;
         }
-        if let Response::Batch(number) = reply.response {
-            let published = self.mark.state;
-            let stored = self.disk.image().mark().state;
-            self.state.outcome.answers.push(BatchAnswer { number, written: response, published, stored });
-            return;
+        if let Some(Response::Batch(number)) = reply.response {
+            return self.answer_batch(number, response);
         }
         if response.rejected_before().is_some() {
-            if let Response::Acknowledged(player, sample) = reply.response {
+            if let Some(Response::Acknowledged(player, sample)) = reply.response {
                 self.state.outcome.responses.push(Response::Rejected(player, sample));
             }
             return;
@@ -405,10 +480,9 @@ impl Host for TurnHost<'_> {
         for record in reply.records {
             self.check(|host| host.acknowledgements.add(response.durability, record, &host.disk.image()));
         }
-        if self.check_mode == CheckMode::Clients {
-            self.state.outcome.receipts.push((reply.response.clone(), response));
+        if let Some(to_client) = reply.response {
+            self.deliver(to_client, response);
         }
-        self.state.outcome.responses.push(reply.response);
     }
 
     fn close_link(&mut self, peer: ReplicaId, error: &HandleError) {
@@ -443,11 +517,6 @@ impl Host for TurnHost<'_> {
             self.state.outcome.frames.push(Frame { to: transmit.to, connection, lane, bytes });
         }
     }
-}
-
-fn to_record(write: &playback::Write, version: Version) -> WriteRecord {
-    let playback::Write { key, stamp, value } = write.clone();
-    WriteRecord { version, key, stamp, value }
 }
 
 /// Flips a bit of a value, as faulty memory in a peer does. Returns whether there was a value.

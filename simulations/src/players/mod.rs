@@ -7,7 +7,7 @@
 mod oracle;
 mod session;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use playmark_core::{crdt::TitleId, playback::SessionId};
 use rand::Rng;
@@ -18,7 +18,7 @@ use self::session::{DeliveryState, PlayerSample, PlayerSession, SessionState};
 use crate::{
     network::chance,
     profile::pick,
-    request::{HeartbeatRequest, PlayerId, Request, Response, SessionRequest},
+    request::{Erasure, ErasureScope, HeartbeatRequest, PlayerId, Request, Response, SessionRequest},
     time::SimTime,
 };
 
@@ -29,7 +29,7 @@ const RETRY_MS: u64 = 400;
 const REJECTIONS_MAX: u32 = 20;
 
 /// Behaviour of viewers, and the network of their players.
-#[derive(Clone, Copy, Default, Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct ViewerBehaviour {
     pub(crate) viewers: usize,
     /// Maximum number of sessions per viewer.
@@ -47,6 +47,38 @@ pub(crate) struct ViewerBehaviour {
     pub(crate) loss_percent: u32,
     /// Percentage of samples that are sent again much later.
     pub(crate) late_percent: u32,
+    /// Number of profiles that the viewers share.
+    pub(crate) profiles: usize,
+    /// Playback speed relative to virtual time, so that a session of seconds can play for long.
+    pub(crate) speed: u64,
+    /// Mean number of samples for each seek, and for each pause.
+    pub(crate) samples_per_seek: i32,
+    /// Percentage of sessions that end without a pause or a stop, as with an empty battery.
+    pub(crate) vanish_percent: u32,
+    /// Percentage of samples after which the viewer erases the title that plays.
+    pub(crate) erase_percent: u32,
+}
+
+impl Default for ViewerBehaviour {
+    /// No viewers.
+    fn default() -> Self {
+        Self {
+            viewers: 0,
+            sessions: 0,
+            samples: 0,
+            interval_ms: 0,
+            pause_ms: 0,
+            offline_percent: 0,
+            latency_ms: 0,
+            loss_percent: 0,
+            late_percent: 0,
+            profiles: 1,
+            speed: 10,
+            samples_per_seek: 10,
+            vanish_percent: 0,
+            erase_percent: 0,
+        }
+    }
 }
 
 /// All viewers of a world.
@@ -57,6 +89,8 @@ pub(crate) struct Players {
     sessions: Vec<PlayerSession>,
     /// Number of sessions that each viewer may still open.
     sessions_left: BTreeMap<TitleId, usize>,
+    /// The titles that an erasure may have covered.
+    erased: BTreeSet<TitleId>,
     /// Whether the fault phase is over. All players then stop.
     is_closing: bool,
 }
@@ -85,11 +119,14 @@ impl Players {
             nodes,
             sessions: Vec::new(),
             sessions_left: BTreeMap::new(),
+            erased: BTreeSet::new(),
             is_closing: false,
         };
         let mut actions = Vec::new();
         for viewer in 0..behaviour.viewers {
-            let title = TitleId::parse("bob", &format!("show-{viewer}")).expect("both are ids");
+            let number = viewer % behaviour.profiles;
+            let profile = if number == 0 { "bob".into() } else { format!("bob-{number}") };
+            let title = TitleId::parse(&profile, &format!("show-{viewer}")).expect("both are ids");
             players.sessions_left.insert(title.clone(), rng.random_range(1..=behaviour.sessions));
             actions.extend(players.start_session(title, SimTime::default(), rng));
         }
@@ -189,7 +226,7 @@ impl Players {
         let mut actions = Vec::new();
         let session = &mut self.sessions[player];
         if session.is_offline(at) {
-            session.take_sample(at, rng);
+            session.take_sample(at, &self.behaviour, rng);
         } else {
             if session.take_reconnect(at) {
                 // A player requests a new token when its network is back.
@@ -199,11 +236,18 @@ impl Players {
             if chance(rng, self.behaviour.offline_percent) {
                 session.go_offline(at.plus_us(rng.random_range(0..=self.behaviour.interval_ms * 6_000)));
             }
-            session.take_sample(at, rng);
+            session.take_sample(at, &self.behaviour, rng);
+        }
+        if chance(rng, self.behaviour.erase_percent) {
+            actions.extend(self.erase(player, at, rng));
         }
         let session = &mut self.sessions[player];
         if session.has_all_samples() || self.is_closing {
-            session.leave(at, rng);
+            if chance(rng, self.behaviour.vanish_percent) {
+                session.state = SessionState::Ended;
+            } else {
+                session.leave(at, rng);
+            }
             if session.state == SessionState::LeftPaused {
                 let pause = if self.is_closing { 0 } else { self.behaviour.pause_ms * 2_000 };
                 actions.push(PlayerAction::Wake { at: at.plus_us(rng.random_range(0..=pause)), player });
@@ -221,6 +265,19 @@ impl Players {
         }
         actions.extend(self.flush(player, at, rng));
         actions
+    }
+
+    /// Sends an erasure of a player's title to a random node.
+    fn erase(&mut self, player: PlayerId, at: SimTime, rng: &mut ChaCha8Rng) -> Option<PlayerAction> {
+        let title = self.sessions[player].title.clone();
+        let scope = pick(rng, &[ErasureScope::Title, ErasureScope::Profile, ErasureScope::Span]);
+        let covered = self.sessions_left.keys().filter(|other| match scope {
+            ErasureScope::Title => **other == title,
+            ErasureScope::Profile | ErasureScope::Span => other.profile == title.profile,
+        });
+        self.erased.extend(covered.cloned());
+        let node = rng.random_range(0..self.nodes);
+        self.send(at, node, Request::Erasure(Erasure { title, scope }), rng)
     }
 
     /// Sends all unsent samples, unless the player is offline.

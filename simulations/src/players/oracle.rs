@@ -32,16 +32,19 @@ struct LastActivity {
 impl Players {
     /// The resume point of each title that every node must return at rest. `None` if there is none.
     ///
-    /// Left out are titles with a sample that was given up, or whose greatest sample may have been
-    /// lost.
+    /// Left out are titles with an erasure, or with a sample that was given up. So are those whose greatest sample is
+    /// not synced, if `may_lack_unsynced` says that the title can have lost it.
     ///
     /// `skew_ms` is the maximum difference between two nodes' clocks. `None` if they jumped.
     pub(crate) fn expected(
         &self,
         skew_ms: Option<u64>,
+        may_lack_unsynced: impl Fn(&TitleId) -> bool,
     ) -> Vec<(TitleId, Result<Option<ExpectedResumePoint>, String>)> {
-        let titles =
-            self.sessions_left.keys().filter(|&title| !self.has_given_up(title) && !self.may_be_lost(title));
+        let titles = self.sessions_left.keys().filter(|&title| {
+            let may_be_lost = self.ends_unsynced(title) && may_lack_unsynced(title);
+            !may_be_lost && !self.erased.contains(title) && !self.has_given_up(title)
+        });
         titles.map(|title| (title.clone(), self.expected_resume_point(title, skew_ms))).collect()
     }
 
@@ -50,9 +53,9 @@ impl Players {
             .any(|session| session.samples.iter().any(|sample| sample.delivery == DeliveryState::GivenUp))
     }
 
-    /// Whether a power cut may have taken a session's greatest sample. It is not always the last
+    /// Whether a session's greatest sample is not synced. It is not always the last
     /// one: a session that was renewed at a node behind the others continues with lower stamps.
-    fn may_be_lost(&self, title: &TitleId) -> bool {
+    fn ends_unsynced(&self, title: &TitleId) -> bool {
         self.sessions_of(title).filter_map(greatest).any(|sample| !sample.is_synced())
     }
 

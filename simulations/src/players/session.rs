@@ -8,10 +8,8 @@ use playmark_core::{
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 
+use super::ViewerBehaviour;
 use crate::{network::chance, profile::pick, time::SimTime};
-
-/// Playback speed relative to virtual time, so that a session of seconds can play for long.
-const SPEED: u64 = 10;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum SessionState {
@@ -160,11 +158,11 @@ impl PlayerSession {
         u32::try_from(self.samples.len()).expect("a session has few samples") >= self.sample_count
     }
 
-    pub(super) fn take_sample(&mut self, at: SimTime, rng: &mut ChaCha8Rng) {
+    pub(super) fn take_sample(&mut self, at: SimTime, behaviour: &ViewerBehaviour, rng: &mut ChaCha8Rng) {
         let since_last =
             u64::try_from(at.since(self.last_sample_at).as_millis()).expect("a session is short");
         self.last_sample_at = at;
-        let event = match rng.random_range(0..10) {
+        let event = match rng.random_range(0..behaviour.samples_per_seek) {
             0 => Event::Seeked,
             1 if !self.samples.is_empty() => Event::Paused,
             _ => Event::Playing,
@@ -177,8 +175,8 @@ impl PlayerSession {
             self.position_ms = rng.random_range(10_000..5_000_000);
             self.deliberate = true;
         } else if !self.is_paused {
-            self.position_ms += since_last * SPEED;
-            self.played_ms += since_last * SPEED;
+            self.position_ms += since_last * behaviour.speed;
+            self.played_ms += since_last * behaviour.speed;
         }
         self.is_paused = false;
         let token = self.tokens.len() - 1;

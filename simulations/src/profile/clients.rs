@@ -13,6 +13,8 @@ impl Profile {
     /// The same world without what `docs/evidence/guarantees.md` excludes, and with faults that peers cannot hide.
     pub(crate) fn for_clients(mut self, rng: &mut ChaCha8Rng) -> Self {
         self.heals_core_first = false;
+        // The history has only the erasures of writers.
+        self.behaviour.erase_percent = 0;
         if self.behaviour.viewers > 0 {
             // Nodes date the reports of players, so clients have to know how wrong their clocks can be.
             self.skew_ms = self.skew_ms.min(300);

@@ -6,6 +6,7 @@
 
 mod cells;
 mod clients;
+mod deferral;
 
 use std::{fmt, time::Duration};
 
@@ -17,6 +18,7 @@ use playmark_core::{
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 
+pub(crate) use self::deferral::DeferralParams;
 use crate::{
     network::{Quality, chance},
     players::ViewerBehaviour,
@@ -124,6 +126,8 @@ pub(crate) struct Profile {
     pub(crate) linger: Linger,
     pub(crate) load: WriterLoad,
     pub(crate) behaviour: ViewerBehaviour,
+    /// `None` if no heartbeat waits.
+    pub(crate) deferral: Option<DeferralParams>,
     /// Whether only some of the nodes recover at first.
     pub(crate) heals_core_first: bool,
     pub(crate) initial_cluster_state: InitialClusterState,
@@ -453,6 +457,7 @@ impl Profile {
             linger: draw_linger(rng),
             load: draw_load(rng, kind),
             behaviour: if chance(rng, 50) { behaviour(rng, kind) } else { ViewerBehaviour::default() },
+            deferral: None,
             heals_core_first: nodes > 2 && chance(rng, 30),
             initial_cluster_state: InitialClusterState::Existing,
             solo_timeout: Duration::ZERO,
@@ -495,6 +500,7 @@ fn behaviour(rng: &mut ChaCha8Rng, kind: WorldKind) -> ViewerBehaviour {
         latency_ms: pick(rng, &[1, 20, 100]),
         loss_percent: pick_or_default(rng, &[5, 30]),
         late_percent: pick_or_default(rng, &[10, 50]),
+        ..ViewerBehaviour::default()
     }
 }
 

@@ -6,6 +6,7 @@ use super::{Phase, Stats, World, WorldEvent, pairs};
 use crate::{
     disk::Disk,
     invariants::Violation,
+    ledger::Ledger,
     network::Quality,
     node::{Input, Node},
     request::{Batch, BatchAnswer, Request},
@@ -26,6 +27,10 @@ impl World {
 
     pub(crate) fn nodes(&self) -> &[Node] {
         &self.nodes
+    }
+
+    pub(crate) fn ledger(&self) -> &Ledger {
+        &self.ledger
     }
 
     pub(crate) fn node_mut(&mut self, index: usize) -> &mut Node {

@@ -53,6 +53,8 @@ struct Receipt {
     node: usize,
     durability: DurabilityLevel,
     dot: Option<Dot>,
+    /// `false` for a heartbeat that is deferred, or has nothing to write.
+    is_committed: bool,
     /// `false` after a failure of the node that `durability` does not cover.
     is_binding: bool,
     /// Whether no disk has the write any more, so that clients stop naming it.
@@ -103,7 +105,11 @@ impl Clients {
         let mut answers = vec![("unknown", None)];
         for receipt in &self.receipts {
             if receipt.response == *response {
-                let answer = if receipt.is_binding { "ok" } else { "unknown" };
+                let answer = match (receipt.is_binding, receipt.is_committed) {
+                    (true, true) => "ok",
+                    (true, false) => "deferred",
+                    (false, _) => "unknown",
+                };
                 answers.push((answer, receipt.dot.map(|dot| dot.to_string())));
             }
         }
@@ -155,6 +161,7 @@ impl World {
             node,
             durability,
             dot,
+            is_committed: !written.outcomes.is_empty(),
             is_binding: true,
             is_lost: false,
         });
@@ -207,7 +214,8 @@ impl World {
     pub(super) fn let_clients_check(&mut self, since_healed: Duration) {
         let vector = self.nodes[0].disk.image().vector();
         let are_equal = self.nodes.iter().all(|node| node.disk.image().vector() == vector);
-        let is_at_rest = are_equal && self.players.are_done() && self.are_all_serving();
+        let are_promoted = !self.nodes.iter().any(Node::has_heartbeats_to_promote);
+        let is_at_rest = are_equal && are_promoted && self.players.are_done() && self.are_all_serving();
         self.clients.equal.take_if(|(earlier, _)| !is_at_rest || *earlier != vector);
         let (_, since) = self.clients.equal.get_or_insert((vector, self.now));
         // Nodes may have writes that their writer has lost, and share them seconds later.

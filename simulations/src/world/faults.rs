@@ -131,12 +131,18 @@ impl World {
         let (action, player, sample) = match &request {
             Request::Session(request) => ("requests a token from", request.player, 0),
             Request::Heartbeat(request) => ("sends a sample to", request.player, request.sample as u64),
+            Request::Erasure(erasure) => {
+                self.trace_event(&[21, index as u64], || format!("n{index} receives {erasure:?}"));
+                return self.deliver_input(index, Input::Request(request));
+            }
             Request::Write(_) | Request::Batch(_) => unreachable!("players cannot bypass the admission"),
         };
         self.trace_event(&[14, index as u64, player as u64, sample], || {
             let heartbeat = match &request {
                 Request::Heartbeat(request) => format!("{:?}", request.heartbeat),
-                Request::Session(_) | Request::Write(_) | Request::Batch(_) => String::new(),
+                Request::Session(_) | Request::Write(_) | Request::Batch(_) | Request::Erasure(_) => {
+                    String::new()
+                }
             };
             format!("player {player} {action} n{index} ({sample}) {heartbeat}")
         });

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use playmark_core::{
-    crdt::{Dot, WallTime},
+    crdt::{Dot, TitleId, WallTime},
     driver::DurabilityLevel,
     replica::ANTI_ENTROPY_INTERVAL_MAX,
 };
@@ -118,6 +118,7 @@ impl World {
             let image = node.disk.image();
             let is_idle = node.incarnation.as_ref().is_some_and(|incarnation| incarnation.inbox.is_empty());
             is_idle
+                && !node.has_heartbeats_to_promote()
                 && image.vector() == first.vector()
                 && (image.sum() == first.sum() || is_mixed && image.has_same_registers(&first))
         })
@@ -231,6 +232,11 @@ impl World {
         Ok(())
     }
 
+    /// Whether a title may lack a heartbeat that was acknowledged without a sync.
+    fn may_lack_unsynced(&self, title: &TitleId) -> bool {
+        self.has_had_power_cut || self.ledger.has_dropped_from(title)
+    }
+
     /// Checks all disks against the ledger, and all answers.
     pub(super) fn check_all(&self) -> Result<(), Violation> {
         let mut reference = Reference::new(self.ledger.is_mixed());
@@ -247,8 +253,11 @@ impl World {
         let horizon = horizons.fold(WallTime::default(), WallTime::max);
         reference.prune(horizon);
         // Acknowledgements that depend on one machine may be lost with it.
-        let expected =
-            if self.has_had_disaster { Vec::new() } else { self.players.expected(self.clock_skew_ms()) };
+        let expected = if self.has_had_disaster {
+            Vec::new()
+        } else {
+            self.players.expected(self.clock_skew_ms(), |title| self.may_lack_unsynced(title))
+        };
         for node in &self.nodes {
             let image = node.disk.image();
             no_holes::check_all(&image, &self.ledger)?;

@@ -14,8 +14,8 @@ use rand::Rng;
 use super::{Phase, World, WorldEvent, faults::SKIP_MAX, ordered};
 use crate::{
     invariants::{
-        CheckMode, Violation, bounded, clock_agreement, convergence, expiry, readiness, synced_claims,
-        traffic::TrafficAtRest,
+        CheckMode, Violation, bounded, clock_agreement, convergence, deferred::SPREAD_TIME, expiry,
+        readiness, synced_claims, traffic::TrafficAtRest,
     },
     network::chance,
     node::{CrashPoint, Input, TurnFaults, TurnOutcome},
@@ -156,6 +156,11 @@ impl World {
     pub(super) fn draw_turn_faults(&mut self) -> TurnFaults {
         let Profile { failed_commits_per_10k, transmits_max, .. } = self.profile;
         let mut turn_faults = TurnFaults { transmits_max, ..TurnFaults::default() };
+        if let Some(deferral) = self.profile.deferral {
+            turn_faults.window = deferral.draw_window(&mut self.random.deferral);
+            turn_faults.log_fails = chance(&mut self.random.deferral, deferral.log_failure_percent);
+            turn_faults.sweep_fails = chance(&mut self.random.deferral, deferral.sweep_failure_percent);
+        }
         let rng = &mut self.random.faults;
         if self.phase != Phase::Faults {
             turn_faults.transmits_max = usize::MAX;
@@ -194,6 +199,14 @@ impl World {
             }
         }
         self.answers.extend(outcome.answers);
+        let is_calm = self.profile.deferral.is_some_and(|deferral| deferral.is_calm);
+        for waiting in outcome.deferred {
+            self.stats.deferred += 1;
+            self.trace_event(&[20, index as u64], || format!("n{index} defers {waiting:?}"));
+            if is_calm && self.check_mode != CheckMode::Clients {
+                self.schedule_at(waiting.due_at.plus(SPREAD_TIME), WorldEvent::CheckSpread(waiting));
+            }
+        }
         for (peer, connection) in outcome.closed {
             if let Some(peer) = self.index_of(peer) {
                 self.break_link(index, peer, connection);
@@ -219,6 +232,8 @@ impl World {
             let unsynced = node.disk.image().store().unsynced();
             let keep = self.random.faults.random_range(0..=unsynced);
             let lost = node.cut_power(keep, &self.ledger)?;
+            node.log.lose_tails(&mut self.random.deferral);
+            self.has_had_power_cut = true;
             self.clients.void_receipts(index, DurabilityLevel::Synced);
             self.trace_event(&[3, index as u64, lost as u64], || {
                 format!("n{index} loses power and {lost} batches")

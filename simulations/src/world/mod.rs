@@ -19,7 +19,12 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::{
-    invariants::{CheckMode, Violation, readiness::LinkHistory, traffic::TrafficAtRest},
+    invariants::{
+        CheckMode, Violation,
+        deferred::{self, Waiting},
+        readiness::LinkHistory,
+        traffic::TrafficAtRest,
+    },
     ledger::Ledger,
     network::{Connection, Link},
     node::{Input, Node},
@@ -59,6 +64,7 @@ pub(crate) struct World {
     late_nodes: Vec<usize>,
     /// Whether a machine was lost or restored.
     has_had_disaster: bool,
+    has_had_power_cut: bool,
     ledger: Ledger,
     link_history: LinkHistory,
     writers: Writers,
@@ -84,6 +90,7 @@ struct RandomStreams {
     load: ChaCha8Rng,
     names: ChaCha8Rng,
     players: ChaCha8Rng,
+    deferral: ChaCha8Rng,
 }
 
 /// Statistics of a world.
@@ -93,6 +100,8 @@ pub struct Stats {
     pub events: u64,
     /// Requests that reached a node.
     pub requests: u64,
+    /// Heartbeats that were acknowledged without a commit.
+    pub deferred: u64,
     /// Frames sent.
     pub frames: u64,
     /// Bytes sent.
@@ -139,16 +148,17 @@ enum WorldEvent {
     SkipTime,
     Heal,
     CheckProgress,
+    CheckSpread(Waiting),
 }
 
 impl World {
     pub(crate) fn new(seed: u64, profile: Profile, check_mode: CheckMode, trace: Trace) -> Self {
-        let [network, faults, load, names, players] = [1, 2, 3, 4, 5].map(|stream| {
+        let [network, faults, load, names, players, deferral] = [1, 2, 3, 4, 5, 6].map(|stream| {
             let mut rng = ChaCha8Rng::seed_from_u64(seed);
             rng.set_stream(stream);
             rng
         });
-        let mut random = RandomStreams { network, faults, load, names, players };
+        let mut random = RandomStreams { network, faults, load, names, players, deferral };
         let mut nodes = Vec::new();
         for index in 0..profile.nodes {
             let mut clock = WallClock {
@@ -164,6 +174,7 @@ impl World {
             let id_and_region = (id, region_of(index % profile.regions));
             let mut node = Node::new(index, id_and_region, clock, check_mode);
             node.rtt = 2 * profile.quality.latency + profile.quality.jitter;
+            node.table_bytes_max = profile.deferral.map(|deferral| deferral.table_bytes_max);
             nodes.push(node);
         }
         let mut links = BTreeMap::new();
@@ -190,6 +201,7 @@ impl World {
             lossy_connections: BTreeSet::new(),
             late_nodes: Vec::new(),
             has_had_disaster: false,
+            has_had_power_cut: false,
             ledger: Ledger::default(),
             link_history: LinkHistory::default(),
             writers,
@@ -314,6 +326,7 @@ impl World {
             WorldEvent::SkipTime => self.skip_time()?,
             WorldEvent::Heal => self.heal()?,
             WorldEvent::CheckProgress => self.check_progress()?,
+            WorldEvent::CheckSpread(waiting) => deferred::check_spread(&waiting, &self.nodes, &self.ledger)?,
         }
         Ok(())
     }
