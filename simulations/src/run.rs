@@ -82,6 +82,7 @@ pub fn run(scenario: Scenario) -> RunOutcome {
         }
         let mut rng = ChaCha8Rng::seed_from_u64(scenario.seed);
         let mut params = WorldParams::draw(&mut rng, scenario.kind);
+        params.draw_deferral(scenario.seed);
         if scenario.check_mode == CheckMode::Clients {
             params = params.for_clients(&mut rng);
         }

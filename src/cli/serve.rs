@@ -88,7 +88,7 @@ pub(super) fn run(flags: &ServeFlags) -> Result<(), Failure> {
     let runtime = runtime::Builder::new_multi_thread().enable_all().build()?;
     let result = runtime.block_on(async {
         let _watch = watch_log_filter(flags, filter).map_err(Failure::Usage)?;
-        serve(config, flags.kubernetes.pod()).await
+        Box::pin(serve(config, flags.kubernetes.pod())).await
     });
     // No thread may use the store while the exiting process tears down RocksDB.
     runtime.shutdown_timeout(THREADS_TIMEOUT);
@@ -257,6 +257,8 @@ impl RunningNode {
         let too_slow = |_| anyhow!("the node did not shut down within {SHUTDOWN_TIMEOUT:?}");
         let stopping_since = Instant::now();
         let _ = timeout(SHUTDOWN_TIMEOUT, servers).await.map_err(too_slow)?;
+        // Before a handover, after which no peer takes writes of this node.
+        handle.drain_deferred().await;
         // A handover has its own limit.
         let time_left = SHUTDOWN_TIMEOUT.saturating_sub(stopping_since.elapsed());
         let departure = match self.pod {

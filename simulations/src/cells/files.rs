@@ -72,8 +72,13 @@ impl Service {
             let Some(layout) = self.reload(process) else { continue };
             let cell = &mut self.cells[node_index.cell];
             let incarnation = cell.world.node_mut(node_index.node).incarnation.as_mut().expect("it runs");
+            let may_defer = incarnation.may_defer();
             let replica = incarnation.driver.replica_mut();
-            replica.set_member_info(MemberInfo { layout: layout.fingerprint(), ..MemberInfo::default() });
+            replica.set_member_info(MemberInfo {
+                layout: layout.fingerprint(),
+                may_defer,
+                ..MemberInfo::default()
+            });
             if replica.readiness().is_caught_up()
                 && replica.vector().is_empty()
                 && let Some(own) = layout.find(&cell.entry.name)

@@ -88,10 +88,15 @@ impl Service {
                 writes.push(Write { key: request.key, stamp: request.stamp, value: request.value });
             }
         }
+        let node_index = self.select_entry_node();
+        self.send_writes(node_index, writes, durability);
+    }
+
+    /// Selects a node behind the load balancer.
+    pub(super) fn select_entry_node(&mut self) -> NodeIndex {
         let mut nodes = self.nodes();
         nodes.retain(|node_index| self.cells[node_index.cell].is_balanced);
-        let node_index = self.select_node(nodes);
-        self.send_writes(node_index, writes, durability);
+        self.select_node(nodes)
     }
 
     /// Sends a request of a viewer to a node.

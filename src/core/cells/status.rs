@@ -42,7 +42,7 @@ pub struct MemberStatus {
     /// Whether it has synced the writes that the caller asks about.
     pub has_writes: bool,
     /// Whether it has a layout and has synced the descriptor, and this node holds all that it held before the
-    /// descriptor.
+    /// descriptor, including the heartbeats that it had deferred.
     pub is_drained: bool,
 }
 
@@ -68,7 +68,7 @@ impl CellStatus {
             info: replica.member_info(),
             has_descriptor,
             has_writes: replica.synced().covers_all(writes),
-            is_drained: is_up && has_descriptor,
+            is_drained: is_up && has_descriptor && !replica.member_info().is_some_and(|info| info.may_defer),
         }];
         for (name, id) in others {
             let Some(peer) = id.and_then(|id| replica.peers().get(&id)) else {

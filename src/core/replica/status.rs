@@ -131,8 +131,8 @@ impl Statuses {
             number: link.sent,
             received: link.received,
             info: self.info,
-            // Only cells need it, so other clusters save the reads.
-            is_covered: self.info.is_some() && !core.has_uncovered_writes()?,
+            // Only cells need it, so other clusters save the reads. Earlier builds ignore `may_defer`, but not this.
+            is_covered: self.info.is_some_and(|info| !info.may_defer) && !core.has_uncovered_writes()?,
         };
         link.unconfirmed.get_or_insert_with(|| status.clone());
         Ok(Some(Transmit { to, message: Message::Status(status) }))

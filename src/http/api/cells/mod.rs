@@ -185,8 +185,7 @@ impl Routing<'_> {
     }
 
     async fn try_route(&self, request: Outgoing) -> Result<Response, Problem> {
-        let directory = self.cells.directory();
-        let descriptor = self.app.node.descriptor().clone();
+        let (directory, descriptor) = self.cells.for_request(&self.app.node);
         let router = match directory.router(&self.app.node, &descriptor) {
             Ok(router) => router,
             Err(contradiction) => {

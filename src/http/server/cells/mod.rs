@@ -30,7 +30,10 @@ use playmark_core::{
     playback::to_ms,
 };
 use playmark_node::{Handle, MemberInfo, Readiness, WriteError};
-use playmark_util::file_watch::Reloaded;
+use playmark_util::{
+    file_watch::Reloaded,
+    per_thread::{LocalRef, LocalRefs},
+};
 use tokio::time::{Instant, sleep};
 
 use self::{client::CellClient, directory::RemoteCell};
@@ -65,6 +68,8 @@ pub struct CellsOptions {
 #[derive(Debug)]
 pub struct Cells {
     directory: Reloaded<Directory>,
+    directory_refs: LocalRefs<Directory>,
+    descriptor_refs: LocalRefs<CellDescriptor>,
     client: CellClient,
     /// The forwarded requests of viewers.
     waiting: Permits,
@@ -89,12 +94,24 @@ impl Cells {
             }
         };
         let directory = Reloaded::start([file.as_path()], read, || {})?;
-        Ok(Self { directory, client: CellClient::new(tls)?, waiting: Permits::default(), node })
+        Ok(Self {
+            directory,
+            directory_refs: LocalRefs::default(),
+            descriptor_refs: LocalRefs::default(),
+            client: CellClient::new(tls)?,
+            waiting: Permits::default(),
+            node,
+        })
     }
 
     /// The current list of cells.
     pub(crate) fn directory(&self) -> Arc<Directory> {
         self.directory.current()
+    }
+
+    /// The list of cells and the node's descriptor, for the duration of a request.
+    pub(crate) fn for_request(&self, node: &Handle) -> (LocalRef<Directory>, LocalRef<CellDescriptor>) {
+        (self.directory_refs.share(&self.directory.load()), self.descriptor_refs.share(&node.descriptor()))
     }
 
     /// Counts a request against the share of its viewer, until the result is dropped.
@@ -200,6 +217,7 @@ impl Cells {
                 driver_percent: node.driver_load_percent(),
                 misses_successor: !directory.reaches_successors(node.name().cluster()),
                 is_disk_full: node.health().drops_peer_data(),
+                may_defer: node.may_defer(),
             };
             // It fails while the store is reopened.
             let _ = node.set_member_info(latest).await;
