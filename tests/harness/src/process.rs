@@ -139,6 +139,8 @@ impl ServeCommand {
     pub fn command(&self) -> Command {
         let mut command = Command::new(&self.args[0]);
         command.args(&self.args[1..]).stdin(Stdio::null()).kill_on_drop(true);
+        // It is for the tests, and a node would take it for a misspelt key.
+        command.env_remove("PLAYMARK_CUTS");
         command.envs(self.variables.iter().cloned());
         if self.args.iter().any(|arg| arg == binary()) {
             // No load balancer has to notice the end, and any port may be in use.
