@@ -14,6 +14,9 @@
 //! none. The order of two sessions is open if they were active within [`Report::error_ms`], unless one
 //! of them resumed where the other one was.
 //!
+//! A node dates an erasure ahead, by its *lead*. A session that has begun before the end of the lead may be erased up
+//! to there, or be dated ahead itself. So its later reports have a greater error.
+//!
 //! A deferred report counts like any other, unless its node has lost its disk since, or the stored position that it
 //! continues may have been erased or replaced. Then only that position counts, which is at most 12 s earlier.
 
@@ -33,6 +36,9 @@ const POSITION_MIN_MS: u64 = 1_000;
 
 /// Maximum lead of a deferred report over the position that its node has stored.
 const DEFERRED_LEAD_MS: u64 = 12_000;
+
+/// The lead of an erasure that a node dates: 9 s, and a margin for the clocks of its sessions.
+const ERASURE_LEAD_MS: u64 = 10_000;
 
 /// The result of a check.
 #[derive(Debug)]
@@ -119,6 +125,7 @@ struct Read<'a> {
 
 /// Checks all reads of a history. Its operations can have any order.
 pub fn check(history: &[Operation]) -> Verdict {
+    let history = &add_leads_to_errors(history);
     let lost_disks: Vec<_> =
         history.iter().filter(|operation| operation.action == Action::LoseDisk).collect();
     let mut titles = BTreeMap::<&Title, TitleHistory<'_>>::new();
@@ -168,6 +175,39 @@ pub fn check(history: &[Operation]) -> Verdict {
         verdict.remaining.extend(operations.last_report());
     }
     verdict
+}
+
+/// Adds the lead of each erasure to the error of the reports that it can affect.
+fn add_leads_to_errors(history: &[Operation]) -> Vec<Operation> {
+    let mut erasures = BTreeMap::<&Title, Vec<&Operation>>::new();
+    let mut begun_ms = BTreeMap::<&str, u64>::new();
+    for operation in history {
+        match &operation.action {
+            Action::Erase { title, up_to_ms: None, answer } if *answer != Answer::Failed => {
+                erasures.entry(title).or_default().push(operation);
+            }
+            Action::Report { report, .. } => {
+                let begun_ms = begun_ms.entry(&report.session).or_insert(u64::MAX);
+                *begun_ms = report.at_ms.saturating_sub(report.played_ms).min(*begun_ms);
+            }
+            Action::Erase { .. } | Action::Read { .. } | Action::LoseDisk => {}
+        }
+    }
+    let mut history = history.to_vec();
+    for operation in &mut history {
+        let Action::Report { title, report, answer, .. } = &mut operation.action else { continue };
+        // The check of the previous history has added them.
+        if *answer == Answer::Everywhere {
+            continue;
+        }
+        let begun_ms = begun_ms[report.session.as_str()];
+        for erasure in erasures.get(title).into_iter().flatten() {
+            if erasure.start_ms <= report.at_ms && begun_ms <= erasure.end_ms + ERASURE_LEAD_MS {
+                report.error_ms += ERASURE_LEAD_MS;
+            }
+        }
+    }
+    history
 }
 
 impl Operation {
@@ -468,8 +508,9 @@ mod tests {
 
     #[test]
     fn deferred_report_is_erased_with_the_position_that_it_continues() {
-        for (at_s, may_be_erased) in [(30, true), (40, false)] {
-            let history = vec![erase(20, Answer::Ok), report("a", 2, at_s, 110, Answer::Deferred)];
+        for (at_s, may_be_erased) in [(45, true), (50, false)] {
+            let first = report("a", 1, 21, 100, Answer::Ok);
+            let history = vec![erase(20, Answer::Ok), first, report("a", 2, at_s, 110, Answer::Deferred)];
             assert_eq!(problem_of(history, None).is_none(), may_be_erased);
         }
     }
@@ -518,6 +559,21 @@ mod tests {
         assert_eq!(problem_of(history.clone(), None), None);
         assert_eq!(problem_of(history.clone(), Some(100)), Some(Problem::Erased));
         assert_eq!(problem_of(history, Some(120)), Some(Problem::Erased));
+    }
+
+    #[test]
+    fn erasure_may_cover_what_a_viewer_does_during_its_lead() {
+        for (at_s, may_be_erased) in [(58, true), (66, false)] {
+            let history = vec![erase(50, Answer::Ok), report("a", 1, at_s, 100, Answer::Ok)];
+            assert_eq!(problem_of(history, None).is_none(), may_be_erased, "{at_s}");
+        }
+    }
+
+    #[test]
+    fn session_that_begins_during_the_lead_of_an_erasure_may_be_dated_ahead() {
+        let reports = [report("a", 1, 68, 100, Answer::Ok), report("b", 1, 80, 120, Answer::Ok)];
+        assert!(is_outdated(problem_of(reports.to_vec(), Some(100)).as_ref()));
+        assert_eq!(problem_of([&reports[..], &[erase(50, Answer::Ok)]].concat(), Some(100)), None);
     }
 
     #[test]
