@@ -10,7 +10,7 @@ def rows: split("\n")[] | select(. != "") | split(" ");
 ([$crates | rows | purl(.[0]; .[1])]) as $included
 | ([$checksums | rows | {key: purl(.[0]; .[1]), value: .[2]}] | from_entries) as $hashes
 # The crates of the workspace count as one component.
-| ([.packages[] | select(.source == null and (.name | IN("playmark", "playmark-core"))) | {key: .id, value: "playmark"}]
+| ([.packages[] | select(.source == null and (.name | startswith("playmark"))) | {key: .id, value: "playmark"}]
     + [.packages[] | {key: .id, value: purl(.name; .version)} | select(.value | IN($included[]))]
     | from_entries) as $refs
 | {
