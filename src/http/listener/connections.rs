@@ -31,7 +31,7 @@ use tokio::{
 use crate::listener::client_network::{ClientNetwork, is_in_any};
 
 /// Maximum number of open connections, if the process may open as many files. Beyond it, a new one
-/// replaces another. At most [`STREAMS_MAX`](super::STREAMS_MAX) are event streams.
+/// replaces another. At most [`STREAMS_MAX`](crate::server::STREAMS_MAX) are event streams.
 pub const CONNECTIONS_MAX: usize = 16_384;
 
 /// Share of all connections that one client address may hold: one in four.

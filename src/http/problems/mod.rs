@@ -1,6 +1,6 @@
 //! Errors as problem details (RFC 9457).
 //!
-//! One table ([`types`]) describes every error. The responses, the texts at `/problems/…`,
+//! One table (`types`) describes every error. The responses, the texts at `/problems/…`,
 //! `docs/reference/problems.md` and the `OpenAPI` document are all generated from it.
 //!
 //! A type is the absolute path of its page (RFC 9457, 3.1.1). The URL of an external page was

@@ -18,7 +18,7 @@ const OPERATOR_PATHS: [&str; 3] = ["/v1/admin/", "/metrics", "/console"];
 pub struct HttpClient {
     /// Gets all other requests.
     pub address: SocketAddr,
-    /// Gets the requests for [`OPERATOR_PATHS`], and commands.
+    /// Gets the requests for `OPERATOR_PATHS`, and commands.
     pub admin_address: SocketAddr,
     client: Client,
 }
