@@ -170,6 +170,8 @@ impl Handle {
         while !self.health().readiness.is_some_and(Readiness::is_caught_up) {
             sleep(SYNCED_INTERVAL).await;
         }
+        // No vector covers deferred heartbeats.
+        self.promote_all().await?;
         let held = self.query(|replica| replica.vector().clone()).await?;
         loop {
             let held = held.clone();

@@ -86,13 +86,19 @@ impl Handle {
     pub(crate) async fn flush_deferred(&self) -> Result<()> {
         let mut generations = self.deferrals().generations.lock().await;
         self.advance_generation(&mut generations);
+        self.promote_all().await.context("cannot write deferred heartbeats")?;
+        self.delete_earlier_files(*generations).await
+    }
+
+    /// Commits all heartbeats that are deferred now. It waits without a limit while the driver's queue is full.
+    pub(crate) async fn promote_all(&self) -> Result<(), WriteError> {
+        let all_due_at = self.now().mono.plus(WAIT_MAX);
         loop {
-            match self.promote_due(generations.earlier_due_at()).await {
+            match self.promote_due(all_due_at).await {
                 Err(WriteError::Full) => sleep(BUSY_PAUSE).await,
-                promoted => break promoted.context("cannot write deferred heartbeats")?,
+                promoted => return promoted,
             }
         }
-        self.delete_earlier_files(*generations).await
     }
 
     fn advance_generation(&self, generations: &mut Generations) {
