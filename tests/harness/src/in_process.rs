@@ -8,6 +8,8 @@ use playmark_util::clock::Clock;
 use tempfile::TempDir;
 
 /// Starts a single node with its data in this directory.
+///
+/// End the test with its `shut_down`. RocksDB aborts a process that exits while another thread closes a store.
 pub fn start_in_process(home: &TempDir) -> playmark_node::Node {
     playmark_node::Node::start(single_node_options(home), Clock::start()).expect("it starts")
 }

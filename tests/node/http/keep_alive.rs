@@ -64,7 +64,7 @@ async fn idle_stream_sends_keep_alive_comments_with_its_cursor() {
 #[tokio::test]
 async fn rejected_head_request_gets_no_body() {
     let home = TempDir::new().expect("a directory can be made");
-    let (_node, app) = start(&home);
+    let (node, app) = start(&home);
     let routes = routes::Routes::new(app, Listener::Players);
     for path in ["/nothing", "/metrics"] {
         let request = Request::head(path).body(Body::empty()).expect("a request");
@@ -72,4 +72,5 @@ async fn rejected_head_request_gets_no_body() {
         assert_eq!(response.status(), 404, "{path}");
         assert!(response.into_body().frame().await.is_none(), "{path}");
     }
+    node.shut_down().await.expect("the device is sound");
 }

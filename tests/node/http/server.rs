@@ -1,18 +1,22 @@
 //! The HTTP server in the test's process: its connection limit, and shutdown of the node.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, time::Duration};
 
 use harness::{
-    HttpClient, anonymous_heartbeat, expect_problem, resume_point_path, start_in_process, wait_until,
-    with_timeout,
+    HttpClient, anonymous_heartbeat, expect_problem, resume_point_path, session_heartbeat,
+    single_node_options, wait_until, with_timeout,
 };
-use playmark_core::playback::{Policy, TokenKeys};
+use playmark_core::{
+    deferral::Window,
+    playback::{Policy, TokenKeys},
+};
 use playmark_http::{
     listener::{self, Connections},
     routes,
     server::{self, AppState, Listener, RequestGuard},
 };
 use playmark_node::Handle;
+use playmark_util::clock::Clock;
 use tempfile::TempDir;
 use tokio::{
     io::AsyncWriteExt,
@@ -38,12 +42,16 @@ impl InProcessNode {
 
     async fn start_with_streams(connections: usize, streams: usize) -> Self {
         let home = TempDir::new().expect("a directory can be made");
-        let node = start_in_process(&home);
+        let mut options = single_node_options(&home);
+        options.deferral.window = Some(Window::FULL);
+        let node = playmark_node::Node::start(options, Clock::start()).expect("it starts");
         let handle = node.handle();
         let keys = TokenKeys::new(&[7; 32]).expect("it is long enough");
         let mut app = AppState::new(handle.clone(), keys, Policy::default(), RequestGuard::default());
         let connections = Connections::new(connections, Vec::new());
         app.streams.max = streams;
+        // Only a write shows that the client of a stream is gone.
+        app.streams.keep_alive_interval = Duration::from_millis(100);
         app.connections = connections.clone();
         // It has all routes, so that one address is enough.
         let routes = routes::Routes::new(app.into(), Listener::Operators);
@@ -60,6 +68,13 @@ impl InProcessNode {
     /// A client with a new connection.
     fn client(&self) -> HttpClient {
         HttpClient::new(self.address)
+    }
+
+    /// Closes the store. RocksDB aborts a process that exits while another thread does that.
+    async fn stop(self) {
+        drop(self.stop);
+        with_timeout(self.server).await.expect("it ends in order");
+        with_timeout(self.node.shut_down()).await.expect("the store is sound");
     }
 }
 
@@ -86,6 +101,21 @@ async fn node_shutting_down_stays_live_and_readable_but_rejects_writes() {
     with_timeout(fixture.server).await.expect("it ends in order");
 }
 
+/// A pod that is scaled away deletes its volume after this wait.
+#[tokio::test]
+async fn wait_for_peers_to_sync_includes_deferred_heartbeats() {
+    let fixture = InProcessNode::start(64).await;
+    let client = fixture.client();
+    let session = client.open_session("metropolis").await;
+    client.store_heartbeat(&session_heartbeat(&session, 1, 600_000, "playing")).await;
+    let deferred = client.post_heartbeat(&session_heartbeat(&session, 2, 601_000, "playing")).await;
+    assert!(deferred.status().is_success() && !deferred.headers().contains_key("playmark-dot"));
+    fixture.handle.wait_until_synced_by(&[]).await.expect("the store is sound");
+    // Unlike a request for the profile, the feed promotes nothing.
+    assert!(client.get_text("/v1/changes").await.contains("601000"));
+    fixture.stop().await;
+}
+
 #[tokio::test]
 async fn stream_over_the_limit_is_rejected_until_another_ends() {
     let fixture = InProcessNode::start_with_streams(64, 1).await;
@@ -98,6 +128,8 @@ async fn stream_over_the_limit_is_rejected_until_another_ends() {
     assert!(fixture.client().get("/readyz").await.status().is_success());
     drop(first);
     wait_until(async || fixture.client().get(path).await.status().is_success()).await;
+    drop(overview);
+    fixture.stop().await;
 }
 
 #[tokio::test]
@@ -121,4 +153,5 @@ async fn health_checks_succeed_at_the_connection_limit() {
     let prefix = "playmark_connections_closed_total{reason=\"server-limit\"} ";
     let closed = metrics.lines().find_map(|line| line.strip_prefix(prefix)).expect("a metric");
     assert_ne!(closed, "0", "the limit was never reached");
+    fixture.stop().await;
 }
