@@ -94,3 +94,8 @@ long syscall(long number, ...) {
     if (number == SYS_futex) maybe_delay();
     return result;
 }
+
+/* Runs after the program's own destructors. Threads that are still running get time to use what those have freed. */
+__attribute__((destructor)) static void delay_exit(void) {
+    if (delay_max_us > 0) usleep(delay_max_us);
+}
