@@ -20,8 +20,8 @@ use crate::{
     playback::{TitleState, Write},
 };
 
-/// Memory of a place in a shard: key, value, hash and index. Twice, because a map grows by doubling.
-const PLACE_BYTES: usize = 2 * (size_of::<(Key, Waiting)>() + 3 * size_of::<usize>());
+/// Memory of an entry in its shard's map: key, value, hash and index. Twice, because a map grows by doubling.
+const ENTRY_OVERHEAD_BYTES: usize = 2 * (size_of::<(Key, Waiting)>() + 3 * size_of::<usize>());
 
 /// The latest deferred heartbeat of each session. Threads share it, and lock only the shard of a profile.
 #[derive(Debug)]
@@ -212,7 +212,8 @@ impl Entries {
 /// The memory of an entry, at most.
 fn count_bytes(key: &Key, report: &Report) -> usize {
     let allocated = |value: &RegisterValue| if value.is_allocated() { value.len() } else { 0 };
-    let mut bytes = PLACE_BYTES + key.title.profile.as_str().len() + key.title.content.as_str().len();
+    let mut bytes =
+        ENTRY_OVERHEAD_BYTES + key.title.profile.as_str().len() + key.title.content.as_str().len();
     bytes += allocated(&report.value);
     for repeated in &report.repeated {
         bytes += size_of::<Repeated>() + allocated(&repeated.value);
