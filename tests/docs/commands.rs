@@ -185,7 +185,7 @@ async fn paste_operations(cells: Option<String>) {
 
 #[tokio::test]
 async fn subcommands_and_flags_of_playmark_exist() {
-    for page in pages().iter().filter(|page| *page != "docs/CHANGELOG.md") {
+    for page in &pages() {
         for arguments in read(page).split('`').filter_map(|code| code.strip_prefix("playmark ")) {
             playmark(arguments.split(' ').chain(["--help"])).await.expect_success();
         }
@@ -195,7 +195,7 @@ async fn subcommands_and_flags_of_playmark_exist() {
 #[test]
 fn files_packages_and_flags_in_commands_exist() {
     let mut unknown = Vec::new();
-    for page in pages().iter().filter(|page| *page != "docs/CHANGELOG.md") {
+    for page in &pages() {
         for (index, line) in read(page).lines().enumerate() {
             let names = [unknown_files(line), unknown_names(line), unknown_flags(line)].concat();
             unknown.extend(names.iter().map(|name| format!("{page}:{}: {name}", index + 1)));
