@@ -60,7 +60,7 @@ impl<'a> Viewers<'a> {
             }
             for (place, numbers) in numbers {
                 let balancer = balancer(endpoints(service, |node| node == place));
-                let audience = Audience::of_films(numbers, Player::SINGLE, balancer);
+                let audience = Audience::of_films(numbers, Player::SDK, balancer);
                 groups.push(Group { service, place, audience, gap: Duration::ZERO });
             }
         }

@@ -41,5 +41,5 @@ pub use self::{
     saturation::Traffic,
     session::Event,
     tally::{Kind, Latencies, Meter, Tally},
-    viewer::{Hints, Player, Samples, Tokens, Viewer},
+    viewer::{Hints, Player, Tokens, Viewer},
 };

@@ -9,7 +9,6 @@ use crate::{
     failure::Failure,
     playhead::{Playhead, millis_between},
     receipt::Receipt,
-    viewer::Samples,
 };
 
 /// Time between two samples of the SDK.
@@ -126,21 +125,11 @@ impl Session {
         self.sampled_at = requested_at;
     }
 
-    /// Takes a sample with this event, after the `playing` ones that the player has taken since the last.
-    pub(crate) fn sample(&mut self, samples: Samples, event: Event) {
+    /// Takes a sample with this event, as the last of `samples`. They replace the `playing` ones in the queue.
+    pub(crate) fn sample(&mut self, samples: u8, event: Event) {
         let now = Instant::now();
-        let count = match samples {
-            Samples::EachSecond => {
-                // Rounded, because a timer is never exact.
-                let seconds = (now - self.sampled_at + SAMPLE_INTERVAL / 2).as_secs();
-                u8::try_from(seconds).unwrap_or(u8::MAX)
-            }
-            Samples::Latest(count) => {
-                self.queue.retain(|sample| sample.event != Event::Playing);
-                count
-            }
-        };
-        for age in (1..count).rev() {
+        self.queue.retain(|sample| sample.event != Event::Playing);
+        for age in (1..samples).rev() {
             self.push(Event::Playing, now - SAMPLE_INTERVAL * age.into());
         }
         self.push(event, now);
@@ -149,7 +138,7 @@ impl Session {
     }
 
     /// Jumps to a position, and takes the samples up to it.
-    pub(crate) fn seek(&mut self, samples: Samples, position_ms: u64) {
+    pub(crate) fn seek(&mut self, samples: u8, position_ms: u64) {
         self.sample(samples, Event::Seeked);
         self.playhead = self.playhead.at(self.sampled_at);
         self.playhead.position_ms = position_ms;
@@ -160,7 +149,7 @@ impl Session {
     }
 
     /// Pauses, and takes the samples up to the pause.
-    pub(crate) fn pause(&mut self, samples: Samples) {
+    pub(crate) fn pause(&mut self, samples: u8) {
         self.sample(samples, Event::Paused);
         self.playhead = self.playhead.at(self.sampled_at);
         self.playhead.is_paused = true;

@@ -40,8 +40,8 @@ const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Player {
     /// Where its sessions get their tokens.
     pub tokens: Tokens,
-    /// Which samples a request has.
-    pub samples: Samples,
+    /// Number of samples in a report, a second apart. Its unacknowledged pauses and seeks come on top.
+    pub samples: u8,
     /// The event of its regular reports. Only a benchmark of syncs needs another one than `Playing`.
     pub event: Event,
     /// Whether heartbeats name their cell.
@@ -50,18 +50,11 @@ pub struct Player {
 
 impl Player {
     /// The JavaScript SDK.
-    pub const SDK: Self = Self {
-        tokens: Tokens::Signed,
-        samples: Samples::EachSecond,
-        event: Event::Playing,
-        hints: Hints::Follow,
-    };
-
-    /// The same with one heartbeat in each request, however long ago the previous one was.
-    pub const SINGLE: Self = Self { samples: Samples::Latest(1), ..Self::SDK };
+    pub const SDK: Self =
+        Self { tokens: Tokens::Signed, samples: 1, event: Event::Playing, hints: Hints::Follow };
 
     /// The simplest client, which opens no sessions.
-    pub const WITHOUT_TOKENS: Self = Self { tokens: Tokens::None, ..Self::SINGLE };
+    pub const WITHOUT_TOKENS: Self = Self { tokens: Tokens::None, ..Self::SDK };
 }
 
 /// How a session gets its token.
@@ -74,15 +67,6 @@ pub enum Tokens {
     Plain,
     /// It has none. Each heartbeat names its profile and its title, and needs the credential.
     None,
-}
-
-/// The samples that a player sends, besides its unacknowledged pauses and seeks.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Samples {
-    /// One for each second since its last acknowledged request.
-    EachSecond,
-    /// This many, a second apart, whenever its last request was.
-    Latest(u8),
 }
 
 /// What a player does with the header `Playmark-Cell`.

@@ -37,7 +37,7 @@ async fn viewers_play_act_and_read_and_all_positions_are_there() {
 #[tokio::test]
 async fn batches_and_heartbeats_without_tokens_are_stored_too() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    for flags in ["--batch 8 --threads 2", "--no-tokens --latest-only --interval-ms 500"] {
+    for flags in ["--batch 8 --threads 2", "--no-tokens --interval-ms 500"] {
         let output = run(&format!("run http://{} {LIVELY} {flags}", node.address), 0).await;
         assert!(output.contains("report while playing"), "{output}");
     }
@@ -224,7 +224,7 @@ fn prefix(output: &str) -> Prefix {
 
 async fn open(node: &Node, viewers: usize) -> Audience {
     let balancer = Balancer::single(Endpoint::http(node.address), 8);
-    let mut audience = Audience::of_films(0..viewers, Player::SINGLE, balancer);
+    let mut audience = Audience::of_films(0..viewers, Player::SDK, balancer);
     with_timeout(audience.open(&Meter::default())).await.expect("the node runs");
     audience
 }

@@ -8,8 +8,8 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Result, ensure};
 use load::{
-    Audience, Balancer, Choice, Connection, Endpoint, Event, Habits, Kind, Latencies, Meter, Player, Samples,
-    Tally, Viewer, uuid_profile,
+    Audience, Balancer, Choice, Connection, Endpoint, Event, Habits, Kind, Latencies, Meter, Player, Tally,
+    Viewer, uuid_profile,
 };
 use tokio::time::{Instant, sleep};
 
@@ -69,7 +69,7 @@ pub(crate) fn endpoint(server: &Server) -> Endpoint {
 
 /// A player that sends single heartbeats to a design.
 pub(crate) fn player(design: &Design) -> Player {
-    Player { tokens: design.tokens(), ..Player::SINGLE }
+    Player { tokens: design.tokens(), ..Player::SDK }
 }
 
 /// Opens the sessions, and stores a first position of each.
@@ -97,8 +97,7 @@ pub(crate) async fn send(
     // Playmark syncs deliberate actions. The other designs ignore the event.
     audience.player.event =
         if design.durability == Durability::PowerCut { Event::Seeked } else { Event::Playing };
-    audience.player.samples =
-        Samples::Latest(if matches!(traffic, Traffic::Ten | Traffic::Steady) { 10 } else { 1 });
+    audience.player.samples = if matches!(traffic, Traffic::Ten | Traffic::Steady) { 10 } else { 1 };
     let meter = Arc::new(Meter::default());
     match traffic {
         Traffic::Single | Traffic::Ten => {

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fs, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Parser, value_parser};
-use load::{Endpoint, Habits, Interval, Player, Prefix, Samples, Tokens};
+use load::{Endpoint, Habits, Interval, Player, Prefix};
 
 /// Maximum of all durations: a week.
 const SECONDS_MAX: u64 = 7 * 24 * 3_600;
@@ -48,9 +48,6 @@ pub(crate) struct Run {
     /// 64 KiB, and a heartbeat waits up to 100 ms for others.
     #[arg(long, value_name = "VIEWERS", value_parser = value_parser!(u16).range(1..=512))]
     batch: Option<u16>,
-    /// Sends only the latest `playing` sample, instead of one for each second.
-    #[arg(long)]
-    latest_only: bool,
     /// Opens no sessions. Each heartbeat then names its profile, and has the credential.
     #[arg(long)]
     no_tokens: bool,
@@ -93,11 +90,7 @@ pub(crate) struct Cluster {
 
 impl Run {
     pub(crate) fn player(&self) -> Player {
-        Player {
-            tokens: if self.no_tokens { Tokens::None } else { Tokens::Signed },
-            samples: if self.latest_only { Samples::Latest(1) } else { Samples::EachSecond },
-            ..Player::SDK
-        }
+        if self.no_tokens { Player::WITHOUT_TOKENS } else { Player::SDK }
     }
 
     pub(crate) fn habits(&self) -> Habits {
