@@ -12,7 +12,7 @@ mod socket;
 pub mod tls;
 mod unread;
 mod unsent;
-mod workers;
+pub(crate) mod workers;
 
 pub use connections::{CLOSING_MAX, CONNECTIONS_MAX, Connections};
 pub use serve::{HEAD_BYTES_MAX, HEADERS_MAX, Respond, serve};

@@ -8,7 +8,7 @@
 //! We rejected one listener per worker on the same port. The kernel distributes connections by a
 //! hash, which is uneven, and those of a thread that hangs are lost.
 
-use std::{io, num::NonZero, sync::Arc, thread, time::Duration};
+use std::{cell::Cell, io, num::NonZero, sync::Arc, thread, time::Duration};
 
 use futures_util::future::join_all;
 use hyper_util::server::graceful::{GracefulShutdown, Watcher};
@@ -16,10 +16,36 @@ use tokio::{
     runtime::{self, Handle},
     sync::oneshot,
     task::AbortHandle,
+    time::{Instant, sleep},
 };
 
 /// Time for which a stopping worker waits for blocking tasks, such as reads of a slow disk.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Period over which a worker measures its load.
+const LOAD_PERIOD: Duration = Duration::from_secs(1);
+
+thread_local! {
+    /// Share of the last period for which this thread was busy, in percent. It stays 0 unless the thread is a worker.
+    static LOAD_PERCENT: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Share of the last second for which the calling worker was busy or waited for a core, in percent.
+pub(crate) fn load_percent() -> u64 {
+    LOAD_PERCENT.get()
+}
+
+/// Updates [`LOAD_PERCENT`] for the thread of the current runtime. Never returns.
+async fn measure_load() {
+    let metrics = Handle::current().metrics();
+    loop {
+        let (started_at, busy_before) = (Instant::now(), metrics.worker_total_busy_duration(0));
+        sleep(LOAD_PERIOD).await;
+        let busy = metrics.worker_total_busy_duration(0).saturating_sub(busy_before);
+        let percent = busy.as_micros() * 100 / started_at.elapsed().as_micros();
+        LOAD_PERCENT.set(percent.min(100) as u64);
+    }
+}
 
 /// The worker threads, one for each core. They stop when this is dropped.
 #[derive(Debug)]
@@ -98,6 +124,7 @@ impl Workers {
 impl Worker {
     fn start(number: usize) -> io::Result<Self> {
         let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.spawn(measure_load());
         let handle = runtime.handle().clone();
         let (stop_on_drop, stop) = oneshot::channel();
         let (stopped_on_drop, stopped) = oneshot::channel();
@@ -156,6 +183,25 @@ mod tests {
         });
         workers.shutdown().await;
         assert!(stopped.await.is_err(), "no message was sent");
+    }
+
+    #[tokio::test]
+    async fn load_of_a_worker_rises_with_its_work_and_falls_after_it() {
+        let workers = Workers(vec![Worker::start(0).expect("a thread")]);
+        let (done, is_done) = oneshot::channel();
+        workers.spawn(|_| async move {
+            while load_percent() < 60 {
+                (0..100_000).for_each(|number| _ = std::hint::black_box(number));
+                tokio::task::yield_now().await;
+            }
+            while load_percent() > 20 {
+                sleep(LOAD_PERIOD).await;
+            }
+            let _ = done.send(());
+        });
+        let waited = tokio::time::timeout(Duration::from_mins(2), is_done).await;
+        assert_eq!(waited, Ok(Ok(())));
+        assert_eq!(load_percent(), 0, "this thread is no worker");
     }
 
     /// Sends the name of its thread when it starts, and when it stops.

@@ -14,6 +14,7 @@ use crate::{
     listener::{
         connections::{CONNECTIONS_MAX, Connections},
         tls::Tls,
+        workers,
     },
     problems::Problem,
     server::{
@@ -29,8 +30,12 @@ use crate::{
 /// Maximum number of concurrent requests that read whole shards. Each of them keeps a core busy.
 const SHARD_SCANS_MAX: usize = 2;
 
-/// Load up to which players report at the configured interval. It then grows, up to the full load.
-const LIGHT_LOAD_PERCENT: u64 = 25;
+/// Load of a thread up to which players report at the configured interval. It is the most that
+/// docs/operations/planning.md allows for.
+const PLANNED_LOAD_PERCENT: u64 = 60;
+
+/// Fill level of the driver's queue up to which players report at the configured interval.
+const SHORT_QUEUE_PERCENT: u64 = 25;
 
 /// Maximum factor by which the interval grows: with the default, a device that loses power loses ten
 /// seconds.
@@ -154,14 +159,31 @@ impl AppState {
 
     /// Interval at which players should send heartbeats.
     ///
-    /// It grows with the load of the driver, or if its queue fills. Other devices hardly read a position
-    /// while the title plays, so a late heartbeat does no harm.
+    /// It grows with the load of the driver or of this HTTP thread, or if the driver's queue fills. Other devices
+    /// hardly read a position while the title plays, so a late heartbeat does no harm.
     pub(crate) fn heartbeat_interval_ms(&self) -> u64 {
         let queue = self.node.inbox();
         let queue_percent = (queue.len * 100 / queue.max) as u64;
-        let load_percent = self.node.driver_load_percent().max(queue_percent);
-        let excess_percent = load_percent.min(100).saturating_sub(LIGHT_LOAD_PERCENT);
-        let factor = 1 + excess_percent * (INTERVAL_FACTOR_MAX - 1) / (100 - LIGHT_LOAD_PERCENT);
+        let load_percent = self.node.driver_load_percent().max(workers::load_percent());
+        let factor = interval_factor(load_percent, PLANNED_LOAD_PERCENT)
+            .max(interval_factor(queue_percent, SHORT_QUEUE_PERCENT));
         to_ms(self.policy.heartbeat_interval).saturating_mul(factor)
+    }
+}
+
+/// Returns 1 up to the threshold. From there, the factor rises evenly to its maximum at 100 %.
+fn interval_factor(percent: u64, threshold_percent: u64) -> u64 {
+    let excess_percent = percent.min(100).saturating_sub(threshold_percent);
+    1 + excess_percent * (INTERVAL_FACTOR_MAX - 1) / (100 - threshold_percent)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn interval_grows_only_beyond_the_planned_load() {
+        let factors = [0, 60, 80, 100, 130].map(|percent| interval_factor(percent, PLANNED_LOAD_PERCENT));
+        assert_eq!(factors, [1, 1, 5, 10, 10]);
     }
 }
