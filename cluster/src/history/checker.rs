@@ -15,14 +15,15 @@
 //! of them resumed where the other one was.
 //!
 //! A node dates an erasure ahead, by its *lead*. A session that has begun before the end of the lead may be erased up
-//! to there, or be dated ahead itself. So its later reports have a greater error.
+//! to there, or be dated ahead itself. So its later reports have a greater error. The next session of the title is dated
+//! after these reports, and so may be ahead too. A further erasure of the profile then has a longer lead.
 //!
 //! A deferred report counts like any other, unless its node has lost its disk since, or the stored position that it
 //! continues may have been erased or replaced. Then only that position counts, which is at most 12 s earlier.
 
 use std::{collections::BTreeMap, fmt};
 
-use super::{Action, Answer, Includes, Operation, Report};
+use super::{Action, Answer, DATE_ERROR_MS, Includes, Operation, Report};
 use crate::convergence::Title;
 
 /// Earlier positions do not replace others, unless the viewer chose them.
@@ -39,6 +40,9 @@ const DEFERRED_LEAD_MS: u64 = 12_000;
 
 /// The lead of an erasure that a node dates: 9 s, and a margin for the clocks of its sessions.
 const ERASURE_LEAD_MS: u64 = 10_000;
+
+/// The same for each further erasure of a profile, whose lead can grow to a minute.
+const ERASURE_LEAD_MS_MAX: u64 = 61_000;
 
 /// The result of a check.
 #[derive(Debug)]
@@ -171,43 +175,73 @@ pub fn check(history: &[Operation]) -> Verdict {
                 });
             }
         }
-        verdict.remaining.extend(operations.last_erasure());
+        verdict.remaining.extend(operations.first_and_last_erasure());
         verdict.remaining.extend(operations.last_report());
     }
     verdict
 }
 
-/// Adds the lead of each erasure to the error of the reports that it can affect.
+/// Adds to the error of each report how far erasures may have moved its session ahead.
 fn add_leads_to_errors(history: &[Operation]) -> Vec<Operation> {
-    let mut erasures = BTreeMap::<&Title, Vec<&Operation>>::new();
+    let erasures = find_leads(history);
     let mut begun_ms = BTreeMap::<&str, u64>::new();
-    for operation in history {
-        match &operation.action {
-            Action::Erase { title, up_to_ms: None, answer } if *answer != Answer::Failed => {
-                erasures.entry(title).or_default().push(operation);
-            }
-            Action::Report { report, .. } => {
-                let begun_ms = begun_ms.entry(&report.session).or_insert(u64::MAX);
-                *begun_ms = report.at_ms.saturating_sub(report.played_ms).min(*begun_ms);
-            }
-            Action::Erase { .. } | Action::Read { .. } | Action::LoseDisk => {}
+    let mut reports = Vec::new();
+    for (index, operation) in history.iter().enumerate() {
+        if let Action::Report { title, report, answer, .. } = &operation.action
+            && let Some(erasures) = erasures.get(title)
+        {
+            let begun_ms = begun_ms.entry(&report.session).or_insert(u64::MAX);
+            *begun_ms = report.at_ms.saturating_sub(report.played_ms).min(*begun_ms);
+            reports.push((index, title, report, *answer, erasures));
         }
     }
-    let mut history = history.to_vec();
-    for operation in &mut history {
-        let Action::Report { title, report, answer, .. } = &mut operation.action else { continue };
-        // The check of the previous history has added them.
-        if *answer == Answer::Everywhere {
-            continue;
-        }
+    reports.sort_by_key(|(_, _, report, ..)| report.at_ms);
+
+    let mut with_leads = history.to_vec();
+    let mut latest_dates_ms = BTreeMap::<&Title, u64>::new();
+    let mut inherited_ms = BTreeMap::<&str, u64>::new();
+    for (index, title, report, answer, erasures) in reports {
+        let latest_date_ms = latest_dates_ms.entry(title).or_default();
         let begun_ms = begun_ms[report.session.as_str()];
-        for erasure in erasures.get(title).into_iter().flatten() {
-            if erasure.start_ms <= report.at_ms && begun_ms <= erasure.end_ms + ERASURE_LEAD_MS {
-                report.error_ms += ERASURE_LEAD_MS;
+        let mut ahead_ms = report.error_ms.saturating_sub(DATE_ERROR_MS);
+        // Otherwise, the check of the previous history has added it.
+        if answer != Answer::Everywhere {
+            let inherited_ms =
+                inherited_ms.entry(&report.session).or_insert(latest_date_ms.saturating_sub(begun_ms));
+            let leads_ms = erasures.iter().filter_map(|(erasure, lead_ms)| {
+                (erasure.start_ms <= report.at_ms && begun_ms <= erasure.end_ms + lead_ms).then_some(*lead_ms)
+            });
+            ahead_ms = leads_ms.fold(*inherited_ms, u64::max);
+            if let Action::Report { report, .. } = &mut with_leads[index].action {
+                report.error_ms += ahead_ms;
             }
         }
+        if ahead_ms > 0 {
+            *latest_date_ms = (report.at_ms + ahead_ms).max(*latest_date_ms);
+        }
     }
-    history
+    with_leads
+}
+
+/// Returns the erasures of each title that a node has dated, with their greatest possible lead in milliseconds.
+fn find_leads(history: &[Operation]) -> BTreeMap<&Title, Vec<(&Operation, u64)>> {
+    let mut erasures = Vec::new();
+    for operation in history {
+        if let Action::Erase { title, up_to_ms: None, answer } = &operation.action
+            && *answer != Answer::Failed
+        {
+            erasures.push((title, operation));
+        }
+    }
+    erasures.sort_by_key(|(_, operation)| operation.start_ms);
+    let mut first_ms = BTreeMap::<&str, u64>::new();
+    let mut leads = BTreeMap::<_, Vec<_>>::new();
+    for (title, operation) in erasures {
+        let is_first = *first_ms.entry(&title.profile).or_insert(operation.start_ms) == operation.start_ms;
+        let lead_ms = if is_first { ERASURE_LEAD_MS } else { ERASURE_LEAD_MS_MAX };
+        leads.entry(title).or_default().push((operation, lead_ms));
+    }
+    leads
 }
 
 impl Operation {
@@ -354,9 +388,15 @@ impl<'a> TitleHistory<'a> {
         self.erasures.iter().any(|erasure| earliest_ms <= erasure.latest_ms)
     }
 
-    fn last_erasure(&self) -> Option<Operation> {
+    /// The last erasure decides what stays erased. The first shows that its lead may be long.
+    fn first_and_last_erasure(&self) -> Vec<Operation> {
         let erasures = self.erasures.iter().filter(|erasure| erasure.answer == Answer::Ok);
-        erasures.max_by_key(|erasure| erasure.earliest_ms).map(|erasure| erasure.operation.clone())
+        let first = erasures.clone().min_by_key(|erasure| erasure.earliest_ms);
+        let last = erasures.max_by_key(|erasure| erasure.earliest_ms);
+        let mut operations: Vec<_> =
+            first.into_iter().chain(last).map(|erasure| erasure.operation.clone()).collect();
+        operations.dedup();
+        operations
     }
 
     /// The report that explains the final position.
@@ -574,6 +614,26 @@ mod tests {
         let reports = [report("a", 1, 68, 100, Answer::Ok), report("b", 1, 80, 120, Answer::Ok)];
         assert!(is_outdated(problem_of(reports.to_vec(), Some(100)).as_ref()));
         assert_eq!(problem_of([&reports[..], &[erase(50, Answer::Ok)]].concat(), Some(100)), None);
+    }
+
+    #[test]
+    fn session_that_follows_one_which_is_dated_ahead_may_be_too() {
+        for (at_s, may_lose) in [(80, true), (90, false)] {
+            let first = report("a", 1, 68, 100, Answer::Ok);
+            let second = report("b", 1, at_s, 110, Answer::Ok);
+            let third = report("c", 1, at_s + 12, 120, Answer::Ok);
+            let history = vec![erase(50, Answer::Ok), first, second, third];
+            assert_eq!(problem_of(history, Some(110)).is_none(), may_lose, "{at_s}");
+        }
+    }
+
+    #[test]
+    fn second_erasure_may_have_a_longer_lead() {
+        let history = vec![erase(50, Answer::Ok), report("a", 1, 100, 100, Answer::Ok)];
+        assert!(is_outdated(problem_of(history.clone(), None).as_ref()));
+        let remaining =
+            check(&[erase(10, Answer::Ok), erase(30, Answer::Ok), erase(50, Answer::Ok)]).remaining;
+        assert_eq!(problem_of([&remaining[..], &history[1..]].concat(), None), None);
     }
 
     #[test]
