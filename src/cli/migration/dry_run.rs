@@ -60,6 +60,9 @@ pub(super) fn run(file: &Path, mut rows: Rows, options: &RowOptions) -> anyhow::
     if count > 0 {
         bail!("{count} of {} rows are invalid, the first in {first}", count + totals.valid);
     }
+    if let Some(error) = rows.survey.column_error() {
+        bail!("a column is wrong: {error}");
+    }
     ensure!(totals.valid > 0, "the file has no rows");
     Ok(())
 }

@@ -232,7 +232,7 @@ fn check_start(batches: &[Batch], rows: &Rows) -> anyhow::Result<()> {
         let count: usize = batches.iter().map(|batch| batch.rows.len()).sum();
         bail!("nothing was imported, because the first {count} rows are invalid: line {line}: {reason}");
     }
-    if let Some(error) = rows.survey.unit_error() {
+    if let Some(error) = rows.survey.column_error() {
         bail!("nothing was imported, because {error}");
     }
     Ok(())

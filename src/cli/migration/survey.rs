@@ -14,6 +14,9 @@ const LONG_MS: u64 = 6 * 3_600_000;
 /// Maximum position or length: 200 hours. The longest audiobooks have less.
 pub(super) const LENGTH_MS_MAX: u64 = 200 * 3_600_000;
 
+/// If one position in this many is beyond its length, the column has no lengths. Single rows are wrong in any store.
+const BEYOND_END_ONE_IN: usize = 5;
+
 /// Maximum number of ignored columns that are named. JSON lines may have ids as their keys.
 const IGNORED_MAX: usize = 64;
 
@@ -50,6 +53,8 @@ pub(super) struct Survey {
     usual: usize,
     long: Examples,
     has_impossible_position: bool,
+    /// Number of rows whose position lies within their length.
+    pub(super) within_length: usize,
 }
 
 impl Doubt {
@@ -117,10 +122,22 @@ impl Survey {
         }
     }
 
-    /// Like [`Self::unit_doubt`], if the unit is certainly too large. Then the few positions that look
-    /// right are wrong too.
-    pub(super) fn unit_error(&self) -> Option<String> {
-        if self.has_impossible_position { self.unit_doubt() } else { None }
+    /// Why a whole column is wrong, if one is. Then its few values that look right are wrong too.
+    pub(super) fn column_error(&self) -> Option<String> {
+        let unit_error = if self.has_impossible_position { self.unit_doubt() } else { None };
+        unit_error.or_else(|| self.length_error())
+    }
+
+    fn length_error(&self) -> Option<String> {
+        let Examples { count, first } = self.doubts.get(&Doubt::BeyondEnd)?;
+        let rows = count + self.within_length;
+        (*count > 1 && count * BEYOND_END_ONE_IN >= rows).then(|| {
+            format!(
+                "{count} of {rows} positions are beyond their `duration`, the first in {first}. If that column is \
+                 not the length, such as the time watched, leave it out with `--column duration=`. If its unit \
+                 differs, name it as in `--column duration_s=COLUMN`"
+            )
+        })
     }
 
     /// Prints a warning for the ignored columns, and one for each kind of doubt.

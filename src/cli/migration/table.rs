@@ -1,6 +1,10 @@
 //! Reads the records of a text: a table with a header, or JSON lines.
 
-use std::io::{self, BufRead, Cursor, Read};
+use std::{
+    collections::VecDeque,
+    io::{self, BufRead, Cursor, Read},
+    ops::Range,
+};
 
 use anyhow::{Context, anyhow, ensure};
 use serde_json::Value;
@@ -16,7 +20,7 @@ const LINE_BYTES_MAX: u64 = 1024 * 1024;
 /// The records of a text, in their order.
 pub(super) enum Table {
     Separated {
-        reader: Box<csv::Reader<Input>>,
+        reader: Box<csv::Reader<Recorder>>,
         names: Vec<String>,
         separator: &'static str,
         escaping: Escaping,
@@ -52,6 +56,60 @@ pub(super) struct Record {
     pub(super) fields: anyhow::Result<Fields>,
 }
 
+/// Keeps the bytes that the CSV reader has read, until their record is checked.
+///
+/// That reader accepts any text, and guesses what a misplaced quote means.
+pub(super) struct Recorder {
+    input: Input,
+    delimiter: u8,
+    unchecked: VecDeque<u8>,
+    /// Position of the first of them in the input.
+    offset: u64,
+}
+
+impl Recorder {
+    fn new(input: Input, delimiter: u8) -> Self {
+        Self { input, delimiter, unchecked: VecDeque::new(), offset: 0 }
+    }
+
+    /// Whether text follows the closing quote of a value in these bytes. Forgets them, and all before them.
+    fn has_stray_quote(&mut self, record: Range<u64>) -> bool {
+        let [start, end] = [record.start, record.end]
+            .map(|byte| usize::try_from(byte - self.offset).expect("the bytes are in memory"));
+        self.offset = record.end;
+        let mut place = Place::Start;
+        for byte in self.unchecked.drain(..end).skip(start) {
+            let ends_value = byte == self.delimiter || byte == b'\r' || byte == b'\n';
+            place = match (place, byte) {
+                (Place::Quoted, b'"') => Place::AfterQuote,
+                (Place::Quoted, _) | (Place::Start | Place::AfterQuote, b'"') => Place::Quoted,
+                _ if ends_value => Place::Start,
+                (Place::Start | Place::Unquoted, _) | (Place::AfterQuote, b' ') => Place::Unquoted,
+                (Place::AfterQuote, _) => return true,
+            };
+        }
+        false
+    }
+}
+
+/// A place within a value.
+#[derive(Clone, Copy)]
+enum Place {
+    Start,
+    Unquoted,
+    Quoted,
+    /// After a quote that closes the value, unless another follows.
+    AfterQuote,
+}
+
+impl Read for Recorder {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.input.read(buffer)?;
+        self.unchecked.extend(&buffer[..length]);
+        Ok(length)
+    }
+}
+
 impl Table {
     /// Recognises the format by the first line: JSON if it starts with a brace, and else a header.
     pub(super) fn open(mut input: Input) -> anyhow::Result<Self> {
@@ -74,8 +132,10 @@ impl Table {
         let (delimiter, separator) = most.expect("there are separators");
         let has_quotes = delimiter != b'\t' || first.starts_with(b"\"");
         let escaping = if has_quotes { Escaping::Quotes } else { Escaping::Backslashes };
-        let mut reader =
-            csv::ReaderBuilder::new().delimiter(delimiter).quoting(has_quotes).from_reader(reader);
+        let mut reader = csv::ReaderBuilder::new()
+            .delimiter(delimiter)
+            .quoting(has_quotes)
+            .from_reader(Recorder::new(reader, delimiter));
         let mut names = Vec::new();
         for name in reader.headers()? {
             let name = name.trim().to_lowercase();
@@ -116,15 +176,25 @@ impl Table {
 }
 
 fn read_separated(
-    reader: &mut csv::Reader<Input>,
+    reader: &mut csv::Reader<Recorder>,
     names: &[String],
     escaping: Escaping,
     ends: LineEnds,
 ) -> io::Result<Option<Record>> {
     let mut record = csv::StringRecord::new();
     let start = reader.position().line();
-    let fields = match reader.read_record(&mut record) {
+    let start_byte = reader.position().byte();
+    let result = reader.read_record(&mut record);
+    let end_byte = reader.position().byte();
+    let has_stray_quote =
+        reader.get_mut().has_stray_quote(start_byte..end_byte) && escaping == Escaping::Quotes;
+    let fields = match result {
         Ok(false) => return Ok(None),
+        Err(error) if error.is_io_error() => return Err(error.into()),
+        _ if has_stray_quote => Err(anyhow!(
+            "the line is not CSV, which writes a quote within quotes twice, and not after a backslash: export it \
+             as docs/guides/migration.md shows, such as with `mariadb --batch` instead of `INTO OUTFILE`"
+        )),
         Ok(true) => {
             let values = record.iter().map(|text| match escaping {
                 Escaping::Quotes => Value::from(text),
@@ -132,7 +202,6 @@ fn read_separated(
             });
             Ok(names.iter().cloned().zip(values).collect())
         }
-        Err(error) if error.is_io_error() => return Err(error.into()),
         Err(error) if matches!(error.kind(), csv::ErrorKind::Utf8 { .. }) => {
             Err(anyhow!("the line is not UTF-8: convert the file with `iconv`"))
         }
@@ -198,6 +267,23 @@ mod tests {
         assert_eq!(records[1], (3, json!({"profile": "a\"\nb", "time_ms": "6"})));
         assert_eq!(records[2], (5, json!("the line has 1 values, and the header 2")));
         assert_eq!(records[3], (6, json!({"profile": "bo", "time_ms": "7"})));
+    }
+
+    #[test]
+    fn quotes_after_backslashes_are_rejected_unless_they_are_csv() {
+        let text = concat!(
+            "a,b\n",
+            r#""Say \"Hi\"",1"#,
+            "\n",
+            r#"2,"{\"sub\":\"de\"}""#,
+            "\n",
+            r#""{""title"":""\""M\""""}",7" disc"#,
+        );
+        let records = read(text).expect("a header");
+        for (_, error) in &records[..2] {
+            assert!(error.as_str().is_some_and(|error| error.contains("not CSV")), "{records:?}");
+        }
+        assert_eq!(records[2], (4, json!({"a": r#"{"title":"\"M\""}"#, "b": "7\" disc"})));
     }
 
     #[test]

@@ -1,10 +1,10 @@
 //! `POST /v1/import`: stores the positions of another store, with their own dates.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use axum::{Json, body::Body, extract::State, http::HeaderMap};
 use playmark_core::{
-    crdt::WallTime,
+    crdt::{WallTime, WriteResult},
     playback::{CLOCK_TOLERANCE_MS, ImportRow, Settings, Write},
 };
 use playmark_node::DurabilityLevel;
@@ -15,7 +15,7 @@ use crate::{
         generation::find_open_generation,
         import_result::{IMPORT_ROWS_MAX, ImportResult, split_rows},
         requests::ImportLines,
-        title_quota::TitleQuota,
+        title_quota::{TitleQuota, explain_tombstone},
     },
     auth::{RequestAuth, Scope},
     problems::Problem,
@@ -68,7 +68,7 @@ pub(crate) async fn import_rows(
         slice.renew_if_over().await;
         match admit(&app, &auth, now, &mut quota, &mut row).await {
             Ok(registers) => {
-                admitted.push((line, registers.len()));
+                admitted.push((line, row, registers.len()));
                 writes.extend(registers);
             }
             Err(problem) if problem.is_server_error() => return Err(problem),
@@ -80,13 +80,30 @@ pub(crate) async fn import_rows(
     // The client does not send the rows again, so they must survive a power failure.
     let written = app.node.write(writes, DurabilityLevel::Synced).await?;
     let mut outcomes = &written.outcomes[..];
-    for (line, count) in admitted {
-        let (row, rest) = outcomes.split_at(count);
-        result.count(line, row);
+    let mut reasons = BTreeMap::new();
+    for (line, row, count) in admitted {
+        let (own, rest) = outcomes.split_at(count);
         outcomes = rest;
+        // Only now, because a later row may have filled the profile.
+        if own.iter().any(|outcome| outcome.result == WriteResult::Stored) || !is_below_tombstone(&app, &row)?
+        {
+            result.count(line, own);
+            continue;
+        }
+        let profile = row.title.profile;
+        if !reasons.contains_key(&profile) {
+            reasons.insert(profile.clone(), explain_tombstone(&app, &profile).await?);
+        }
+        result.reject(line, &reasons[&profile]);
     }
     result.rejected.sort_by_key(|row| row.line);
     Ok(Json(result))
+}
+
+/// Whether the tombstone of its profile covers a row.
+fn is_below_tombstone(app: &App, row: &ImportRow) -> Result<bool, Problem> {
+    let tombstone = app.node.title(&row.title.profile.profile_entry())?.tombstone();
+    Ok(!row.title.is_profile_entry() && Some(row.stamp()) <= tombstone)
 }
 
 async fn admit(
@@ -111,9 +128,13 @@ async fn admit(
         return Ok(if has_own_settings { Vec::new() } else { writes });
     }
     let stamp = row.stamp();
+    if Some(stamp) <= title.profile.tombstone {
+        // The caller rejects it, when it knows the reason.
+        return Ok(Vec::new());
+    }
     let is_deleted = writes.iter().any(|write| title.profile.deletions.covers(&title.registers, write));
     if Some(stamp) <= title.tombstone() || is_deleted {
-        return Err(Problem::ERASED.because("the title or the profile was erased after this time"));
+        return Err(Problem::ERASED.because("the title was erased after this time"));
     }
     quota.reserve(app, &row.title, &title, stamp).await?;
     Ok(writes)

@@ -69,9 +69,24 @@ impl TitleQuota {
         if stamp > erased {
             return Ok(());
         }
-        let detail = format!("the profile keeps only its latest {quota} titles, and this one is older");
-        Err(Problem::ERASED.because(detail))
+        Err(beyond_quota(quota))
     }
+}
+
+/// Returns the reason why the tombstone of a profile covers a title: the profile is full, or it was erased.
+pub(super) async fn explain_tombstone(app: &App, profile: &ProfileId) -> Result<Problem, ReadError> {
+    let quota = usize::try_from(app.guard.limits.titles_per_profile).unwrap_or(usize::MAX);
+    let is_full = quota > 0 && count_remaining(app, profile, quota).await? == 0;
+    Ok(if is_full {
+        beyond_quota(quota)
+    } else {
+        Problem::ERASED.because("the profile was erased after this time")
+    })
+}
+
+fn beyond_quota(quota: usize) -> Problem {
+    Problem::ERASED
+        .because(format!("the profile keeps only its latest {quota} titles, and this one is older"))
 }
 
 /// Returns how many more titles a profile may have before its registers must be read.

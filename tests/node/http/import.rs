@@ -93,7 +93,7 @@ async fn rejected_rows_are_listed_with_line_and_reason_and_can_be_corrected() {
     let rows: Vec<Value> =
         rejected.lines().map(|line| serde_json::from_str(line).expect("each line is JSON")).collect();
     let reasons: Vec<_> = rows.iter().map(|row| (row["line"].as_u64(), row["reason"].as_str())).collect();
-    assert_eq!(reasons[0], (Some(2), Some("the title or the profile was erased after this time")));
+    assert_eq!(reasons[0], (Some(2), Some("the title was erased after this time")));
     assert_eq!(reasons[1], (Some(5), Some("`position_ms` is \"5 min\": send a number or h:mm:ss")));
     assert_eq!(reasons[2].0, Some(6));
     let corrected = write(&home, "corrected", &rejected.replace("5 min", "0:05:00"));
@@ -215,6 +215,21 @@ ada,faust,61000,1400000004
         "{rejected}"
     );
     assert_eq!(node.history_titles().await, ["faust", "nosferatu"]);
+}
+
+#[tokio::test]
+async fn each_row_that_a_full_profile_drops_names_the_limit() {
+    let home = TempDir::new().expect("a directory can be made");
+    let node = ServeCommand::with_config(home.path(), "[limits]\ntitles_per_profile = 50\n").start().await;
+    let rows = (0..80).map(|number| format!("ada,e{number},yes,{}\n", 1_400_000_000 + number));
+    let file =
+        write(&home, "old.csv", &format!("profile,content,watched,time\n{}", rows.collect::<String>()));
+    for expected in ["50 stored, 0 unchanged, 30 rejected", "0 stored, 50 unchanged, 30 rejected"] {
+        let [summary, _] = node.run_command(&["import", &file]).await.expect_code(1);
+        assert!(summary.contains(expected), "{summary}");
+        let rejected = fs::read_to_string(format!("{file}.rejected")).expect("it lists the rows");
+        assert_eq!(rejected.matches("only its latest 50 titles").count(), 30, "{rejected}");
+    }
 }
 
 #[tokio::test]

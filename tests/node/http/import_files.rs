@@ -66,6 +66,25 @@ async fn unit_that_is_too_large_stores_nothing() {
 }
 
 #[tokio::test]
+async fn duration_that_is_the_time_watched_stores_nothing() {
+    let (home, node) = Node::start_in_temp_dir().await;
+    let table = "\
+profile,content,position,duration,time
+ada,faust,0:20:00,0:05:00,1400000000
+ada,greed,0:40:00,0:12:00,1400000100
+ada,sunrise,0:18:58,0:18:57,1400000200
+";
+    let file = write(&home, "old.csv", table);
+    let error = node.run_command(&["import", &file]).await.expect_failure(1);
+    assert!(error.contains("nothing was imported") && error.contains("`--column duration=`"), "{error}");
+    assert!(node.history_titles().await.is_empty());
+    let [_, error] = playmark(["import", &file, "--dry-run"]).await.expect_code(1);
+    assert!(error.contains("`--column duration=`"), "{error}");
+    node.run_command(&["import", &file, "--column", "duration="]).await.expect_success();
+    assert_eq!(node.resume_point("sunrise").await["watched"], false);
+}
+
+#[tokio::test]
 async fn doubtful_values_are_stored_with_a_warning() {
     let (home, node) = Node::start_in_temp_dir().await;
     for (column, row, expected) in [

@@ -305,6 +305,7 @@ impl Rows {
     fn check_progress(&mut self, line: u64, request: &Fields, progress: &Progress) {
         let position_ms = progress.sample.position_ms;
         if progress.sample.duration_ms.is_some() {
+            self.survey.within_length += usize::from(position_ms > 0);
             return;
         }
         let describe = || format!("line {line}: the position is {}", format_position(position_ms));
