@@ -201,6 +201,7 @@ fn largest_sample() -> Sample {
         device: Some(Device::parse(&"𝄞".repeat(DEVICE_CHARS_MAX)).expect("64 characters")),
         series: Some(Series::parse(&"s".repeat(SERIES_BYTES_MAX)).expect("128 bytes")),
         row: Some(true),
+        has_marker: true,
     }
 }
 

@@ -3,11 +3,12 @@
 use playmark_core::{
     crdt::{ContentId, Register, RegisterValue, Slot, WallTime},
     playback::{
-        ContinueWatchingItem, EndItem, Grouping, HistoryItem, Page, PageBuilder, PageCursor, RowEntry,
-        RowStatus, Sample, Series, TitleFilter, Watched, continue_watching,
+        ContinueWatchingItem, EndItem, Event, Grouping, HistoryItem, Page, PageBuilder, PageCursor, RowEntry,
+        RowStatus, Sample, Series, TitleFilter, Watched, continue_watching, series_progress,
         slot::{DISMISSED, NEXT, TOMBSTONE, WATCHED},
     },
 };
+use proptest::{option, prelude::*, sample::subsequence};
 
 use crate::fixtures::{at, ended, played, register, stamp_ms, started, title_state};
 
@@ -31,7 +32,10 @@ fn row_lists_titles_that_are_begun_and_not_completed_or_dismissed() {
         (vec![started(1, 100, 60_000)], RowStatus::NotStarted),
         (vec![position.clone(), ended(1, 100, true, 100_000)], RowStatus::Completed),
         (vec![position.clone(), dismissed_at(101)], RowStatus::Dismissed),
-        (vec![position.clone(), dismissed_at(99)], RowStatus::Shown),
+        // The player runs on after the dismissal, or she goes on watching.
+        (vec![played(1, 30_099, &at(100_000)), dismissed_at(100)], RowStatus::Dismissed),
+        (vec![played(1, 30_100, &at(100_000)), dismissed_at(100)], RowStatus::Shown),
+        (vec![played(1, 101, &Sample::new(100_000, Event::Seeked)), dismissed_at(100)], RowStatus::Shown),
         (vec![position.clone(), mark(WATCHED, 101, Watched::new(true).encode())], RowStatus::Completed),
         (vec![position.clone(), mark(WATCHED, 101, Watched::new(false).encode())], RowStatus::Shown),
         (
@@ -106,6 +110,56 @@ fn next_episode_is_offered_after_the_end_of_one() {
     check_series(&[entry("e3", &marks)], &[("e4", 0)]);
 }
 
+/// An episode that was marked as watched, and never played.
+fn marked(name: &str, ms: u64, next: Option<&str>) -> RowEntry {
+    let watched = Watched { series: series("dark"), ..Watched::new(true) };
+    let mut registers = vec![mark(WATCHED, ms, watched.encode())];
+    registers.extend(next.map(|next| mark(NEXT, ms, next.as_bytes().into())));
+    entry(name, &registers)
+}
+
+#[test]
+fn mark_offers_no_episode_that_she_has_seen() {
+    check_series(&[marked("e3", 100, Some("e4")), marked("e2", 200, Some("e3"))], &[("e4", 0)]);
+    let show = [finished("e4", 100, "e5"), at_92_s("e5", 200), marked("e3", 300, Some("e4"))];
+    check_series(&show, &[("e5", 92_000)]);
+    // Another store gave both the same date.
+    check_series(&[finished("b", 100, "a"), finished("a", 100, "A")], &[("A", 0)]);
+}
+
+#[test]
+fn finished_show_has_no_card() {
+    check_series(&[at_92_s("e1", 100), marked("e2", 200, None)], &[]);
+    check_series(&[at_92_s("e1", 300), marked("e2", 200, None)], &[("e1", 92_000)]);
+    // The finale recommends another show.
+    let other = left("pilot", 50, series("other"));
+    check_series(&[at_92_s("e1", 100), finished("e2", 200, "pilot"), other], &[("pilot", 92_000)]);
+}
+
+proptest! {
+    #![proptest_config(crate::generators::keep_failed_seeds())]
+
+    /// Of twelve episodes, she has left one in the middle, or none. Then she marks some, in any order.
+    #[test]
+    fn card_does_not_depend_on_the_order_of_marks(
+        left in option::of(1..=12_u64),
+        numbers in subsequence((1..=12_u64).collect::<Vec<_>>(), 1..=12).prop_shuffle(),
+    ) {
+        let left = left.filter(|number| !numbers.contains(number));
+        let mut entries = Vec::from_iter(left.map(|number| at_92_s(&format!("e{number}"), 10)));
+        for (ms, number) in (100..).zip(&numbers) {
+            let next = (*number < 12).then(|| format!("e{}", number + 1));
+            entries.push(marked(&format!("e{number}"), ms, next.as_deref()));
+        }
+        // The furthest episode that follows a marked one, and is not marked.
+        let offered = numbers.iter().map(|number| number + 1).filter(|next| *next <= 12 && !numbers.contains(next));
+        let expected = Vec::from_iter(offered.max().map(|number| format!("e{number}")));
+        prop_assert_eq!(&contents(&page(&entries, Grouping::Series, None, 100)), &expected);
+        let up_next = series_progress(entries, &series("dark").expect("a key")).up_next;
+        prop_assert_eq!(Vec::from_iter(up_next.map(|item| item.content.to_string())), expected);
+    }
+}
+
 #[test]
 fn dismissed_title_hides_its_series_until_that_is_played_again() {
     let dismissed = entry("e3", &[played(1, 200, &episode(0)), dismissed_at(300)]);
@@ -115,6 +169,8 @@ fn dismissed_title_hides_its_series_until_that_is_played_again() {
     check_series(&[dismissed.clone(), earlier.clone(), finished("e2", 400, "e4")], &[("e4", 0)]);
     // The card showed the next episode, which the viewer had never played.
     check_series(&[finished("e2", 200, "e3"), entry("e3", &[dismissed_at(300)]), earlier.clone()], &[]);
+    // The player ran on for a moment.
+    check_series(&[entry("e3", &[played(1, 303, &episode(0)), dismissed_at(300)]), earlier.clone()], &[]);
     let ungrouped = page(&[dismissed, earlier], Grouping::Titles, None, 9);
     assert_eq!(ungrouped.items.len(), 1, "each title has its own card there");
 }

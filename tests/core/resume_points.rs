@@ -66,17 +66,17 @@ fn equal_times_are_ordered_by_counter_and_session() {
 
 #[test]
 fn end_by_the_length_alone_still_resumes_there_for_two_days() {
-    let position = played(1, 100, &of(1_000_000, 960_000));
+    let position = played(1, 100, &of(1_000_000, 940_000));
     let point = resume(&[position.clone(), ended(1, 100, false, 1_000_000)]);
     let until = WallTime::from_ms(100 + OFFERED_MS);
     assert!(point.completed && point.watched);
-    assert_eq!((point.resume_position_ms(until), point.resume_position_ms(until.plus_ms(1))), (960_000, 0));
-    // A certain end, a next title, and the last second.
+    assert_eq!((point.resume_position_ms(until), point.resume_position_ms(until.plus_ms(1))), (940_000, 0));
+    // A certain end, a next title, and the last minute.
     let next = register(NEXT, stamp_ms(1, 1), RegisterValue::from(*b"film 2"));
     for registers in [
         vec![position.clone(), ended(1, 100, true, 1_000_000)],
         vec![position, ended(1, 100, false, 1_000_000), next],
-        vec![played(1, 100, &of(1_000_000, 999_000)), ended(1, 100, false, 1_000_000)],
+        vec![played(1, 100, &of(1_000_000, 940_001)), ended(1, 100, false, 1_000_000)],
     ] {
         assert_eq!(resume(&registers).resume_position_ms(WallTime::from_ms(100)), 0, "{registers:?}");
     }
@@ -90,6 +90,18 @@ fn longer_length_takes_back_an_uncertain_end() {
         let later = played(2, 200, &of(length_ms, 100_000));
         let point = resume(&[played(1, 100, &at(960_000)), ended(1, 100, is_certain, 1_000_000), later]);
         assert_eq!((point.watched, point.ends.len()), (watched, usize::from(watched)), "{length_ms}");
+    }
+}
+
+#[test]
+fn end_needs_four_fifths_of_the_length_that_was_known() {
+    for (length_ms, has_marker, watched) in
+        [(800_000, false, true), (799_999, false, false), (700_000, true, true)]
+    {
+        let end = played(2, 200, &Sample { has_marker, ..of(length_ms, length_ms) });
+        let point = resume(&[played(1, 100, &of(1_000_000, 400_000)), end, ended(2, 200, true, length_ms)]);
+        let start_ms = if watched { 0 } else { length_ms };
+        assert_eq!((point.watched, point.resume_position_ms(WallTime::from_ms(200))), (watched, start_ms));
     }
 }
 

@@ -16,6 +16,7 @@
 mod closing;
 mod completion;
 mod deletion;
+mod dismissal;
 mod event;
 pub mod fields;
 mod full_profile;
@@ -38,6 +39,7 @@ pub use crate::crdt::{SERIES_BYTES_MAX, Series};
 pub use closing::{CloseRequest, Closing, Opening, ReadRegister, is_overtaken};
 pub use completion::Completion;
 pub use deletion::{Deletion, DeletionScope, Deletions};
+pub use dismissal::Dismissal;
 pub use event::Event;
 pub use full_profile::erase_oldest;
 pub use generation::Generation;

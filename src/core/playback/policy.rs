@@ -30,7 +30,7 @@ const CLIP_MS_MAX: u64 = 600_000;
 /// after the end, and some play on for a moment until the next title has loaded.
 pub(super) const REWOUND_MS: u64 = 10_000;
 
-/// Time and distance within which a player that still runs does not undo a mark as watched. It covers the
+/// Time and distance within which a player that still runs does not undo a mark or a dismissal. It covers the
 /// interval of heartbeats, by which the node's position is behind, and the viewer's way out of the player.
 pub(super) const MARK_GRACE_MS: u64 = 30_000;
 
@@ -115,6 +115,11 @@ pub(super) fn is_clip(length_ms: u64) -> bool {
 /// Whether a film of this length is only an advertisement or a trailer for the title.
 pub(super) fn is_advertisement(length_ms: u64, title_length_ms: u64) -> bool {
     is_clip(length_ms) && length_ms < title_length_ms / 2
+}
+
+/// Whether a stream of this length lacks too much of the title to end it. Two cuts of a film differ by less.
+pub(super) fn is_cut_short(length_ms: u64, title_length_ms: u64) -> bool {
+    length_ms.saturating_mul(100) < title_length_ms.saturating_mul(REPORTED_END_PERCENT.into())
 }
 
 /// Converts a duration to whole milliseconds. Saturates.

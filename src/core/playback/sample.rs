@@ -6,7 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize, de::Error};
 
 use crate::{
     crdt::{DecodeError, IdError, RegisterValue, Text, decode, encode_named},
-    playback::{Event, Series},
+    playback::{Event, Series, policy::has_own_credits},
 };
 
 /// Format version of the values that this build writes.
@@ -79,6 +79,9 @@ pub struct Sample {
     /// Whether the title may appear in the continue-watching row, if the client said so.
     #[serde(rename = "w", default, skip_serializing_if = "Option::is_none")]
     pub row: Option<bool>,
+    /// Whether the title's credits marker lies within `duration_ms`, which is then the length of the title itself.
+    #[serde(rename = "m", default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_marker: bool,
 }
 
 impl Sample {
@@ -92,6 +95,7 @@ impl Sample {
             device: None,
             series: None,
             row: None,
+            has_marker: false,
         }
     }
 
@@ -108,9 +112,20 @@ impl Sample {
         decode(FORMAT, value)
     }
 
+    /// Notes whether the start of the credits, if it is known, lies within the length.
+    #[must_use]
+    pub(super) fn with_credits(self, credits_ms: Option<u64>) -> Self {
+        Self { has_marker: self.duration_ms.is_some() && has_own_credits(&self, credits_ms), ..self }
+    }
+
+    /// Time until the end in milliseconds, if the length is known.
+    pub(super) fn rest_ms(&self) -> Option<u64> {
+        self.duration_ms.map(|duration_ms| duration_ms.saturating_sub(self.position_ms))
+    }
+
     /// Whether at most a second of the title is left.
     pub(super) fn is_at_very_end(&self) -> bool {
-        self.duration_ms.is_some_and(|duration_ms| self.position_ms + 1_000 >= duration_ms)
+        self.rest_ms().is_some_and(|rest_ms| rest_ms <= 1_000)
     }
 }
 

@@ -24,7 +24,7 @@ pub const DELETIONS_MAX: usize = 128;
 /// 2 session       session      Sample           date, seq, session
 /// 3 completed     session      Completion       date, 0, session
 /// 4 watched       zeros        Watched          the command's
-/// 5 dismissed     zeros        empty            the command's
+/// 5 dismissed     zeros        Dismissal        the command's
 /// 6 tombstone     zeros        empty            the command's
 /// 6 tombstone     its hash     DeletionScope    the command's
 /// 6 tombstone     its id       CloseRequest     the command's

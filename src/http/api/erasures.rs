@@ -1,6 +1,8 @@
 //! Erases a title, a series, a span of time or a profile, and reports which replicas have
 //! applied it.
 
+use std::collections::BTreeSet;
+
 use axum::{
     Json,
     extract::{
@@ -11,10 +13,11 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use playmark_core::{
-    crdt::{Dot, ProfileId, ReplicaId, Span, TitleId, Version, WallTime},
+    crdt::{ContentId, Dot, ProfileId, ReplicaId, Span, TitleId, Version, WallTime},
     playback::{
         CLOCK_TOLERANCE_MS, CLOCKS_APART_MS_MAX, CloseRequest, Closing, CommandContext, DeletionScope,
-        Generation, ProfileState, TIME_MS_MAX, TitleState, Write, fields, find_lead_ms, slot::TOMBSTONE,
+        Generation, ProfileState, TIME_MS_MAX, TitleState, Write, fields, find_lead_ms, series_progress,
+        slot::TOMBSTONE,
     },
 };
 use playmark_node::{DurabilityLevel, NodeName, ReplicationStatus};
@@ -23,6 +26,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     api::{
         command_execution::{command_context, execute, reserve},
+        lists::read_entries,
         params::{
             DurabilityQuery, ProfileParams, TitleParams, check_span, parse_profile, parse_series_path,
             write_headers,
@@ -116,7 +120,8 @@ pub(crate) async fn erase_title(
     path = "/v1/profiles/{profile}/series/{*series}",
     tag = "profiles",
     summary = "Erase a series",
-    description = "Permanent. Erases all titles whose players or marks name the series, also if they report later. What \
+    description = "Permanent. Erases all titles whose players or marks name the series, also if they report later, \
+        and all others that its page lists. What \
         is played later than a few seconds after the request remains.",
     params(
         ("profile" = fields::Profile, Path, description = "The profile of the viewer."),
@@ -181,6 +186,7 @@ async fn erase(
     let entry = profile.profile_entry();
     let deletion =
         CommandContext { lead_ms, ..command_context(app, &entry, &app.node.title(&entry)?) }.delete(scope);
+    let listed = list_series(app, profile, &deletion.scope).await?;
     // Includes what earlier deletions hide, which may have arrived after them.
     let everything = ProfileState::default();
     let mut scan = TitleScan::new(app, profile, &everything);
@@ -188,7 +194,11 @@ async fn erase(
     while let Some(titles) = scan.next().await? {
         for (title, state) in &titles {
             let context = CommandContext { lead_ms, ..command_context(app, title, state) };
-            tombstones.extend(context.erase_deleted(&deletion));
+            if listed.contains(&title.content) {
+                tombstones.push(context.erase_title());
+            } else {
+                tombstones.extend(context.erase_deleted(&deletion));
+            }
         }
         // A span can cover millions of registers, so they do not wait for the end of the scan.
         while tombstones.len() >= TOMBSTONES_MAX {
@@ -198,6 +208,18 @@ async fn erase(
     }
     tombstones.push(deletion.to_write(profile));
     write_tombstones(app, profile, &tombstones, durability).await
+}
+
+/// Returns the titles on the page of an erased series. Some do not name it, and only follow a title that does.
+async fn list_series(
+    app: &App,
+    profile: &ProfileId,
+    scope: &DeletionScope,
+) -> Result<BTreeSet<ContentId>, Problem> {
+    let DeletionScope::Series(series) = scope else { return Ok(BTreeSet::new()) };
+    let state = app.node.title(&profile.profile_entry())?.profile;
+    let (entries, _) = read_entries(app, &mut TitleScan::new(app, profile, &state)).await?;
+    Ok(series_progress(entries, series).titles.into_iter().map(|title| title.content).collect())
 }
 
 /// Titles with stamps above the profile's tombstone get their own tombstones. The response names

@@ -25,8 +25,8 @@ use futures_util::stream::unfold;
 use playmark_core::{
     crdt::{ContentId, ProfileId, Register, Slot, TitleId},
     playback::{
-        Completion, Deletion, DeletionScope, PlayerState, Sample, SessionId, Settings, SlotKind, TitleState,
-        Watched, fields,
+        Completion, Deletion, DeletionScope, Dismissal, PlayerState, Sample, SessionId, Settings, SlotKind,
+        TitleState, Watched, fields,
         slot::{OPENING, TOMBSTONE},
     },
 };
@@ -145,6 +145,10 @@ enum RegisterValue {
         from_ms: u64,
         to_ms: u64,
     },
+    Dismissed {
+        /// Where the title stood at the dismissal.
+        position_ms: u64,
+    },
     Nothing {},
     /// A value that this version cannot decode.
     Value {
@@ -165,6 +169,8 @@ struct SampleView {
     series: Option<String>,
     /// `false` keeps the title out of continue watching.
     row: Option<bool>,
+    /// `true` if the report had a `credits_ms` within its length.
+    has_marker: Option<bool>,
 }
 
 /// `?cursor=`
@@ -387,7 +393,10 @@ impl RegisterValue {
                 Some(DeletionScope::Span(from_ms, to_ms)) => Self::Span { from_ms, to_ms },
                 None => Self::Nothing {},
             },
-            SlotKind::Dismissed => Self::Nothing {},
+            SlotKind::Dismissed => match Dismissal::decode(value).position_ms {
+                Some(position_ms) => Self::Dismissed { position_ms },
+                None => Self::Nothing {},
+            },
             SlotKind::Settings => {
                 let Settings { paused, completed_percent, .. } = Settings::decode(value).ok()?;
                 Self::Settings { recording: !paused, completed_percent }
@@ -405,7 +414,8 @@ impl RegisterValue {
 impl From<Sample> for SampleView {
     fn from(sample: Sample) -> Self {
         // Destructured, so that the compiler reports fields that are added later.
-        let Sample { position_ms, duration_ms, event, rate_thousandths, device, series, row } = sample;
+        let Sample { position_ms, duration_ms, event, rate_thousandths, device, series, row, has_marker } =
+            sample;
         Self {
             position_ms,
             duration_ms,
@@ -414,6 +424,7 @@ impl From<Sample> for SampleView {
             device: device.map(|device| device.as_str().to_owned()),
             series: series.map(|series| series.as_str().to_owned()),
             row,
+            has_marker: has_marker.then_some(true),
         }
     }
 }

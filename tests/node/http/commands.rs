@@ -72,7 +72,9 @@ async fn title_stays_dismissed_until_it_is_played_again() {
     assert_eq!((&point["dismissed"], &point["position_ms"]), (&json!(true), &json!(61_000)));
     node.store_heartbeat(&session_heartbeat(&opened, 1, 61_000, "playing")).await;
     assert_eq!(node.resume_point(FILM).await["dismissed"], true, "a retry is no play");
-    node.store_in_new_session(FILM, 62_000, "playing").await;
+    node.store_in_new_session(FILM, 64_000, "stopped").await;
+    assert_eq!(node.resume_point(FILM).await["dismissed"], true, "the player has only run on");
+    node.store_in_new_session(FILM, 91_000, "playing").await;
     assert_eq!(node.resume_point(FILM).await["dismissed"], false);
 }
 

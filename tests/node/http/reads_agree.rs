@@ -84,7 +84,7 @@ pub(super) async fn send_any_request(node: &HttpClient, rng: &mut ChaCha8Rng) {
     let next = TITLES.get(index + 1).filter(|_| rng.random_bool(0.5));
     let series = rng.random_bool(0.5).then_some("s");
     // The start, the middle, the credits and the end.
-    let position_ms = *[0, 40_000, 600_000, 605_000, 2_650_000, 2_700_000].choose(rng).expect("some");
+    let position_ms = *[0, 40_000, 600_000, 605_000, 2_630_000, 2_700_000].choose(rng).expect("some");
     let response = match rng.random_range(0..12) {
         0..=2 => {
             let mark = json!({"watched": rng.random_bool(0.5), "next": next, "series": series});

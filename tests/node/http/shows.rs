@@ -117,6 +117,73 @@ async fn marked_episodes_belong_to_their_series() {
 }
 
 #[tokio::test]
+async fn erasing_a_series_erases_all_titles_of_its_page() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    play(&node, "film", 10 * MINUTE, json!({})).await;
+    finish(&node, "e1", json!({"series": "s", "next": "e2"})).await;
+    mark(&node, "e2", json!({"watched": true, "next": "e3"})).await;
+    node.delete(&title_path("series", "ada", "s")).await;
+    assert_eq!(node.history_titles().await, ["film"]);
+    assert_eq!(row(&node, "").await, [card("film", 10 * MINUTE)]);
+}
+
+#[tokio::test]
+async fn finished_show_has_no_card_until_an_episode_plays_again() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    for series in ["played", "marked"] {
+        let [first, last] = [1, 2].map(|number| format!("{series}{number}"));
+        // An import gives it an earlier date, however fast the test runs.
+        let left = json!({"profile": "ada", "content": first, "series": series, "position_ms": 10 * MINUTE,
+            "time_ms": 1_400_000_000_000_u64});
+        node.try_post("/v1/import", "application/x-ndjson", left.to_string()).await.expect("it runs");
+        assert_eq!(row(&node, &format!("group=series&series={series}")).await, [card(&first, 10 * MINUTE)]);
+        if series == "played" {
+            finish(&node, &last, json!({"series": series})).await;
+        } else {
+            mark(&node, &last, json!({"watched": true, "series": series})).await;
+        }
+        assert_eq!(row(&node, &format!("group=series&series={series}")).await, []);
+        assert_eq!(node.get_profile_path(&format!("series/{series}")).await["up_next"], Value::Null);
+        assert_eq!(node.position(&first).await, Some(10 * MINUTE));
+        play(&node, &first, 12 * MINUTE, json!({"series": series})).await;
+        assert_eq!(row(&node, &format!("group=series&series={series}")).await, [card(&first, 12 * MINUTE)]);
+    }
+}
+
+#[tokio::test]
+async fn stream_that_breaks_off_does_not_end_the_title() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    for device in ["the same", "another"] {
+        play(&node, device, 19 * MINUTE, json!({"device": "the same"})).await;
+        let mut fields = json!({"device": device, "duration_ms": 20 * MINUTE});
+        play(&node, device, 20 * MINUTE - 5_000, fields.clone()).await;
+        fields["event"] = json!("ended");
+        play(&node, device, 20 * MINUTE, fields).await;
+        let point = node.resume_point(device).await;
+        assert_eq!((&point["watched"], &point["resume_position_ms"]), (&json!(false), &json!(20 * MINUTE)));
+    }
+    // Another cut of the film.
+    play(&node, "film", 19 * MINUTE, json!({})).await;
+    play(&node, "film", 40 * MINUTE, json!({"duration_ms": 40 * MINUTE, "event": "ended"})).await;
+    assert_eq!(node.resume_point("film").await["watched"], true);
+}
+
+#[tokio::test]
+async fn shorter_video_with_its_marker_replaces_a_longer_one() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    for (content, length_ms) in [("clip", 6 * MINUTE), ("lesson", 20 * MINUTE)] {
+        play(&node, content, 25 * MINUTE, json!({"device": "TV"})).await;
+        let mut fields = json!({"duration_ms": length_ms, "credits_ms": length_ms - 5_000});
+        play(&node, content, 3 * MINUTE, fields.clone()).await;
+        assert_eq!(node.position(content).await, Some(3 * MINUTE));
+        fields["event"] = json!("ended");
+        play(&node, content, length_ms, fields).await;
+        let point = node.resume_point(content).await;
+        assert_eq!((&point["watched"], &point["resume_position_ms"]), (&json!(true), &json!(0)));
+    }
+}
+
+#[tokio::test]
 async fn short_title_ends_at_its_credits_but_an_advertisement_does_not() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let clip = |credits_ms: u64| json!({"event": "ended", "duration_ms": 45_000, "credits_ms": credits_ms, "next": "clip-2"});

@@ -11,7 +11,7 @@ use crate::{
     playback::{
         CLOCK_TOLERANCE_MS, COUNTS_FROM_MS, Claims, Completion, Event, Heartbeat, PLAYED_MS_MIN, PlayerState,
         Policy, Sample, SessionId, TitleState, UNMOVED_TOLERANCE_MS, Write,
-        policy::{find_end, has_own_credits, is_clip},
+        policy::{find_end, has_own_credits, is_clip, is_cut_short},
         requested_at, slot,
     },
 };
@@ -84,7 +84,7 @@ pub fn accept(
         is_recorded,
         requires_sync: heartbeat.event.requires_sync(),
     };
-    let sample = build_sample(heartbeat, claims);
+    let mut sample = build_sample(heartbeat, claims);
     if !is_recorded {
         return Ok(accepted);
     }
@@ -92,6 +92,9 @@ pub fn accept(
     // Its date would be its arrival. A television that is closed the next morning would then win over the phone.
     if !has_time && is_unmoved(&sample, session, state) {
         return Ok(accepted);
+    }
+    if claims.is_none() {
+        keep_greater_length(&mut sample, session, state);
     }
     if let Some(text) = &heartbeat.state {
         let state = PlayerState { text: Arc::clone(text), position_ms: sample.position_ms };
@@ -231,7 +234,9 @@ fn build_sample(heartbeat: &Heartbeat, claims: Option<&Claims>) -> Sample {
         device: heartbeat.device.clone().or_else(|| claims?.device.clone()),
         series: heartbeat.series.clone().or_else(|| claims?.series.clone()),
         row: heartbeat.row.or_else(|| claims?.row),
+        has_marker: false,
     }
+    .with_credits(heartbeat.credits_ms)
 }
 
 /// Whether a sample without a time shows no movement. Only activity earns a new date: a paused
@@ -245,6 +250,22 @@ fn is_unmoved(sample: &Sample, session: SessionId, state: &TitleState) -> bool {
         // Reaching the end counts as a change, but only once.
         Event::Ended => is_same_position && current.event == Event::Ended,
         Event::Playing | Event::Seeked | Event::Restarted => false,
+    }
+}
+
+/// Gives the sample of a stream that broke off the length that its session had before.
+///
+/// Without tokens, a device may use one session id for ever. Its report would replace the only one with that length.
+fn keep_greater_length(sample: &mut Sample, session: SessionId, state: &TitleState) {
+    if let Some(length_ms) = sample.duration_ms
+        && !sample.has_marker
+        // A clip has another register.
+        && !is_clip(length_ms)
+        && let Some(register) = state.register(slot::session(session))
+        && let Ok(Sample { duration_ms: Some(before_ms), .. }) = Sample::decode(&register.value)
+        && is_cut_short(length_ms, before_ms)
+    {
+        sample.duration_ms = Some(before_ms);
     }
 }
 

@@ -7,8 +7,8 @@
 use crate::{
     crdt::{ContentId, Origin, RegisterValue, Slot, Stamp, TitleId, WallTime},
     playback::{
-        Deletion, DeletionScope, Device, Policy, Sample, Series, SessionId, Settings, TitleState, Watched,
-        Write,
+        Deletion, DeletionScope, Device, Dismissal, Policy, Sample, Series, SessionId, Settings, TitleState,
+        Watched, Write,
         ingest::accept::{write_end, write_position},
         lead::encode_lead,
         policy::{bookmark_event, find_end},
@@ -64,7 +64,8 @@ impl CommandContext<'_> {
 
     /// Removes the title from the continue-watching row until it is played again.
     pub fn dismiss(&self) -> Write {
-        self.write(slot::DISMISSED, RegisterValue::default())
+        let position_ms = self.state.resume().position.map_or(0, |position| position.sample.position_ms);
+        self.write(slot::DISMISSED, Dismissal { position_ms: Some(position_ms) }.encode())
     }
 
     /// Erases the title permanently. Later sessions start afresh.
@@ -169,5 +170,6 @@ impl Bookmark {
             series: self.series.clone(),
             ..Sample::new(self.position_ms, bookmark_event(self.position_ms))
         }
+        .with_credits(self.credits_ms)
     }
 }

@@ -9,7 +9,8 @@ use utoipa::ToSchema;
 use crate::{
     crdt::{RegisterValue, Slot, Stamp, WallTime},
     playback::{
-        Completion, Imported, InvalidRequest, PlayerState, Sample, SessionId, Settings, SlotKind, Watched,
+        Completion, Dismissal, Imported, InvalidRequest, PlayerState, Sample, SessionId, Settings, SlotKind,
+        Watched,
         fields::{Content, Count, Device, Event, Length, Percent, Playhead, Rate, Series, Session, State},
     },
 };
@@ -29,6 +30,7 @@ pub(super) struct RawRegister {
     device: Option<Device>,
     series: Option<Series>,
     row: Option<bool>,
+    has_marker: Option<bool>,
     watched: Option<bool>,
     certain: Option<bool>,
     length_ms: Option<Playhead>,
@@ -77,6 +79,7 @@ impl RawRegister {
                 device: self.device.map(Into::into),
                 series: self.series.map(Into::into),
                 row: self.row,
+                has_marker: self.has_marker.unwrap_or_default(),
             }
             .encode(),
             SlotKind::Completed => Completion {
@@ -101,7 +104,7 @@ impl RawRegister {
                 completed_percent: self.completed_percent.map(Into::into),
             }
             .encode(),
-            SlotKind::Dismissed => RegisterValue::default(),
+            SlotKind::Dismissed => Dismissal { position_ms: self.position_ms.map(Into::into) }.encode(),
             // No node can know that it would erase nothing: a region that is cut off may have older reports.
             SlotKind::Tombstone => {
                 let fix = "is a tombstone, and an import never erases: leave it out";

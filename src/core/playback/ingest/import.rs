@@ -180,6 +180,7 @@ impl Progress {
             position_ms >= COUNTS_FROM_MS && raw.completed.map_or(is_midway, |completed| !completed);
         let is_watched = raw.watched == Some(true) || raw.completed == Some(true);
         let mark = is_watched.then_some(if is_played_since { Viewing::Earlier } else { Viewing::Latest });
+        let credits_ms = raw.credits_ms.and_then(Into::into);
         let dismissed = raw.dismissed.unwrap_or_default();
         if !has_position && !is_watched && !dismissed {
             let fix = "is missing: send it, unless `watched` or `dismissed` is true";
@@ -192,9 +193,10 @@ impl Progress {
                 series: raw.series.map(Into::into),
                 row: raw.row,
                 ..Sample::new(position_ms, Event::Stopped)
-            },
+            }
+            .with_credits(credits_ms),
             has_position,
-            credits_ms: raw.credits_ms.and_then(Into::into),
+            credits_ms,
             mark,
             dismissed,
             next: raw.next.map(Into::into),

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::row_entry::link;
+use super::{cards::Cards, row_entry::link};
 use crate::{
     crdt::{ContentId, Stamp},
     playback::{
@@ -39,8 +39,7 @@ pub enum Grouping {
     /// One item per title.
     #[default]
     Titles,
-    /// One item per series: its latest title. A dismissed title hides its series until the viewer plays
-    /// another title of it.
+    /// One item per series: its card, unless the viewer has finished or dismissed the series.
     Series,
 }
 
@@ -56,8 +55,8 @@ pub fn continue_watching(
     match grouping {
         Grouping::Titles => linked_items(entries, filter),
         Grouping::Series => {
-            let dismissed = dismissed_series(&entries);
-            latest_of_each_series(linked_items(entries, filter), &dismissed)
+            let cards = Cards::new(&entries);
+            cards.select(linked_items(entries, filter))
         }
     }
 }
@@ -98,7 +97,7 @@ pub(super) fn linked_items(entries: Vec<RowEntry>, filter: &TitleFilter) -> Vec<
 fn offer_next(finished: &RowEntry, own: Option<&RowEntry>) -> Option<ContinueWatchingItem> {
     let next = finished.next.as_ref()?;
     let end = finished.finished()?;
-    if finished.dismissed > Some(end.stamp) || own.is_some_and(|own| is_over_since(own, end.stamp)) {
+    if finished.dismissed >= Some(end.stamp) || own.is_some_and(|own| is_over(own, finished, end)) {
         return None;
     }
     let mut item = ContinueWatchingItem {
@@ -128,11 +127,13 @@ fn offer_next(finished: &RowEntry, own: Option<&RowEntry>) -> Option<ContinueWat
     Some(item)
 }
 
-/// Whether the viewer has finished or dismissed a title since a time, or a client hides it.
-fn is_over_since(entry: &RowEntry, stamp: Stamp) -> bool {
-    entry.finished().is_some_and(|mark| mark.stamp > stamp)
-        || entry.dismissed > Some(stamp)
-        || entry.status == RowStatus::Hidden
+/// Whether the viewer does not want the title that follows one which she has finished at `end`.
+///
+/// She wants one that she has seen only if she is watching the show again. A mark does not say that.
+fn is_over(next: &RowEntry, finished: &RowEntry, end: Mark) -> bool {
+    next.finished().is_some_and(|seen| Some(seen.stamp.time) >= finished.played_at)
+        || next.dismissed > Some(end.stamp)
+        || next.status == RowStatus::Hidden
 }
 
 /// The start of the title after one that the viewer has finished at `end`.
@@ -146,40 +147,4 @@ fn start_of_next(finished: &RowEntry, end: Mark) -> Box<SessionPosition> {
         counts: false,
         state: None,
     })
-}
-
-fn latest_of_each_series(
-    items: Vec<ContinueWatchingItem>,
-    dismissed: &BTreeMap<Series, Stamp>,
-) -> Vec<ContinueWatchingItem> {
-    let mut latest = BTreeMap::<Series, ContinueWatchingItem>::new();
-    let mut ungrouped = Vec::new();
-    for item in items {
-        let Some(series) = item.series.clone() else {
-            ungrouped.push(item);
-            continue;
-        };
-        if dismissed.get(&series).is_some_and(|dismissed| *dismissed > item.position.stamp) {
-            continue;
-        }
-        if latest.get(&series).is_none_or(|other| other.key() < item.key()) {
-            latest.insert(series, item);
-        }
-    }
-    ungrouped.extend(latest.into_values());
-    ungrouped
-}
-
-/// When the viewer last dismissed a title of each series.
-fn dismissed_series(entries: &[RowEntry]) -> BTreeMap<Series, Stamp> {
-    let mut all = BTreeMap::<Series, Stamp>::new();
-    for entry in entries {
-        if let Some(series) = &entry.series
-            && let Some(dismissed) = entry.dismissed
-        {
-            let latest = all.entry(series.clone()).or_insert(dismissed);
-            *latest = dismissed.max(*latest);
-        }
-    }
-    all
 }

@@ -1,5 +1,6 @@
 //! Reads registers: resume points, lists, and explanations.
 
+mod cards;
 mod continue_watching;
 mod explain;
 mod filter;

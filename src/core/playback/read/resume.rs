@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use crate::{
     crdt::{ContentId, Dot, Register, Slot, Stamp, WallTime},
     playback::{
-        Completion, Event, PlayerState, Sample, Series, SessionId, Watched,
-        policy::{MARK_GRACE_MS, REWOUND_MS, is_advertisement},
+        Completion, Dismissal, Event, PlayerState, Sample, Series, SessionId, Watched,
+        policy::{MARK_GRACE_MS, REWOUND_MS, is_advertisement, is_cut_short},
         slot::{SlotKind, TOMBSTONE},
     },
 };
@@ -14,6 +14,9 @@ use crate::{
 /// Time for which a title with an uncertain end still resumes at its position: two days. It may be a
 /// recording that was still running.
 const OFFERED_MS: u64 = 2 * 86_400_000;
+
+/// Minimum rest of such a title. A player that resumed closer to the end would end at once.
+const OFFERED_REST_MS_MIN: u64 = 60_000;
 
 /// Latest position of a session.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -66,6 +69,8 @@ pub struct ResumePoint {
     pub marked_series: Option<Series>,
     /// When the viewer removed the title from the continue-watching row.
     pub dismissed: Option<Stamp>,
+    /// The last stamp that this covers: its own, or that of a player which only ran on for a moment.
+    pub dismissed_until: Option<Stamp>,
     /// Whether the latest session that said so keeps the title out of the continue-watching row.
     pub hidden: bool,
     /// The title that follows this one.
@@ -95,7 +100,8 @@ impl ResumePoint {
 
     /// Whether the viewer has dismissed the title and has not played it since.
     pub fn is_dismissed(&self) -> bool {
-        self.dismissed.is_some() && self.dismissed > self.position.as_ref().map(|position| position.stamp)
+        let reported = self.position.as_ref().map(|position| position.stamp);
+        self.dismissed_until.is_some() && self.dismissed_until >= reported
     }
 
     /// Whether it wins over a heartbeat of another session.
@@ -111,6 +117,7 @@ struct Title {
     states: Vec<(SessionId, PlayerState)>,
     ends: Vec<(Mark, Completion)>,
     mark: Option<(Mark, Watched)>,
+    dismissal: Dismissal,
     point: ResumePoint,
 }
 
@@ -154,7 +161,10 @@ impl Title {
                     self.mark = Some((mark, watched));
                 }
             }
-            SlotKind::Dismissed => point.dismissed = Some(stamp),
+            SlotKind::Dismissed => {
+                point.dismissed = Some(stamp);
+                self.dismissal = Dismissal::decode(value);
+            }
             SlotKind::State => {
                 if let Ok(state) = PlayerState::decode(value) {
                     self.states.push((session, state));
@@ -179,16 +189,19 @@ impl Title {
 
     /// Removes positions and ends of films that are much shorter than the title.
     fn remove_advertisements(&mut self) {
-        let lengths = self.positions.iter().filter_map(|position| position.sample.duration_ms);
-        let Some(length_ms) = lengths.max() else { return };
+        let Some(length_ms) = find_length_ms(self.positions.iter()) else { return };
         self.positions.retain(|position| {
             position.sample.duration_ms.is_none_or(|duration_ms| !is_advertisement(duration_ms, length_ms))
         });
         self.ends.retain(|(_, end)| !is_advertisement(end.length_ms, length_ms));
     }
 
-    /// Removes ends that a later, longer length takes back.
+    /// Removes the ends of streams that broke off, and those that a later, longer length takes back.
     fn remove_invalid_ends(&mut self) {
+        self.ends.retain(|(mark, end)| {
+            let known = self.positions.iter().filter(|position| position.stamp.time <= mark.stamp.time);
+            find_length_ms(known).is_none_or(|length_ms| !is_cut_short(end.length_ms, length_ms))
+        });
         for SessionPosition { stamp, sample, .. } in &self.positions {
             let length_ms = sample.duration_ms.unwrap_or_default().max(sample.position_ms);
             self.ends.retain(|(mark, end)| mark.stamp >= *stamp || end.is_valid(length_ms));
@@ -224,11 +237,16 @@ impl Title {
         point.marked_series = self.mark.as_mut().and_then(|(_, watched)| watched.series.take());
 
         let position = point.position.as_ref();
+        point.dismissed_until = point.dismissed.map(|dismissed| {
+            let running_on =
+                position.filter(|position| is_within_grace(position, dismissed, self.dismissal.position_ms));
+            running_on.map_or(dismissed, |position| position.stamp)
+        });
         let end = self.ends.iter().max_by_key(|(mark, _)| *mark);
         // Whether she has reached an end, and is still there.
         let is_finished = end.is_some_and(|(end, _)| !has_played_since(position, end.stamp));
         let is_running_on = self.mark.as_ref().is_some_and(|(mark, watched)| {
-            position.is_some_and(|position| is_within_grace(position, mark.stamp, watched))
+            position.is_some_and(|position| is_within_grace(position, mark.stamp, watched.position_ms))
         });
         // Each report in the credits is an end. Those of a player that only runs on must not undo a mark either.
         let is_over = |sample: &Sample| sample.event == Event::Ended || sample.is_at_very_end();
@@ -250,12 +268,22 @@ impl Title {
             if let Some(position) = position
                 && !end.is_certain
                 && point.next.is_none()
-                && !position.sample.is_at_very_end()
+                && position.sample.rest_ms().is_none_or(|rest_ms| rest_ms >= OFFERED_REST_MS_MIN)
             {
                 point.offered_until = Some(position.stamp.time.plus_ms(OFFERED_MS));
             }
         }
     }
+}
+
+/// Returns the length of a title: the greatest one of these reports, since the last that has its marker.
+///
+/// A marker comes from the catalogue. So if it lies within a shorter length, the title has been replaced.
+fn find_length_ms<'a>(positions: impl Iterator<Item = &'a SessionPosition> + Clone) -> Option<u64> {
+    let with_marker = positions.clone().filter(|position| position.sample.has_marker);
+    let since = with_marker.map(|position| position.stamp).max();
+    let current = positions.filter(|position| Some(position.stamp) >= since);
+    current.filter_map(|position| position.sample.duration_ms).max()
 }
 
 /// Whether the winning position shows that the viewer has played the title after an end or a mark.
@@ -266,11 +294,13 @@ fn has_played_since(position: Option<&SessionPosition>, marked: Stamp) -> bool {
     *counts && stamp.time > marked.time && !is_rewound
 }
 
-/// Whether a position comes from a player that only ran on for a moment after a mark.
-fn is_within_grace(position: &SessionPosition, marked: Stamp, mark: &Watched) -> bool {
+/// Whether a position comes from a player that only ran on for a moment after a mark or a dismissal.
+///
+/// `stood_at_ms` is the position of the title at that command.
+fn is_within_grace(position: &SessionPosition, command: Stamp, stood_at_ms: Option<u64>) -> bool {
     let SessionPosition { stamp, sample, .. } = position;
-    let is_soon = stamp.time > marked.time && stamp.time.ms_since(marked.time) < MARK_GRACE_MS;
-    let is_near = mark.position_ms.is_none_or(|at_ms| sample.position_ms.abs_diff(at_ms) < MARK_GRACE_MS);
+    let is_soon = stamp.time > command.time && stamp.time.ms_since(command.time) < MARK_GRACE_MS;
+    let is_near = stood_at_ms.is_none_or(|at_ms| sample.position_ms.abs_diff(at_ms) < MARK_GRACE_MS);
     // These need an action of the viewer. A command that sets a position has one of them too.
     let is_chosen = matches!(sample.event, Event::Seeked | Event::Restarted);
     is_soon && is_near && !is_chosen

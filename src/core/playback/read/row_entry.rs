@@ -66,6 +66,9 @@ pub struct RowEntry {
     pub(super) watched: bool,
     /// The latest end or mark.
     pub(super) marked: Option<Mark>,
+    /// When the viewer last played the title: the date of its latest end, or position that counts.
+    pub(super) played_at: Option<WallTime>,
+    /// The last stamp that the dismissal covers.
     pub(super) dismissed: Option<Stamp>,
     pub(super) next: Option<ContentId>,
     /// The index of the entry of `next`, once the entries are [linked](link).
@@ -78,6 +81,8 @@ impl RowEntry {
         let point = title.resume();
         let state = point.positions().find_map(|position| position.state.as_ref());
         let state = state.map(|state| Arc::clone(&state.text));
+        let position = point.position.as_ref().filter(|position| position.counts);
+        let ended_at = point.ends.iter().map(|end| end.stamp.time).max();
         Some(Self {
             content,
             status: RowStatus::from_resume_point(&point),
@@ -88,7 +93,8 @@ impl RowEntry {
             inherits_state: false,
             watched: point.watched,
             marked: point.marked,
-            dismissed: point.dismissed,
+            played_at: position.map(|position| position.stamp.time).max(ended_at),
+            dismissed: point.dismissed_until,
             next: point.next,
             next_index: None,
             position: point.position.map(Box::new),

@@ -1,9 +1,9 @@
 //! A show's page: the viewer's progress in each episode, and where she goes on.
 
-use super::{continue_watching::linked_items, row_entry::link};
+use super::{cards::Cards, continue_watching::linked_items, row_entry::link};
 use crate::{
     crdt::ContentId,
-    playback::{ContinueWatchingItem, PageItem, RowEntry, RowStatus, Series, TitleFilter},
+    playback::{ContinueWatchingItem, RowEntry, RowStatus, Series, TitleFilter},
 };
 
 /// The viewer's progress in a series.
@@ -51,6 +51,7 @@ pub fn series_progress(mut entries: Vec<RowEntry>, series: &Series) -> SeriesPro
         }
     }
     let filter = TitleFilter::new("", Some(series.clone()));
-    let up_next = linked_items(entries, &filter).into_iter().max_by(|one, other| one.key().cmp(&other.key()));
+    let cards = Cards::new(&entries);
+    let up_next = cards.select(linked_items(entries, &filter)).pop();
     SeriesProgress { titles, up_next }
 }
