@@ -102,7 +102,7 @@ const SIX_NODES: Case = Case { name: "six nodes, 1 s", layout: Layout::SixNodes,
 const CASES: [Case; 8] = [
     ONE_NODE,
     Case { name: "one node, 10 s", viewers: 50_000, interval_s: 10, ..ONE_NODE },
-    Case { name: "one node, batches", viewers: 50_000, batch: Some(128), ..ONE_NODE },
+    Case { name: "one node, batches", viewers: 25_000, batch: Some(128), ..ONE_NODE },
     Case { name: "one node, no tokens", viewers: 5_000, player: Player::WITHOUT_TOKENS, ..ONE_NODE },
     Case { name: "one node, HAProxy", layout: Layout::BehindHaproxy, ..ONE_NODE },
     SIX_NODES,
