@@ -40,6 +40,33 @@ async fn playing_after_a_pause_seeks_to_the_latest_position() {
 }
 
 #[tokio::test]
+async fn first_play_after_a_wait_seeks_to_the_latest_position() {
+    let player = TestPlayer::start().await;
+    let TestPlayer { browser, node, .. } = &player;
+    node.store_in_new_session("film", 30_000, "paused").await;
+    browser.open(&player.page()).await;
+    browser.wait_until("!video.seeking && video.currentTime > 29").await;
+    play_on_other_device(&player).await;
+    browser.evaluate("void sleep(4_000)").await;
+    browser.evaluate("void video.play()").await;
+    browser.wait_until("!video.seeking && video.currentTime > 90").await;
+    assert_eq!(resume_causes(&player).await, json!(["start", "unpaused"]));
+}
+
+#[tokio::test]
+async fn film_that_began_during_an_outage_goes_to_its_resume_point_afterwards() {
+    let player = TestPlayer::start().await;
+    let TestPlayer { browser, site, .. } = &player;
+    play_on_other_device(&player).await;
+    site.set_mode(ProxyMode::DropRequests);
+    player.play(1_000).await;
+    browser.wait_for_stored_sample(is_engaged).await;
+    site.set_mode(ProxyMode::Forward);
+    browser.wait_until("!video.seeking && video.currentTime > 90").await;
+    assert_eq!(resume_causes(&player).await, json!(["start"]));
+}
+
+#[tokio::test]
 async fn reconnected_page_offers_a_newer_position_without_seeking() {
     let player = TestPlayer::start().await;
     let TestPlayer { browser, .. } = &player;

@@ -81,6 +81,8 @@ export class Playhead {
     this.#options = options;
     this.#onEvent = onEvent;
     this.#isOfEarlierTitle = this.#hasEarlierTitle();
+    // A page may wait for its first Play as long as in any pause.
+    if (media.paused) this.#pause_start_ms = wallNow();
     // Before the listeners, so that none remains if a getter of the page's object throws.
     this.count();
     const on = (name, handler) => {

@@ -11,6 +11,8 @@ const PAUSE_DRIFT_MS = 1_000;
 
 /** A resume point up to this position is not worth a seek. */
 const RESUME_MIN_MS = 1_000;
+/** From this position, nodes take a viewing for the one that she wants. */
+const COUNTS_FROM_MS = 90_000;
 /** A start before this position is a restart. Nodes take a seek there for a player that rewinds. */
 const RESTART_MAX_MS = 10_000;
 /** If this much time passes between two checks, the device slept. */
@@ -42,6 +44,8 @@ export class Session extends Emitter {
   #interval;
   #startEvent = null; // tells nodes of `start_ms`, until a sample has been taken there
   #isDetached = false;
+  #lacksResumePoint = false; // whether the film began while no node answered
+  #offered = null; // the latest resume point
 
   constructor(context, outbox, media, content, options) {
     super();
@@ -192,8 +196,11 @@ export class Session extends Emitter {
       if (this.#lastSample && this.#playhead.isEngaged) return this.#outbox.send();
       // There is no sample to send again, or none worth keeping.
       const wasOpened = this.#ids.size > 0;
+      if (wasOpened && cause === "unpaused" && this.#timeline.token) return this.#resumeLate(cause);
       return this.#open(wasOpened ? cause : "start");
     }
+    if (this.#lacksResumePoint && this.#isAtStart) return this.#resumeLate("start");
+    this.#lacksResumePoint = false;
 
     this.#isRevalidating = true;
     const { start, status, body, wait_ms } = await this.#outbox.resend(this.#lastSample);
@@ -207,6 +214,30 @@ export class Session extends Emitter {
     const isStillBehind = cause === "wake" && !body.token;
     if (status >= 400 || isStillBehind) this.#open(cause);
     else if (body.resume && body.result === "superseded") this.#offerResume(body.resume, cause);
+  }
+
+  /** Whether the viewer has neither chosen a position, nor watched enough to replace her place. */
+  get #isAtStart() {
+    const { deliberate, position_ms } = this.#playhead;
+    return !deliberate && position_ms < COUNTS_FROM_MS;
+  }
+
+  /**
+   * Asks for the resume point if no heartbeat can return it: there is none, or it loses without being superseded.
+   * Continues in the new session only if its resume point is news.
+   */
+  async #resumeLate(cause) {
+    this.#isRevalidating = true;
+    const { start, status, body, wait_ms } = await this.#outbox.openSession(this.#request);
+    this.#isRevalidating = false;
+    if (this.#isDetached) return;
+    if (isTransient(status)) return this.#retryLater(cause, wait_ms);
+    this.#resetBackoff();
+    this.#lacksResumePoint = false;
+    const point = status === 201 ? body.resume : null;
+    if (!point?.session || this.#ids.has(point.session) || this.#playhead.deliberate) return;
+    const isKnown = point.resume_position_ms === this.#offered?.resume_position_ms;
+    if (!isKnown) this.#handleOpened(cause, body, start);
   }
 
   /** Handles the results of its heartbeats in a batch, which was sent at `start`. */
@@ -275,6 +306,7 @@ export class Session extends Emitter {
     if (!maySucceedLater) return;
     if (!this.#timeline) {
       this.#continueOffline(timeline);
+      this.#lacksResumePoint = true;
       const point = this.#outbox.position(this.#request.content);
       if (point) this.#offerResume(point, cause);
       this.#sampleEarlySeek();
@@ -286,6 +318,7 @@ export class Session extends Emitter {
     // An earlier seek belongs to another session.
     if (this.#ids.size && !this.#startEvent) this.#playhead.deliberate = false;
     this.#resetBackoff();
+    this.#lacksResumePoint = false;
     this.#id = session;
     this.#lastSample = null;
     this.#isStateSent = false;
@@ -343,6 +376,7 @@ export class Session extends Emitter {
   /** Offers a resume point. The player seeks there unless the page prevents it. */
   #offerResume(point, cause) {
     if (point.position_ms === null) return; // the title is only marked or dismissed
+    this.#offered = point;
     this.#playhead.stored_duration_ms = point.duration_ms;
     if (this.#startEvent) return; // the page has said where to start
     const position_ms = point.resume_position_ms;
