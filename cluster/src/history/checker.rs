@@ -198,10 +198,10 @@ fn add_leads_to_errors(history: &[Operation]) -> Vec<Operation> {
     reports.sort_by_key(|(_, _, report, ..)| report.at_ms);
 
     let mut with_leads = history.to_vec();
-    let mut latest_dates_ms = BTreeMap::<&Title, u64>::new();
+    let mut dates_by_title = BTreeMap::<&Title, u64>::new();
     let mut inherited_ms = BTreeMap::<&str, u64>::new();
     for (index, title, report, answer, erasures) in reports {
-        let latest_date_ms = latest_dates_ms.entry(title).or_default();
+        let latest_date_ms = dates_by_title.entry(title).or_default();
         let begun_ms = begun_ms[report.session.as_str()];
         let mut ahead_ms = report.error_ms.saturating_sub(DATE_ERROR_MS);
         // Otherwise, the check of the previous history has added it.

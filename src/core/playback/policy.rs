@@ -92,15 +92,6 @@ pub const fn bookmark_event(position_ms: u64) -> Event {
     if position_ms < REWOUND_MS { Event::Restarted } else { Event::Seeked }
 }
 
-/// Whether a sample comes from the title itself, because the title's credits lie within its length.
-///
-/// An advertisement under the id of a film has the film's marker, which is far beyond its own end.
-pub(super) fn has_own_credits(sample: &Sample, credits_ms: Option<u64>) -> bool {
-    let length_ms = sample.duration_ms.unwrap_or(sample.position_ms);
-    // Catalogues round lengths, and a title without credits has its length as the marker.
-    credits_ms.is_some_and(|credits_ms| credits_ms <= length_ms + UNMOVED_TOLERANCE_MS)
-}
-
 /// Whether a position is past this share of the length, and at most [`CREDITS_MS_MAX`] before the end.
 fn is_near_end(position_ms: u64, length_ms: u64, percent: u8) -> bool {
     length_ms.saturating_sub(position_ms) <= CREDITS_MS_MAX

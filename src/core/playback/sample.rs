@@ -6,11 +6,14 @@ use serde::{Deserialize, Deserializer, Serialize, de::Error};
 
 use crate::{
     crdt::{DecodeError, IdError, RegisterValue, Text, decode, encode_named},
-    playback::{Event, Series, policy::has_own_credits},
+    playback::{Event, Series},
 };
 
 /// Format version of the values that this build writes.
 const FORMAT: u8 = 1;
+
+/// Catalogues round lengths, and a title without credits has its length as the marker.
+const MARKER_TOLERANCE_MS: u64 = 1_000;
 
 /// A device's name: 1 to 64 characters without control characters.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -115,7 +118,15 @@ impl Sample {
     /// Notes whether the start of the credits, if it is known, lies within the length.
     #[must_use]
     pub(super) fn with_credits(self, credits_ms: Option<u64>) -> Self {
-        Self { has_marker: self.duration_ms.is_some() && has_own_credits(&self, credits_ms), ..self }
+        Self { has_marker: self.duration_ms.is_some() && self.has_own_credits(credits_ms), ..self }
+    }
+
+    /// Whether the sample comes from the title itself, because the title's credits lie within its length.
+    ///
+    /// An advertisement under the id of a film has the film's marker, which is far beyond its own end.
+    pub(super) fn has_own_credits(&self, credits_ms: Option<u64>) -> bool {
+        let length_ms = self.duration_ms.unwrap_or(self.position_ms);
+        credits_ms.is_some_and(|credits_ms| credits_ms <= length_ms + MARKER_TOLERANCE_MS)
     }
 
     /// Time until the end in milliseconds, if the length is known.

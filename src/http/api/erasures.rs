@@ -16,8 +16,8 @@ use playmark_core::{
     crdt::{ContentId, Dot, ProfileId, ReplicaId, Span, TitleId, Version, WallTime},
     playback::{
         CLOCK_TOLERANCE_MS, CLOCKS_APART_MS_MAX, CloseRequest, Closing, CommandContext, DeletionScope,
-        Generation, ProfileState, TIME_MS_MAX, TitleState, Write, fields, find_lead_ms, series_progress,
-        slot::TOMBSTONE,
+        Generation, ProfileState, RowEntry, TIME_MS_MAX, TitleState, Write, fields, find_lead_ms,
+        series_progress, slot::TOMBSTONE,
     },
 };
 use playmark_node::{DurabilityLevel, NodeName, ReplicationStatus};
@@ -26,7 +26,6 @@ use serde::{Deserialize, Serialize};
 use crate::{
     api::{
         command_execution::{command_context, execute, reserve},
-        lists::read_entries,
         params::{
             DurabilityQuery, ProfileParams, TitleParams, check_span, parse_profile, parse_series_path,
             write_headers,
@@ -218,7 +217,14 @@ async fn list_series(
 ) -> Result<BTreeSet<ContentId>, Problem> {
     let DeletionScope::Series(series) = scope else { return Ok(BTreeSet::new()) };
     let state = app.node.title(&profile.profile_entry())?.profile;
-    let (entries, _) = read_entries(app, &mut TitleScan::new(app, profile, &state)).await?;
+    let now = app.node.now().wall;
+    let mut scan = TitleScan::new(app, profile, &state);
+    let mut entries = Vec::new();
+    while let Some(titles) = scan.next().await? {
+        entries.extend(
+            titles.into_iter().filter_map(|(title, state)| RowEntry::from_title(title.content, &state, now)),
+        );
+    }
     Ok(series_progress(entries, series).titles.into_iter().map(|title| title.content).collect())
 }
 

@@ -75,7 +75,7 @@ pub(crate) struct PageRequest {
 
 /// Whether a list has scanned all titles of its profile.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Extent {
+enum Extent {
     Complete,
     Partial,
 }
@@ -294,10 +294,7 @@ pub(crate) async fn list_watched(State(app): State<App>, list: PageRequest) -> R
 }
 
 /// Summarises all titles, whatever the filter, because `next` can link a title to any other.
-pub(super) async fn read_entries(
-    app: &App,
-    scan: &mut TitleScan<'_>,
-) -> Result<(Vec<RowEntry>, Extent), Problem> {
+async fn read_entries(app: &App, scan: &mut TitleScan<'_>) -> Result<(Vec<RowEntry>, Extent), Problem> {
     let now = app.node.now().wall;
     let mut entries = Vec::new();
     let extent =

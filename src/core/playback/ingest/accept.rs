@@ -11,7 +11,7 @@ use crate::{
     playback::{
         CLOCK_TOLERANCE_MS, COUNTS_FROM_MS, Claims, Completion, Event, Heartbeat, PLAYED_MS_MIN, PlayerState,
         Policy, Sample, SessionId, TitleState, UNMOVED_TOLERANCE_MS, Write,
-        policy::{find_end, has_own_credits, is_clip, is_cut_short},
+        policy::{find_end, is_clip, is_cut_short},
         requested_at, slot,
     },
 };
@@ -116,7 +116,7 @@ pub fn accept(
     // A live stream has no credits yet.
     let credits_ms = if is_live(heartbeat, claims) { None } else { heartbeat.credits_ms };
     let end = find_end(&sample, credits_ms, state.profile.settings.completed_percent(policy));
-    let ends_short_title = end.is_some() && has_own_credits(&sample, credits_ms);
+    let ends_short_title = end.is_some() && sample.has_own_credits(credits_ms);
     if !is_chosen && !ends_short_title && sample.position_ms < COUNTS_FROM_MS {
         // Another slot, so that a film that starts by accident replaces no position that counts.
         accepted.writes.push(Write { key: title.key(slot::start(session)), stamp, value: sample.encode() });

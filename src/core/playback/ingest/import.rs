@@ -19,7 +19,7 @@ use crate::{
             copy::RawRegister,
         },
         json,
-        policy::{find_end, has_own_credits},
+        policy::find_end,
         slot,
     },
 };
@@ -219,7 +219,7 @@ impl Progress {
         let sample = &self.sample;
         let session = SessionId::from_bytes(stamp.writer);
         let end = find_end(sample, self.credits_ms, completed_percent);
-        let ends_short_title = end.is_some() && has_own_credits(sample, self.credits_ms);
+        let ends_short_title = end.is_some() && sample.has_own_credits(self.credits_ms);
         let counts = sample.position_ms >= COUNTS_FROM_MS || ends_short_title;
         let reached = end.filter(|_| counts);
         let marked = Completion { is_certain: true, length_ms: sample.duration_ms.unwrap_or(LENGTH_UNKNOWN) };
