@@ -14,7 +14,7 @@ const stories = {
     await page.open(FILM);
     await page.seek(117);
     page.session.detach();
-    await page.expect({ watched: true, resume_position_ms: 117_000, duration_ms: 120_000 });
+    await page.expect({ watched: true, position_ms: 117_000, resume_position_ms: 0, duration_ms: 120_000 });
   },
 
   async seekBeforeTheSessionOpensIsReported(page) {
