@@ -8,6 +8,7 @@ use simulations::accuracy::{AccuracyStats, FAR_OFF_MS, Population};
 const HAND_OVER: &str = "start on the next device, if its node knows all";
 const AT_REST: &str = "start, when all reports have arrived";
 const AFTER_END: &str = "start, after the end";
+const AFTER_MARK: &str = "start, after a mark";
 
 /// The results without habits and bugs, which all tests share.
 static STATS: LazyLock<AccuracyStats> = LazyLock::new(|| simulate(false, None));
@@ -39,8 +40,8 @@ fn viewers_start_at_the_right_place_and_last_writer_wins_is_often_wrong() {
 fn viewers_get_the_right_check_marks_and_cards() {
     let limits = [
         (AT_REST, 5.0),
-        (AFTER_END, 7.0),
-        ("start, after a mark", 5.0),
+        (AFTER_END, 3.0),
+        (AFTER_MARK, 3.0),
         ("check mark", 1.5),
         ("check mark: short", 1.0),
         ("card of a show, after a break", 4.0),
@@ -66,7 +67,7 @@ fn viewers_watch_shows_as_in_real_histories() {
 fn planted_bugs_make_resume_points_wrong() {
     for bug in [Bug::NewestTokenOnOldSamples, Bug::NewStampWithoutMovement, Bug::StampClampedToNow] {
         let stats = simulate(false, Some(bug));
-        let is_worse = [HAND_OVER, AT_REST, AFTER_END]
+        let is_worse = [HAND_OVER, AT_REST, AFTER_END, AFTER_MARK]
             .into_iter()
             .any(|question| far_off(&stats, question, 0) > far_off(&STATS, question, 0) + 2.0);
         assert!(is_worse, "{bug:?}\n{}\n{}", stats.table(), STATS.table());
