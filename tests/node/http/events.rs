@@ -64,7 +64,9 @@ async fn title_sends_at_most_one_event_per_second_and_then_its_last_state() {
         received.push(listener.expect_event("metropolis").await.position_ms());
     }
     assert!(received.is_sorted(), "{received:?}");
-    assert!((2..=4).contains(&received.len()), "{seq} heartbeats were received as {received:?}");
+    // A node that defers the last heartbeat sends it some seconds later.
+    let events_max = usize::try_from(start.elapsed().as_secs()).expect("a few seconds").max(3) + 1;
+    assert!((2..=events_max).contains(&received.len()), "{seq} heartbeats were received as {received:?}");
 }
 
 #[tokio::test]
