@@ -15,6 +15,10 @@ const FORMAT: u8 = 1;
 /// Catalogues round lengths, and a title without credits has its length as the marker.
 const MARKER_TOLERANCE_MS: u64 = 1_000;
 
+/// Minimum length that a marker proves. Below it, the SDK derives the marker from the length, also for an
+/// advertisement that a page calls the title.
+const MARKED_LENGTH_MS_MIN: u64 = 90_000;
+
 /// A device's name: 1 to 64 characters without control characters.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct Device(Text);
@@ -118,7 +122,8 @@ impl Sample {
     /// Notes whether the start of the credits, if it is known, lies within the length.
     #[must_use]
     pub(super) fn with_credits(self, credits_ms: Option<u64>) -> Self {
-        Self { has_marker: self.duration_ms.is_some() && self.has_own_credits(credits_ms), ..self }
+        let is_long = self.duration_ms.is_some_and(|duration_ms| duration_ms >= MARKED_LENGTH_MS_MIN);
+        Self { has_marker: is_long && self.has_own_credits(credits_ms), ..self }
     }
 
     /// Whether the sample comes from the title itself, because the title's credits lie within its length.

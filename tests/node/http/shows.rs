@@ -184,6 +184,15 @@ async fn shorter_video_with_its_marker_replaces_a_longer_one() {
 }
 
 #[tokio::test]
+async fn short_advertisement_with_its_own_marker_costs_no_place() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    play(&node, "film", 25 * MINUTE, json!({})).await;
+    play(&node, "film", 30_000, json!({"duration_ms": 30_000, "credits_ms": 28_500, "event": "ended"})).await;
+    let point = node.resume_point("film").await;
+    assert_eq!((&point["watched"], &point["resume_position_ms"]), (&json!(false), &json!(25 * MINUTE)));
+}
+
+#[tokio::test]
 async fn short_title_ends_at_its_credits_but_an_advertisement_does_not() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let clip = |credits_ms: u64| json!({"event": "ended", "duration_ms": 45_000, "credits_ms": credits_ms, "next": "clip-2"});
