@@ -67,6 +67,8 @@ async fn batches_are_rejected_as_a_whole_if_the_write_queue_is_full() {
     let rejected_writes = node.status().await["writes_rejected_total"].as_u64();
     // At least one write per heartbeat. Most batches are rejected before their writes exist.
     assert!(rejected_writes >= u64::try_from(rejected.len() * HEARTBEATS_MAX).ok(), "{rejected_writes:?}");
+    // A batch whose request has timed out may still be in the queue.
+    wait_until(async || node.status().await["write_queue"]["len"] == 0).await;
     for content in rejected {
         let response = node.post("/v1/heartbeats", "text/plain", batch(&content)).await;
         assert_eq!(response.status(), StatusCode::OK, "there is room again");
