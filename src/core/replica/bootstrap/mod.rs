@@ -47,6 +47,10 @@ const FORMAT: u8 = 1;
 /// more.
 pub const CHUNKS_IN_FLIGHT_MAX: usize = 32;
 
+/// The same for a donor in this region, whose round trips are short. Each request is for another range of keys.
+/// The more ranges are written at once, the more often compactions rewrite them.
+const LOCAL_CHUNKS_IN_FLIGHT_MAX: usize = 8;
+
 /// Initial number of concurrent requests to a donor. Each chunk adds one (slow start, Jacobson
 /// 1988).
 const CHUNKS_IN_FLIGHT_INITIAL: usize = 2;
@@ -239,7 +243,8 @@ impl Bootstrap {
         let best = candidates.iter().map(|(rank, ..)| *rank).min()?;
         candidates.retain(|&(rank, requests, peer)| {
             let window = self.donors.get(&peer).map_or(CHUNKS_IN_FLIGHT_INITIAL, |donor| donor.window);
-            rank == best && requests < window
+            let (_, is_remote) = rank;
+            rank == best && requests < window && (is_remote || requests < LOCAL_CHUNKS_IN_FLIGHT_MAX)
         });
         candidates.into_iter().min().map(|(.., peer)| peer)
     }

@@ -3,7 +3,7 @@
 //! The data forms *sequences*: the change index of each origin, ordered by version, and the titles,
 //! ordered by shard. A sequence is copied from its start, and each chunk shows how wide the next
 //! ranges may be. So a small cluster needs one range for each sequence. In a large one the active
-//! ranges are adjacent. Their data is written nearly in order, and costs the store no sorting.
+//! ranges are adjacent. Their data is written nearly in order, so compactions rewrite little of it.
 
 use serde::{Deserialize, Serialize};
 
@@ -66,7 +66,7 @@ pub(super) struct InFlight {
 /// Everything that is left to copy.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct ChunkQueue {
-    /// In processing order.
+    /// In processing order. Those of a sequence ascend.
     pending_ranges: Vec<PendingRange>,
     pub(super) active_ranges: Vec<ActiveRange>,
 }
@@ -133,28 +133,36 @@ impl ChunkQueue {
         })?;
         let chunk_range = self.active_ranges[index].remaining();
         if chunk.is_last {
-            let active_range = self.active_ranges.remove(index);
+            let ActiveRange { sequence, first, end, .. } = self.active_ranges.remove(index);
             // The rest took less than a chunk, so the next ranges may be wider.
-            for pending_range in &mut self.pending_ranges {
-                if pending_range.sequence == active_range.sequence {
-                    pending_range.width = pending_range.width.saturating_mul(2);
-                    break;
-                }
-            }
+            let width = range_width(end.saturating_sub(first));
+            self.update_widths(sequence, |before| before.max(width));
             return Some(chunk_range);
         }
-        let width = self.active_ranges[index].advance_past(chunk)?.saturating_mul(CHUNKS_PER_RANGE);
         let active_range = &mut self.active_ranges[index];
-        let end = active_range.first.saturating_add(width);
-        if end < active_range.end {
-            self.pending_ranges.insert(
-                0,
-                PendingRange { sequence: active_range.sequence, first: end, end: active_range.end, width },
-            );
-            active_range.end = end;
+        let sequence = active_range.sequence;
+        let width = range_width(active_range.advance_past(chunk)?);
+        let first = active_range.first.saturating_add(width);
+        if first < active_range.end {
+            let end = std::mem::replace(&mut active_range.end, first);
+            let is_before = |range: &PendingRange| range.sequence == sequence && range.first < first;
+            let index = self.pending_ranges.iter().rposition(is_before).map_or(0, |index| index + 1);
+            self.pending_ranges.insert(index, PendingRange { sequence, first, end, width });
         }
+        self.update_widths(sequence, |_| width);
         Some(chunk_range)
     }
+
+    fn update_widths(&mut self, sequence: Sequence, update: impl Fn(u64) -> u64) {
+        for range in self.pending_ranges.iter_mut().filter(|range| range.sequence == sequence) {
+            range.width = update(range.width);
+        }
+    }
+}
+
+/// The width of a range, if a chunk has this width. In a large store, a chunk has less than one shard.
+fn range_width(chunk_width: u64) -> u64 {
+    chunk_width.saturating_mul(CHUNKS_PER_RANGE).max(1)
 }
 
 impl ActiveRange {
@@ -181,13 +189,61 @@ impl ActiveRange {
         match self.sequence {
             Sequence::Entries(_) => {
                 self.first = last.version.as_u64().saturating_add(1).max(self.first);
-                Some(last.version.as_u64().saturating_sub(first.version.as_u64()).max(1))
+                Some(last.version.as_u64().saturating_sub(first.version.as_u64()))
             }
             Sequence::Titles => {
                 let before = std::mem::replace(&mut self.first, u64::from(last.key.title.profile.shard()));
                 self.after = Some(last.key.title.clone());
-                Some(self.first.saturating_sub(before).max(1))
+                Some(self.first.saturating_sub(before))
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use super::*;
+    use crate::{
+        crdt::{Slot, WallTime},
+        replica::Item,
+    };
+
+    #[test]
+    fn concurrent_ranges_stay_adjacent() {
+        const IN_FLIGHT: usize = 32;
+        const CHUNK_VERSIONS: u64 = 100;
+        let donor = ReplicaId::from_random(1);
+        let key = TitleId::parse("ada", "faust").expect("both are ids").key(Slot::FIRST);
+        let item =
+            |version| Item { version: Version::from_u64(version), key: key.clone(), registers: Vec::new() };
+        let mut queue = ChunkQueue::default();
+        queue.add(Sequence::Entries(Origin::from_random(1)), Version::from_u64(1_000_000));
+        let mut requests = VecDeque::new();
+        let mut distance_max = 0;
+        while !queue.is_done() {
+            while requests.len() < IN_FLIGHT
+                && let Some(range) = queue.next_range()
+            {
+                range.request = Some(InFlight { donor, number: range.first, sent_at: Monotonic::default() });
+                requests.push_back(range.first..range.end);
+            }
+            let range = requests.pop_front().expect("something is left");
+            for other in &requests {
+                distance_max = distance_max.max(other.start.abs_diff(range.start));
+            }
+            let end = range.end.min(range.start + CHUNK_VERSIONS);
+            let chunk = Chunk {
+                number: range.start,
+                is_last: end == range.end,
+                donor_version: Version::ZERO,
+                items: vec![item(range.start), item(end - 1)],
+                horizon: WallTime::default(),
+            };
+            queue.handle_chunk(donor, &chunk).expect("it was requested");
+        }
+        let ranges = distance_max / (CHUNKS_PER_RANGE * CHUNK_VERSIONS);
+        assert!(ranges <= 2 * IN_FLIGHT as u64, "two requests were {ranges} ranges apart");
     }
 }
