@@ -34,7 +34,7 @@ pub struct RocksOptions {
     pub recovery_bytes: usize,
     /// Maximum number of open files.
     ///
-    /// A store has a table for each 64 MB. With fewer files than tables, a read may first have to open one.
+    /// A store has a table for each 16 to 64 MB. With fewer files than tables, a read may first have to open one.
     pub open_files: u16,
     /// Number of flushes and compactions that may run at a time. A quarter of them are flushes, but at least one.
     ///
@@ -86,13 +86,26 @@ const COMPRESSION: &str = "compression=kZSTD;compression_opts={level=1}";
 const REGISTER_COMPRESSION: &str =
     "bottommost_compression=kZSTD;bottommost_compression_opts={level=5;enabled=true}";
 
-/// Number of index entries from one complete key to the next. Those between them store only what differs.
+/// Number of entries from one complete key to the next. Those between them store only what differs.
+const REGISTER_RESTART_INTERVAL: i32 = 64;
 const CHANGE_RESTART_INTERVAL: i32 = 128;
+
+/// Size of a table in the upper levels. It doubles with each level from the third on.
+///
+/// A bootstrap writes nearly in order. So each compaction of level 0 appends to the last table, and writes that again.
+/// RocksDB's default of 64 MB is several times what such a compaction adds.
+const TABLE_BYTES: u64 = 16 * 1024 * 1024;
+const TABLE_GROWTH: i32 = 2;
+
+/// Number of flushes of the change index that are compacted together: twice the default. Each adds a seek to a
+/// read of its tables, but a peer that keeps up is fed from memory.
+const CHANGE_FLUSHES_PER_COMPACTION: i32 = 8;
 
 /// Size of index and filter partitions: one page, so they are cheap to read.
 const METADATA_BLOCK_BYTES: usize = 4 * 1024;
 
-/// Filter bits per key: about 1 % false positives.
+/// Bits per key of the Bloom filter that a flush writes: about 1 % false positives. A compaction writes a Ribbon
+/// filter, which needs 30 % less for the same.
 const FILTER_BITS: f64 = 10.0;
 
 /// Compacts a file soon if half of 4,096 adjacent entries are deletions. An erasure deletes
@@ -114,7 +127,7 @@ const CHANGE_HINT: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.Fi
 /// Starts a new `MANIFEST` with each flush and compaction. Otherwise it keeps the first and last key of all
 /// former tables, and with them erased ids. The library cannot request a new one at another time.
 ///
-/// A `MANIFEST` has a few hundred bytes for each table of up to 64 MB, so it is small beside a flush.
+/// A `MANIFEST` has a few hundred bytes for each table, so it is small beside a flush.
 const FRESH_MANIFEST: &str = "max_manifest_file_size=1;max_manifest_space_amp_pct=0";
 
 /// Options of the database.
@@ -183,11 +196,14 @@ fn family_options(family: Family, options: RocksOptions, cache: &Cache) -> Optio
         Options::default().get_options_from_string(settings.join(";")).expect("RocksDB knows the options");
     family_options.set_write_buffer_size(options.write_buffer_bytes / WRITE_BUFFER_DIVISOR);
     family_options.set_max_write_buffer_number(WRITE_BUFFERS);
+    family_options.set_target_file_size_base(TABLE_BYTES);
+    family_options.set_target_file_size_multiplier(TABLE_GROWTH);
     match family {
         Family::Registers => {
             blocks.set_block_size(REGISTER_BLOCK_BYTES);
+            blocks.set_block_restart_interval(REGISTER_RESTART_INTERVAL);
             // Reads check the filter first: for a register by its key, for a title by its prefix.
-            blocks.set_bloom_filter(FILTER_BITS, false);
+            blocks.set_ribbon_filter(FILTER_BITS);
             let title = SliceTransform::create("title", keys::title_prefix, Some(keys::has_title_prefix));
             family_options.set_prefix_extractor(title);
             family_options.add_compact_on_deletion_collector_factory(
@@ -199,6 +215,7 @@ fn family_options(family: Family, options: RocksOptions, cache: &Cache) -> Optio
         Family::Changes => {
             blocks.set_block_size(CHANGE_BLOCK_BYTES);
             blocks.set_block_restart_interval(CHANGE_RESTART_INTERVAL);
+            family_options.set_level_zero_file_num_compaction_trigger(CHANGE_FLUSHES_PER_COMPACTION);
         }
         // Its records are deleted soon. To compress them was the largest part of their flush, during which a core
         // serves no heartbeats.
