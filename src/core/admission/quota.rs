@@ -3,7 +3,7 @@
 //! One tombstone of the profile erases it. A node writes it only if it knows a full quota of later
 //! titles. So partitioned nodes never erase one of the latest titles, whatever each has received.
 //!
-//! To count the titles of a profile can take 40 ms, so a node counts only for one new title in a hundred. It draws
+//! To count the titles of a profile can take 30 ms, so a node counts only for one new title in 400. It draws
 //! that one at random. So it keeps no state, and a client cannot avoid the count, whichever nodes it uses.
 
 use std::{collections::BTreeMap, num::NonZeroUsize};
@@ -13,12 +13,12 @@ use crate::{
     playback::{RejectReason, Tombstone, Write},
 };
 
-/// Average number of counts while a profile grows by a tenth of its quota.
-const COUNTS_PER_TENTH: usize = 10;
+/// Average number of counts while a profile grows by its quota.
+const COUNTS_PER_QUOTA: usize = 25;
 
-/// A profile is full so many counts before it exceeds its quota by a tenth. It misses them all once in about 3,000
-/// times, and those of another tenth once in 70 million.
-const SPARE_COUNTS: usize = 8;
+/// A profile is full so many counts before it exceeds its quota by a tenth. It misses them all once in 7 times, and
+/// those of another tenth once in 90.
+const SPARE_COUNTS: usize = 2;
 
 /// The number of titles that a profile keeps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -52,9 +52,9 @@ impl Quota {
         self.0.get().saturating_add(tenth - SPARE_COUNTS * (self.titles_per_count() - 1))
     }
 
-    /// Average number of new titles between two counts. With a quota below 200, a node counts each time.
+    /// Average number of new titles between two counts. With a quota below 50, a node counts each time.
     fn titles_per_count(self) -> usize {
-        (self.0.get() / 10 / COUNTS_PER_TENTH).max(1)
+        (self.0.get() / COUNTS_PER_QUOTA).max(1)
     }
 
     /// Returns the tombstone that reduces a profile to its latest titles.
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rare_counts_keep_a_profile_within_a_tenth_of_its_quota() {
+    fn rare_counts_keep_a_profile_near_its_quota() {
         let quota = Quota(NonZeroUsize::new(10_000).expect("it is not zero"));
         let mut stored = 0;
         let mut counts = 0;
@@ -146,8 +146,8 @@ mod tests {
                 assert!(stored > quota.0.get());
                 stored = quota.0.get();
             }
-            assert!(stored <= 11_000);
+            assert!(stored <= 13_000);
         }
-        assert!((900..1_100).contains(&counts), "{counts} counts");
+        assert!((200..300).contains(&counts), "{counts} counts");
     }
 }

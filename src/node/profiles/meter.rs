@@ -7,7 +7,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 const LARGE_READ_BYTES: usize = 128 * 1024;
 
 /// Memory that one large read can keep: continue watching over 11,000 titles with the longest ids and states.
-/// That is all that a profile has under the default quota.
+/// A profile seldom has more under the default quota.
 const READ_BYTES_MAX: usize = 27 * 1024 * 1024;
 
 /// The permits of large reads.

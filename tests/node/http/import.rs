@@ -217,15 +217,15 @@ ada,faust,61000,1400000004
 #[tokio::test]
 async fn each_row_that_a_full_profile_drops_names_the_limit() {
     let home = TempDir::new().expect("a directory can be made");
-    let node = ServeCommand::with_config(home.path(), "[limits]\ntitles_per_profile = 50\n").start().await;
-    let rows = (0..80).map(|number| format!("ada,e{number},yes,{}\n", 1_400_000_000 + number));
+    let node = ServeCommand::with_config(home.path(), "[limits]\ntitles_per_profile = 40\n").start().await;
+    let rows = (0..70).map(|number| format!("ada,e{number},yes,{}\n", 1_400_000_000 + number));
     let file =
         write(&home, "old.csv", &format!("profile,content,watched,time\n{}", rows.collect::<String>()));
-    for expected in ["50 stored, 0 unchanged, 30 rejected", "0 stored, 50 unchanged, 30 rejected"] {
+    for expected in ["40 stored, 0 unchanged, 30 rejected", "0 stored, 40 unchanged, 30 rejected"] {
         let [summary, _] = node.run_command(&["import", &file]).await.expect_code(1);
         assert!(summary.contains(expected), "{summary}");
         let rejected = fs::read_to_string(format!("{file}.rejected")).expect("it lists the rows");
-        assert_eq!(rejected.matches("only its latest 50 titles").count(), 30, "{rejected}");
+        assert_eq!(rejected.matches("only its latest 40 titles").count(), 30, "{rejected}");
     }
 }
 

@@ -108,6 +108,17 @@ async fn full_profile_forgets_what_is_older_than_its_latest_titles() {
 }
 
 #[tokio::test]
+async fn quota_that_is_counted_at_random_erases_the_oldest_titles() {
+    // The node counts for one title in four. It misses the last 90 once in 10^11 runs.
+    let (_home, node) = Node::start_with_config("[limits]\ntitles_per_profile = 100\n").await;
+    for number in 0..195 {
+        node.store_position(&format!("film-{number}"), 610_000).await;
+    }
+    node.expect_no_position("film-0").await;
+    assert_eq!(node.position("film-194").await, Some(610_000));
+}
+
+#[tokio::test]
 async fn heartbeats_of_a_batch_share_the_title_quota() {
     let (_home, node) = Node::start_with_config("[limits]\ntitles_per_profile = 2\n").await;
     let films = ["faust", "faust", "metropolis", "nosferatu", "sunrise"];

@@ -30,8 +30,8 @@ const WARM_UP: Duration = Duration::from_secs(12);
 const PLAYING: Duration = Duration::from_secs(30);
 const IDLE: Duration = Duration::from_secs(5);
 
-/// Number of first heartbeats for each size of profiles. The node counts the titles for about one in a hundred.
-const NEW_TITLES: u32 = 10_000;
+/// Number of first heartbeats for each size of profiles. The node counts the titles for about one in 400.
+const NEW_TITLES: u32 = 25_000;
 
 /// Number of connections that send them.
 const CONNECTIONS: u32 = 8;
