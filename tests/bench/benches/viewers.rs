@@ -20,7 +20,10 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use bench::{cpu_time::cpu_time, ratios::median_and_range};
+use bench::{
+    cpu_time::{cpu_time, thread_cpu_time},
+    ratios::median_and_range,
+};
 use clap::{Parser, value_parser};
 use futures_util::future::{join_all, try_join_all};
 use harness::{Authority, HttpClient, Node, ServeCommand, playmark, wait_until};
@@ -217,10 +220,13 @@ async fn play(
 
     let heartbeats = (tally.latencies(Kind::Report).count() + tally.latencies(Kind::Action).count()) as f64;
     let micros = |seconds: f64| seconds * 1e6 / heartbeats;
-    let drivers = after.drivers_s.iter().zip(&before.drivers_s).map(|(after, before)| after - before);
+    let busiest = |after: &[f64], before: &[f64]| {
+        micros(after.iter().zip(before).map(|(after, before)| after - before).fold(0.0, f64::max))
+    };
     let mut figures = vec![
         ("CPU time of all nodes, µs", micros(after.nodes_s - before.nodes_s)),
-        ("time of the busiest driver, µs", micros(drivers.fold(0.0, f64::max))),
+        ("time of the busiest driver, µs", busiest(&after.drivers_s, &before.drivers_s)),
+        ("… CPU time of its thread, µs", busiest(&after.driver_threads_s, &before.driver_threads_s)),
     ];
     let per_heartbeat = |after: f64, before: f64| (after - before) / heartbeats;
     match case.layout {
@@ -256,6 +262,8 @@ struct Usage {
     haproxy_s: f64,
     /// The time for which the driver of each node was busy.
     drivers_s: Vec<f64>,
+    /// The CPU time of their threads. It lacks waits for a core, and the commits of HTTP threads.
+    driver_threads_s: Vec<f64>,
     bytes: f64,
     cross_region_bytes: f64,
 }
@@ -321,6 +329,7 @@ impl Servers {
         }
         for node in &self.nodes {
             usage.nodes_s += cpu_time(node.pid()).as_secs_f64();
+            usage.driver_threads_s.push(thread_cpu_time(node.pid(), "driver").as_secs_f64());
             let metrics = node.get_text("/metrics").await;
             let line = metrics.lines().find(|line| line.starts_with("playmark_driver_busy_seconds_total"));
             let busy_s =

@@ -1,15 +1,29 @@
 //! CPU time of processes.
 
-use std::{fs, time::Duration};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 /// CPU time of all threads of a process: proc(5), `schedstat`.
 pub fn cpu_time(pid: u32) -> Duration {
-    let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten();
-    // A thread may end meanwhile.
-    threads.filter_map(thread_time).sum()
+    threads(pid).filter_map(|thread| thread_time(&thread)).sum()
 }
 
-fn thread_time(thread: std::io::Result<fs::DirEntry>) -> Option<Duration> {
-    let schedstat = fs::read_to_string(thread.ok()?.path().join("schedstat")).ok()?;
+/// CPU time of the threads of a process that have this name.
+pub fn thread_cpu_time(pid: u32, name: &str) -> Duration {
+    let has_name =
+        |thread: &PathBuf| fs::read_to_string(thread.join("comm")).is_ok_and(|it| it.trim_end() == name);
+    threads(pid).filter(has_name).filter_map(|thread| thread_time(&thread)).sum()
+}
+
+fn threads(pid: u32) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten().map(|thread| thread.path())
+}
+
+/// `None` if the thread has ended meanwhile.
+fn thread_time(thread: &Path) -> Option<Duration> {
+    let schedstat = fs::read_to_string(thread.join("schedstat")).ok()?;
     schedstat.split(' ').next()?.parse().ok().map(Duration::from_nanos)
 }
