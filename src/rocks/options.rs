@@ -2,7 +2,7 @@
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType, DBRecoveryMode,
-    Env, LogLevel, Options, SliceTransform, statistics::StatsLevel,
+    LogLevel, Options, SliceTransform, statistics::StatsLevel,
 };
 
 use crate::{family::Family, keys};
@@ -141,24 +141,15 @@ pub(super) fn database_options(options: RocksOptions) -> Options {
     database.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     database.set_db_write_buffer_size(options.write_buffer_bytes);
     database.set_max_total_wal_size(options.wal_bytes);
+    // These jobs keep the normal CPU priority. Writes stall behind them, so a busy machine must not starve them.
     database.set_max_background_jobs(options.background_jobs.into());
     database.set_max_open_files(options.open_files.into());
     database.set_keep_log_file_num(EVENT_LOG_FILES);
     database.set_max_log_file_size(EVENT_LOG_BYTES);
     database.set_log_level(LogLevel::Warn);
-    database.set_env(&background_env());
     database.enable_statistics();
     database.set_statistics_level(StatsLevel::ExceptHistogramOrTimers);
     database
-}
-
-/// Flushes and compacts with low priority. Otherwise Linux may run a flush for 4 ms while heartbeats
-/// wait. If players keep all cores busy, the write buffers fill, and writes wait for the flush.
-fn background_env() -> Env {
-    let mut env = Env::new().expect("the default environment takes nothing but memory");
-    env.lower_thread_pool_cpu_priority();
-    env.lower_high_priority_thread_pool_cpu_priority();
-    env
 }
 
 /// Options of the column families.

@@ -1,8 +1,9 @@
 //! Serves bootstrap chunks to peers, on a separate thread.
 //!
 //! A new replica requests all data. Reading it takes as long as many thousand heartbeats, and must
-//! not delay them. A chunk needs only committed data, not the replica. So a thread with low
-//! priority reads it in the time that others leave.
+//! not delay them. A chunk needs only committed data, not the replica. So another thread reads it.
+//!
+//! That thread has the normal priority, because it takes locks of the cache for which requests wait.
 
 use std::{
     io,
@@ -23,9 +24,6 @@ use super::links::send;
 /// repeat them.
 const REQUESTS_MAX: usize = 8 * CHUNKS_IN_FLIGHT_MAX;
 
-/// Nice value of the thread. It then gets a tenth of a core that another thread also wants.
-const NICE: i32 = 10;
-
 /// The queue of the thread that serves chunks. After it is dropped and the links are closed, the
 /// thread ends.
 pub(crate) struct ChunkServer(SyncSender<(Link, ChunkRequest)>);
@@ -35,11 +33,6 @@ impl ChunkServer {
     pub(crate) fn start(reader: CachedReader<RocksReader>) -> io::Result<Self> {
         let (queue, requests) = sync_channel(REQUESTS_MAX);
         thread::Builder::new().name("chunk_server".into()).spawn(move || {
-            // Only Linux has nice values per thread. If the call fails, the thread keeps its normal
-            // priority.
-            if cfg!(target_os = "linux") {
-                let _ = rustix::process::nice(NICE);
-            }
             serve_requests(&reader, &requests, Link::is_closed, |link, chunk| {
                 // If the link's queue is full, the peer repeats its request.
                 let _ = send(link, &Message::Chunk(chunk));

@@ -1,8 +1,8 @@
-//! What a machine refuses to a node: a reader of its log, or a place to print.
+//! What a machine refuses to a node: CPU time, a reader of its log, or a place to print.
 
 use std::{fs, process::Stdio};
 
-use harness::{HttpClient, ServeCommand, binary, send_signal, wait_for, with_timeout};
+use harness::{Authority, HttpClient, ServeCommand, binary, send_signal, wait_for, with_timeout};
 use tempfile::TempDir;
 use tokio::process::Command;
 
@@ -55,4 +55,25 @@ async fn commands_that_cannot_print_end_with_a_documented_code() {
         let status = with_timeout(command.status()).await.expect("it can be started");
         assert_eq!(status.code(), Some(code), "{arguments}");
     }
+}
+
+/// Busy neighbours would starve such a thread, and all requests that wait for it.
+#[tokio::test]
+async fn no_thread_runs_at_a_lower_priority() {
+    let authority = Authority::create().await;
+    let node = authority.prepare_node("eu", &[]).await.start_for_players().await;
+    node.store_position("metropolis", 61_000).await;
+    // RocksDB sets the priority of a thread with its first flush or compaction.
+    node.run_command(&["purge"]).await.expect_success();
+    let process = fs::read_to_string(format!("/proc/{}/stat", node.pid())).expect("the node runs");
+    for thread in fs::read_dir(format!("/proc/{}/task", node.pid())).expect("the node runs").flatten() {
+        let Ok(stat) = fs::read_to_string(thread.path().join("stat")) else { continue };
+        assert_eq!(nice_value(&stat), nice_value(&process), "{stat}");
+    }
+}
+
+/// Field 19 of `/proc/PID/stat`. Field 2 is the name, in parentheses.
+fn nice_value(stat: &str) -> &str {
+    let (_, after_name) = stat.rsplit_once(") ").expect("it has a name");
+    after_name.split(' ').nth(19 - 3).expect("Linux has the field")
 }

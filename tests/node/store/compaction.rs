@@ -40,7 +40,7 @@ async fn disk_space_of_deleted_registers_is_reclaimed_without_new_writes() {
         batch.changes.push((Dot { version, ..register.dot }, Some(key.clone())));
         batch.registers.insert(key, Some(register));
     });
-    // Up to a third is still in write buffers, and a flush has a low priority.
+    // Up to a third is still in write buffers, and a flush runs in the background.
     let full = wait_for(async || {
         Some(bytes(directory.path())).filter(|full| *full > REGISTERS * VALUE_BYTES as u64)
     })
