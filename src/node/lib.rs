@@ -76,6 +76,7 @@ pub use lifecycle::{
 pub use operator::{NodeStatus, Operator, OriginView};
 pub use options::{DeferralOptions, LINGER, Options, Replication};
 pub use playmark_core::replica::{AntiEntropyStats, GcOptions, GcState, MemberInfo, Readiness, SOLO_TIMEOUT};
+pub use playmark_rocks::Backlog;
 pub use playmark_transport::{NodeName, PeerState, PeerStatus, RemovalMode, RemovalReceipt, RemoveError};
 pub use profiles::{ProfileReader, ReadMeter, ReplicationStatus, TitleScan};
 pub use purge::schedule::{PURGE_INTERVAL, PurgeStatus};

@@ -38,7 +38,7 @@ mod values;
 
 pub use directory::is_transient;
 pub use options::RocksOptions;
-pub use reader::RocksReader;
+pub use reader::{Backlog, RocksReader};
 pub use rewrite::{Rewrite, RewriteProgress};
 
 use std::{

@@ -8,6 +8,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use parking_lot::Mutex;
@@ -31,6 +32,17 @@ const STEPS_PER_SEEK: usize = 16;
 #[derive(Clone)]
 pub struct RocksReader {
     shared: Arc<Shared>,
+}
+
+/// How far RocksDB's flushes and compactions are behind the writes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Backlog {
+    /// Whether RocksDB currently delays or stops writes.
+    pub is_stalled: bool,
+    /// Total time that writes have spent in stalls since the store was opened. A wait counts when it ends.
+    pub stalled_for: Duration,
+    /// RocksDB's estimate of the bytes that compactions must rewrite to bring each level within its size.
+    pub pending_compaction_bytes: u64,
 }
 
 struct Shared {
@@ -73,13 +85,27 @@ impl RocksReader {
 
     /// Size of all tables and memtables in bytes, or `None` if RocksDB does not know it.
     pub fn size_bytes(&self) -> Option<u64> {
-        let mut bytes = 0;
+        let tables = self.sum_of_families(properties::TOTAL_SST_FILES_SIZE)?;
+        Some(tables + self.sum_of_families(properties::CUR_SIZE_ALL_MEM_TABLES)?)
+    }
+
+    /// The write stalls and the compaction backlog, or `None` if RocksDB does not know them.
+    pub fn backlog(&self) -> Option<Backlog> {
+        let is_stopped = self.db().property_int_value(properties::IS_WRITE_STOPPED).ok()?? > 0;
+        let is_delayed = self.db().property_int_value(properties::ACTUAL_DELAYED_WRITE_RATE).ok()?? > 0;
+        Some(Backlog {
+            is_stalled: is_stopped || is_delayed,
+            stalled_for: Duration::from_micros(self.statistic(Ticker::StallMicros)),
+            pending_compaction_bytes: self.sum_of_families(properties::ESTIMATE_PENDING_COMPACTION_BYTES)?,
+        })
+    }
+
+    fn sum_of_families(&self, property: &properties::PropName) -> Option<u64> {
+        let mut sum = 0;
         for family in Family::ALL {
-            for name in [properties::TOTAL_SST_FILES_SIZE, properties::CUR_SIZE_ALL_MEM_TABLES] {
-                bytes += self.db().property_int_value_cf(self.family(family), name).ok()??;
-            }
+            sum += self.db().property_int_value_cf(self.family(family), property).ok()??;
         }
-        Some(bytes)
+        Some(sum)
     }
 
     /// Copies everything committed so far into a new directory, while writes continue. Links files
@@ -352,5 +378,30 @@ impl fmt::Debug for RocksReader {
             .field("path", &path)
             .field("corrupt_registers", &self.corrupt_registers())
             .finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::RocksStore;
+
+    #[test]
+    fn backlog_shows_a_write_stall() {
+        let directory = tempfile::TempDir::new().expect("a directory can be made");
+        let store =
+            RocksStore::open(directory.path(), RocksOptions::default()).expect("it is new").share_reader();
+        let idle = Backlog { is_stalled: false, stalled_for: Duration::ZERO, pending_compaction_bytes: 0 };
+        assert_eq!(store.backlog(), Some(idle));
+
+        let family = store.family(Family::Journal);
+        store.db().put_cf(family, "key", "value").expect("there is space");
+        store.db().flush_cf(family).expect("there is space");
+        // From here on, one table is too many, and no compaction removes it.
+        store.db().cancel_all_background_work(true);
+        let triggers = [("level0_file_num_compaction_trigger", "1"), ("level0_slowdown_writes_trigger", "1")];
+        let _ = store.db().set_options_cf(family, &triggers);
+        let backlog = store.backlog().expect("RocksDB has the properties");
+        assert!(backlog.is_stalled && backlog.pending_compaction_bytes > 0, "{backlog:?}");
     }
 }

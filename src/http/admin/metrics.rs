@@ -16,7 +16,7 @@ use axum::{
 };
 use metrics_process::collector;
 use playmark_core::cells::CellState;
-use playmark_node::{Counters, Readiness};
+use playmark_node::{Backlog, Counters, Readiness};
 use playmark_util::file_watch;
 
 use crate::{
@@ -51,6 +51,8 @@ struct Source<'a> {
     status: StatusView,
     /// Handler, status, reason and count.
     responses: Vec<(String, String, &'static str, u64)>,
+    /// `None` while the store is closed.
+    backlog: Option<Backlog>,
     process: collector::Metrics,
     /// `None` without `cells_file`.
     cells: Option<CellFacts>,
@@ -158,6 +160,12 @@ metrics! {
         |s| one(seconds(s.status.stalled.as_ref().map_or(0, |stall| stall.duration_ms)));
     "playmark_storage_bytes" gauge "" "size of the store on disk"
         |s| count_if_known(s.app.node.operator().storage_bytes());
+    "playmark_storage_write_stalled" gauge "" "1 while RocksDB delays or stops writes, until flushes and compactions catch up"
+        |s| count_if_known(s.backlog.map(|backlog| backlog.is_stalled.into()));
+    "playmark_storage_write_stall_seconds_total" counter "" "time that writes have waited in RocksDB's write stalls"
+        |s| s.backlog.map(|backlog| one(backlog.stalled_for.as_secs_f64())).unwrap_or_default();
+    "playmark_storage_pending_compaction_bytes" gauge "" "RocksDB's estimate of the bytes that compactions still have to rewrite"
+        |s| count_if_known(s.backlog.map(|backlog| backlog.pending_compaction_bytes));
     "playmark_disk_free_bytes" gauge "" "free space on the disk of the store"
         |s| count_if_known(s.app.node.health().disk_free_bytes);
     "playmark_disk_full" gauge ""
@@ -230,7 +238,8 @@ pub(crate) async fn get_metrics(State(app): State<App>) -> Result<Response, Prob
     let responses = app.metrics.responses.counts();
     let status = collect_status(&app).await?;
     let cells = CellFacts::collect(&app, &status);
-    let source = Source { app: &app, status, responses, process: collector::collect(), cells };
+    let backlog = app.node.operator().storage_backlog();
+    let source = Source { app: &app, status, responses, backlog, process: collector::collect(), cells };
     let mut text = String::new();
     for metric in METRICS {
         metric.write(&source, &mut text);

@@ -138,7 +138,7 @@ impl Refusal {
             Self::NoIssuerKeys => "Check the issuer, and the network or proxy to it.",
             Self::WrongClock(_) => "Start the time service of its machine.",
             Self::DiskFull => "Grow its disk, or delete old backups.",
-            Self::Stalled => "Check its disk with `dmesg` and `iostat`, or replace it.",
+            Self::Stalled => "Check the dashboard for write stalls, and its disk with `dmesg` and `iostat`.",
         }
     }
 }

@@ -8,7 +8,7 @@ use playmark_core::{
     replica::{GcState, Replica, is_restored},
     store::CachedStore,
 };
-use playmark_rocks::RocksStore;
+use playmark_rocks::{Backlog, RocksStore};
 use playmark_transport::{PeerState, PeerStatus, Transport};
 
 use crate::{LastFailure, Operator, PurgeStatus, Stall, WriteError};
@@ -101,6 +101,11 @@ impl Operator<'_> {
     /// Size of the store in bytes, including memtables; `None` if it is unknown.
     pub fn storage_bytes(&self) -> Option<u64> {
         self.node.read(|store| Ok(store.tables().size_bytes())).ok()?
+    }
+
+    /// The write stalls and the compaction backlog of the store; `None` while it is closed.
+    pub fn storage_backlog(&self) -> Option<Backlog> {
+        self.node.read(|store| Ok(store.tables().backlog())).ok()?
     }
 
     /// Whether the store was restored from a backup, and has not caught up with a peer since.
