@@ -13,8 +13,6 @@ use rocksdb::ErrorKind;
 use crate::error::store_error;
 
 const FORMAT: &str = "playmark store 4\n";
-/// The same keys and values, in tables without Zstandard. Its builds would take a newer table for a damaged one.
-const PREVIOUS_FORMAT: &str = "playmark store 3\n";
 const FORMAT_FILE: &str = "FORMAT";
 /// The first file that RocksDB creates. A directory with it contains a database.
 const CURRENT_FILE: &str = "CURRENT";
@@ -22,7 +20,7 @@ const CURRENT_FILE: &str = "CURRENT";
 /// Creates the directory if it does not exist, and checks that it contains a store of this format.
 pub(super) fn create_or_check(directory: &Path) -> Result<(), StoreError> {
     match read_or_write_format(directory) {
-        Ok(Some(format)) => accept_format(directory, &format),
+        Ok(Some(format)) => check_format(directory, &format),
         Ok(None) => Err(cannot_open(directory, &"the directory has a database that is not a playmark store")),
         Err(error) if is_transient(&error) => Err(io_error(directory, &error)),
         Err(error) => Err(cannot_open(directory, &error)),
@@ -64,17 +62,13 @@ pub(super) fn check_exists(directory: &Path) -> Result<(), StoreError> {
 /// As [`check_exists`], for stores whose other files may be missing.
 pub(super) fn check_is_store(directory: &Path) -> Result<(), StoreError> {
     let format = fs::read_to_string(directory.join(FORMAT_FILE));
-    accept_format(directory, &format.map_err(|error| io_error(directory, &error))?)
+    check_format(directory, &format.map_err(|error| io_error(directory, &error))?)
 }
 
-/// Raises the previous format to the current one, and rejects any other.
-fn accept_format(directory: &Path, format: &str) -> Result<(), StoreError> {
+/// Rejects any format but the current one.
+fn check_format(directory: &Path, format: &str) -> Result<(), StoreError> {
     if format == FORMAT {
         return Ok(());
-    }
-    if format == PREVIOUS_FORMAT {
-        // Now, because RocksDB writes tables while it opens.
-        return write_format(directory).map_err(|error| io_error(directory, &error));
     }
     let found = format.escape_debug();
     let expected = FORMAT.escape_debug();

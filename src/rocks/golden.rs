@@ -16,7 +16,6 @@ use tempfile::TempDir;
 use super::{RocksOptions, RocksStore, family::Family};
 
 const FORMAT: &str = "playmark store 4\n";
-const PREVIOUS_FORMAT: &str = "playmark store 3\n";
 const DISK: &str = include_str!("disk.txt");
 
 const ORIGIN: Origin = Origin::from_bytes(*b"fedcba9876543210");
@@ -72,9 +71,7 @@ fn store_reads_the_recorded_bytes() {
         store.reader.db().put_cf(family, key, value).expect("the disk can be written");
     }
     drop(store);
-    fs::write(directory.path().join("FORMAT"), PREVIOUS_FORMAT).expect("the file can be written");
     let store = RocksStore::open(directory.path(), RocksOptions::default()).expect("a store");
-    assert_eq!(fs::read_to_string(directory.path().join("FORMAT")).expect("the file exists"), FORMAT);
     let Batch { registers, changes, vector, metadata, .. } = batch();
     for (key, register) in registers.iter() {
         assert_eq!(store.register(&key).expect("it is read"), *register);

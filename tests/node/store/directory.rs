@@ -67,7 +67,7 @@ fn missing_store_is_not_created_on_reopen() {
 
 #[test]
 fn store_of_another_format_is_rejected_and_left_unchanged() {
-    for format in ["playmark store 2\n", "", "playmark store 4"] {
+    for format in ["playmark store 3\n", "", "playmark store 4"] {
         let directory = tempfile::tempdir().expect("a temporary directory can be made");
         drop(open(directory.path()).expect("it is new"));
         fs::write(directory.path().join("FORMAT"), format).expect("the file can be written");
