@@ -196,7 +196,7 @@ fn deletion_covers_marks_but_nothing_later() {
 fn erased_registers_win_over_their_old_values_and_stay_hidden() {
     let title = title();
     let registers = [played(1, 15, &at(100_000)), played(2, 25, &at(100_000))];
-    let now = WallTime::from_ms(100);
+    let now = minute(1);
     let writes = erasure(&title.profile, DeletionScope::Span(10, 20), now)
         .erase_stored(&title, &title_state(&registers));
     let [write] = &writes[..] else { panic!("{writes:?}") };

@@ -1,6 +1,7 @@
 //! Erasing a series or a span of time, and devices that report later.
 
 use harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat};
+use playmark_util::clock::Clock;
 use reqwest::Response;
 use serde_json::{Value, json};
 
@@ -89,6 +90,16 @@ async fn span_without_limits_or_with_its_end_first_is_invalid() {
         let refused = node.delete(&format!("/v1/profiles/ada/history{query}")).await;
         expect_invalid(refused, field, query).await;
     }
+}
+
+#[tokio::test]
+async fn span_that_ends_now_erases_a_report_that_is_ahead() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    assert_eq!(import(&node, &[("metropolis", Clock::wall().as_ms() + 4_000)]).await["stored"], 1);
+    let now_ms = Clock::wall().as_ms();
+    let last_hour = format!("/v1/profiles/ada/history?from_ms={}&to_ms={now_ms}", now_ms - HOUR_MS);
+    expect_erasure(&node, node.delete(&last_hour).await).await;
+    assert_eq!(node.history_titles().await, Vec::<String>::new());
 }
 
 fn row((content, time_ms): &(&str, u64)) -> String {

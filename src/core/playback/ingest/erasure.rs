@@ -87,7 +87,7 @@ impl Eraser {
     ) -> ProfileErasure {
         if to_ms.saturating_add(CLOCK_TOLERANCE_MS) < self.now.as_ms() {
             self.margin = Margin::None;
-        } else if self.margin == Margin::ClockSkew {
+        } else {
             // To a caller whose clock is a little behind, the span ends now.
             to_ms = TIME_MS_MAX;
         }
