@@ -43,7 +43,6 @@ pub struct Rewrite {
     old_files: BTreeSet<PathBuf>,
     /// Old tables that needed a step for themselves.
     repeated: BTreeSet<String>,
-    old_bytes: u64,
 }
 
 /// The result of a step of a [`Rewrite`].
@@ -83,15 +82,24 @@ impl Rewrite {
         let tables = store.db().live_files().map_err(store_error)?;
         old_files.extend(tables.iter().map(|table| table_path(store, table)));
         let steps = ORDER.map(|family| KeyRange { family, first: None, last: None }).into();
-        let old_bytes = tables.iter().map(|table| table.size as u64).sum();
-        Ok(Self { steps, old_files, repeated: BTreeSet::new(), old_bytes })
+        Ok(Self { steps, old_files, repeated: BTreeSet::new() })
     }
 
     /// Free disk space that the remaining steps can need. An old table frees none if a backup has a link to it.
     pub fn needed_bytes(&self) -> u64 {
-        let files = self.old_files.iter().filter_map(|file| file.metadata().ok());
-        let linked_bytes: u64 = files.filter(|file| file.nlink() > 1).map(|file| file.len()).sum();
-        self.old_bytes.min(linked_bytes + COMPACTION_BYTES_MAX)
+        bytes_to_rewrite(&self.old_files)
+    }
+
+    /// Free disk space that a rewrite would need if it started now.
+    ///
+    /// # Errors
+    /// The files of the store cannot be listed.
+    pub fn estimate_bytes(store: &RocksReader) -> Result<u64, StoreError> {
+        // A flush turns the logs into tables, which are smaller.
+        let mut files = list_logs(store)?;
+        let tables = store.db().live_files().map_err(store_error)?;
+        files.extend(tables.iter().map(|table| table_path(store, table)));
+        Ok(bytes_to_rewrite(&files))
     }
 
     /// Compacts the next keys.
@@ -146,6 +154,19 @@ impl RocksReader {
             self.db().cancel_all_background_work(false);
         }
     }
+}
+
+/// Free space that is needed to rewrite those of the files that still exist.
+fn bytes_to_rewrite(files: &BTreeSet<PathBuf>) -> u64 {
+    let mut bytes = 0;
+    let mut linked_bytes = 0;
+    for file in files.iter().filter_map(|file| file.metadata().ok()) {
+        bytes += file.len();
+        if file.nlink() > 1 {
+            linked_bytes += file.len();
+        }
+    }
+    bytes.min(linked_bytes + COMPACTION_BYTES_MAX)
 }
 
 /// The write-ahead logs and the `MANIFEST`.
@@ -203,6 +224,19 @@ mod tests {
             std::thread::yield_now();
         }
         assert!(!rewrite.repeated.is_empty(), "RocksDB rewrites all tables now: remove `repeat`");
+    }
+
+    #[test]
+    fn rewritten_tables_need_no_more_space() {
+        let directory = tempfile::TempDir::new().expect("a directory can be made");
+        let store =
+            RocksStore::open(directory.path(), RocksOptions::default()).expect("it is new").share_reader();
+        store.db().put_cf(store.family(Family::Journal), "key", vec![1; 100_000]).expect("there is space");
+        assert!(Rewrite::estimate_bytes(&store).expect("the files exist") > 100_000);
+        let mut rewrite = Rewrite::start(&store).expect("there is space");
+        assert!(rewrite.needed_bytes() > 100_000);
+        while rewrite.step(&store).expect("there is space") != RewriteProgress::Complete {}
+        assert_eq!(rewrite.needed_bytes(), 0);
     }
 
     #[test]

@@ -34,6 +34,8 @@ pub(crate) struct NodeContext {
     pub(crate) erasures: Option<Arc<ErasureLog>>,
     pub(crate) large_reads: LargeReads,
     pub(crate) arrivals: Arrivals,
+    /// Free disk space below which the node refuses writes.
+    pub(crate) reserve_bytes: u64,
     pub(crate) purges: PurgeSchedule,
     pub(crate) subscribers: Arc<Subscribers>,
     /// The origin of the replica's writes.

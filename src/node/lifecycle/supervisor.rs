@@ -83,6 +83,7 @@ impl Node {
                 .map(|dir| Arc::new(ErasureLog::new(dir, options.name.name(), options.name.cluster()))),
             large_reads: LargeReads::new(options.large_reads_bytes),
             arrivals: Arrivals::default(),
+            reserve_bytes: options.reserve_bytes,
             purges: PurgeSchedule::default(),
             subscribers: Arc::default(),
             origin: Mutex::default(),

@@ -93,7 +93,7 @@ pub(crate) async fn watch_damaged_store(node: Handle, store: PathBuf) {
 
 /// Returns the number of index entries before the purge.
 async fn purge(node: &Handle, began: WallTime) -> Result<u64> {
-    ensure!(!node.health().is_disk_full, "the disk is full");
+    check_space(node, run_blocking(node, |store| Rewrite::estimate_bytes(store.tables())).await?)?;
     let incarnation = node.counters().incarnations.total();
     // First, so that the later steps remove what it writes.
     node.flush_deferred().await?;
@@ -112,6 +112,19 @@ async fn purge(node: &Handle, began: WallTime) -> Result<u64> {
     ensure!(node.counters().incarnations.total() == incarnation, "the store was reopened meanwhile");
     node.upkeep(move |replica| save_purge_time(replica.store_mut(), began)).await?;
     Ok(index_entries)
+}
+
+/// Fails unless so many bytes are free above the reserve. Below the reserve, the node would refuse writes.
+fn check_space(node: &Handle, rewrite_bytes: u64) -> Result<()> {
+    let health = node.health();
+    let reserve = node.shared.context.reserve_bytes;
+    let needed = rewrite_bytes.saturating_add(reserve);
+    ensure!(
+        health.disk_free_bytes.is_none_or(|free| free > needed),
+        "the disk is too full: a purge needs {needed} free bytes, including the reserve of {reserve}"
+    );
+    ensure!(!health.is_disk_full, "the disk is full");
+    Ok(())
 }
 
 /// Removes the registers that deletions only hide.
@@ -202,10 +215,7 @@ async fn rewrite_files(node: &Handle) -> Result<()> {
     let mut rewrite = run_blocking(node, |store| Rewrite::start(store.tables())).await?;
     let mut compacted_at = Instant::now();
     loop {
-        let health = node.health();
-        let needed = rewrite.needed_bytes();
-        let has_space = !health.is_disk_full && health.disk_free_bytes.is_none_or(|free| free > needed);
-        ensure!(has_space, "the disk is too full: a purge needs {needed} free bytes");
+        check_space(node, rewrite.needed_bytes())?;
         let step = move |store: &CachedReader<RocksReader>| Ok((rewrite.step(store.tables())?, rewrite));
         let (progress, rest) = run_blocking(node, step).await?;
         rewrite = rest;

@@ -2,11 +2,15 @@
 
 use std::{fs, path::PathBuf};
 
-use harness::{ServeCommand, anonymous_heartbeat, expect_problem, wait_until};
+use harness::{Node, ServeCommand, anonymous_heartbeat, expect_problem, wait_until};
+use rand::{Rng, distr::Alphanumeric};
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// Mounts a small file system in a separate mount namespace, which needs no root.
 const MOUNT_256_MB: &str = r#"mkdir -p "$0" && mount -t tmpfs -o size=256m tmpfs "$0" && exec "$@""#;
+
+const RESERVE_MB: u64 = 64;
 
 /// Enough to leave less free space than the reserve.
 const BALLAST_BYTES: usize = 160 * 1_024 * 1_024;
@@ -14,16 +18,10 @@ const BALLAST_BYTES: usize = 160 * 1_024 * 1_024;
 #[tokio::test]
 async fn node_with_a_full_disk_still_reads_and_erases_and_recovers_later() {
     let home = TempDir::new().expect("a directory can be made");
-    let data = home.path().join("data");
-    let script = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c", MOUNT_256_MB];
-    let mount = [&script[..], &[data.to_str().expect("temporary directories have plain names")]].concat();
-    let node = ServeCommand::with_config(home.path(), "disk_reserve_mb = 64").run_under(&mount).start().await;
+    let (node, mounted) = start_on_small_disk(&home).await;
     node.store_position("metropolis", 61_000).await;
     let before = node.status().await;
 
-    // The file system as the process sees it.
-    let mounted = PathBuf::from(format!("/proc/{}/root", node.pid()))
-        .join(data.strip_prefix("/").expect("it is absolute"));
     let ballast = mounted.join("ballast");
     fs::write(&ballast, vec![0; BALLAST_BYTES]).expect("there is room for it");
     wait_until(async || node.status().await["disk_full"] == true).await;
@@ -42,4 +40,43 @@ async fn node_with_a_full_disk_still_reads_and_erases_and_recovers_later() {
     node.store_position("metropolis", 99_000).await;
     assert_eq!(node.position("metropolis").await, Some(99_000));
     assert_eq!(node.status().await["origin"], before["origin"], "it is the same incarnation");
+}
+
+#[tokio::test]
+async fn purge_begins_only_if_it_fits_above_the_reserve() {
+    /// Less than the store, which has 1 MB of random text.
+    const SPARE_BYTES: u64 = 300_000;
+    let home = TempDir::new().expect("a directory can be made");
+    let (node, mounted) = start_on_small_disk(&home).await;
+    for batch in 0..20 {
+        let heartbeat = |number| {
+            let state: String = rand::rng().sample_iter(Alphanumeric).take(1_000).map(char::from).collect();
+            json!({ "profile": "ada", "content": format!("{batch}/{number}"), "position_ms": 99_000, "state": state })
+        };
+        assert_eq!(node.post_heartbeat(&(0..50).map(heartbeat).collect::<Value>()).await.status(), 200);
+    }
+    node.run_command(&["purge"]).await.expect_success();
+
+    let disk = rustix::fs::statvfs(&mounted).expect("it is mounted");
+    let left = (RESERVE_MB << 20) + SPARE_BYTES;
+    let ballast_bytes = usize::try_from(disk.f_bavail * disk.f_frsize - left).expect("the disk is small");
+    fs::write(mounted.join("ballast"), vec![0; ballast_bytes]).expect("there is room for it");
+    wait_until(async || node.status_view().await.members[0].health.disk_free_bytes <= Some(left)).await;
+    let output = node.run_command(&["purge"]).await.expect_failure(1);
+    assert!(output.contains(&format!("including the reserve of {}", RESERVE_MB << 20)), "{output}");
+    node.store_position("metropolis", 61_000).await;
+
+    fs::remove_file(mounted.join("ballast")).expect("it is there");
+    wait_until(async || node.run_command(&["purge"]).await.code() == Some(0)).await;
+}
+
+/// Returns the node, and its file system as the process sees it.
+async fn start_on_small_disk(home: &TempDir) -> (Node, PathBuf) {
+    let data = home.path().join("data");
+    let script = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c", MOUNT_256_MB];
+    let mount = [&script[..], &[data.to_str().expect("temporary directories have plain names")]].concat();
+    let serve = ServeCommand::with_config(home.path(), &format!("disk_reserve_mb = {RESERVE_MB}"));
+    let node = serve.run_under(&mount).start().await;
+    let root = PathBuf::from(format!("/proc/{}/root", node.pid()));
+    (node, root.join(data.strip_prefix("/").expect("it is absolute")))
 }
