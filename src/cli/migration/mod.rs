@@ -16,6 +16,7 @@ mod dry_run;
 mod export;
 mod import;
 mod input;
+mod long_histories;
 mod rejected;
 mod rows;
 mod survey;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::columns::Meaning;
+use super::{columns::Meaning, long_histories::LongHistories};
 use crate::output::print_note;
 
 /// If no position of a file reaches a minute, it probably has seconds where it says milliseconds.
@@ -56,6 +56,7 @@ pub(super) struct Survey {
     has_impossible_position: bool,
     /// Number of rows whose position lies within their length.
     pub(super) within_length: usize,
+    pub(super) long_histories: LongHistories,
 }
 
 impl Doubt {
@@ -157,7 +158,7 @@ impl Survey {
         for (doubt, Examples { count, first }) in &self.doubts {
             print_note(format_args!("playmark: {count} {}. The first is in {first}", doubt.text()));
         }
-        if let Some(doubt) = self.unit_doubt() {
+        for doubt in [self.unit_doubt(), self.long_histories.warning()].into_iter().flatten() {
             print_note(format_args!("playmark: {doubt}"));
         }
     }
