@@ -241,3 +241,21 @@ fn closed_account_deletes_what_an_isolated_region_still_stores() {
 fn of_series(n: u8) -> (Slot, Register) {
     played(1, 100, &Sample { series: Some(series(n)), ..at(100_000) })
 }
+
+/// With one write per span, a title's writes would never fit into the driver's queue, and the purge would hang.
+#[test]
+fn overlapping_spans_remove_a_register_with_one_write() {
+    let title = View { episode: 1, minute: 1 }.title();
+    let stamp = |time| Stamp { time, ..Stamp::default() };
+    let mut entry = TitleState::default();
+    for from_ms in 0..128 {
+        let scope = DeletionScope::Span(from_ms, minute(2).as_ms());
+        entry.apply(&[
+            Deletion { scope, tombstone: Tombstone::at(stamp(minute(3))) }.to_write(&title.profile)
+        ]);
+    }
+    let mut stored = TitleState::default();
+    let key = title.key(session(SessionId::from_random(1)));
+    stored.apply(&[Write { key, stamp: stamp(minute(1)), value: at(100_000).encode() }]);
+    assert_eq!(Deletions::new(&entry.registers).remove_covered(&title, &stored.registers).len(), 1);
+}

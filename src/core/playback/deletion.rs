@@ -5,7 +5,7 @@
 //! command also removes what it has stored. What arrives later stays stored, until a node
 //! [removes it](Deletions::remove_covered).
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -45,6 +45,7 @@ pub struct Deletion {
 }
 
 /// The deletions of a profile. Most profiles have none.
+// Invariant: those of series come before those of spans.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Deletions(Option<Arc<[Deletion]>>);
 
@@ -70,57 +71,83 @@ impl Deletion {
         let (scope, requested_at) = decode(FORMAT, &register.value).ok()?;
         Some(Self { scope, tombstone: Tombstone { stamp: register.stamp, requested_at } })
     }
+
+    fn is_span(&self) -> bool {
+        matches!(self.scope, DeletionScope::Span(..))
+    }
 }
 
 impl DeletionScope {
-    /// Whether a report or the mark of the title names the deleted series.
-    pub(super) fn names_series_of(&self, registers: &[(Slot, Register)]) -> bool {
-        let Self::Series(series) = self else { return false };
-        names_series(registers, series)
-    }
-
-    /// Returns the writes that overwrite the covered registers of a title up to a stamp. They win at every node.
-    pub(super) fn overwrite(
-        &self,
-        title: &TitleId,
-        registers: &[(Slot, Register)],
-        up_to: Stamp,
-    ) -> Vec<Write> {
-        let mut writes = Vec::new();
-        for (slot, register) in registers {
-            if *slot != TOMBSTONE && *register.value != *ERASED && self.covers(registers, register, up_to) {
-                writes.push(Write { key: title.key(*slot), stamp: register.stamp, value: ERASED.into() });
-            }
-        }
-        writes
-    }
-
-    /// Whether a deletion up to a stamp covers a register of a title with these registers.
-    fn covers(&self, registers: &[(Slot, Register)], register: &Register, up_to: Stamp) -> bool {
-        if register.stamp > up_to {
-            return false;
-        }
+    /// Whether this is a span that contains the event time.
+    pub(super) fn contains(&self, time: WallTime) -> bool {
         match self {
-            Self::Series(series) => names_series(registers, series),
-            Self::Span(from_ms, to_ms) => (*from_ms..=*to_ms).contains(&register.stamp.time.as_ms()),
+            Self::Series(_) => false,
+            Self::Span(from_ms, to_ms) => (*from_ms..=*to_ms).contains(&time.as_ms()),
         }
     }
 }
 
-fn names_series(registers: &[(Slot, Register)], series: &Series) -> bool {
-    registers.iter().any(|(slot, Register { value, .. })| {
+/// Returns the series that the reports and the mark of a title name.
+pub(super) fn named_series<'a>(registers: impl IntoIterator<Item = &'a (Slot, Register)>) -> Vec<Series> {
+    let mut named = Vec::new();
+    for (slot, Register { value, .. }) in registers {
         if *slot == WATCHED {
-            return Watched::decode(value).is_ok_and(|mark| mark.series.as_ref() == Some(series));
+            named.extend(Watched::decode(value).ok().and_then(|mark| mark.series));
+        } else if is_position(*slot) {
+            named.extend(Sample::decode(value).ok().and_then(|sample| sample.series));
         }
-        is_position(*slot) && Sample::decode(value).is_ok_and(|sample| sample.series.as_ref() == Some(series))
-    })
+    }
+    named.dedup();
+    named
+}
+
+/// Returns one write for each covered register of a title that still has its value. These win at every node.
+pub(super) fn overwrite(
+    title: &TitleId,
+    registers: &[(Slot, Register)],
+    is_covered: impl Fn(Stamp) -> bool,
+) -> Vec<Write> {
+    let mut writes = Vec::new();
+    for (slot, register) in registers {
+        if has_data(*slot, register) && is_covered(register.stamp) {
+            writes.push(Write { key: title.key(*slot), stamp: register.stamp, value: ERASED.into() });
+        }
+    }
+    writes
+}
+
+fn has_data(slot: Slot, register: &Register) -> bool {
+    slot != TOMBSTONE && *register.value != *ERASED
+}
+
+/// The deletions that concern one title. To find them decodes its reports, so a read does that only once.
+struct TitleDeletions<'a> {
+    /// The latest deletion of a series that the title names.
+    series: Option<Tombstone>,
+    spans: &'a [Deletion],
+}
+
+impl TitleDeletions<'_> {
+    fn hides(&self, slot: Slot, register: &Register) -> bool {
+        let Register { stamp, value, .. } = register;
+        slot != TOMBSTONE && (**value == *ERASED || self.is_in_series(*stamp) || self.is_in_span(*stamp))
+    }
+
+    fn is_in_series(&self, stamp: Stamp) -> bool {
+        self.series.is_some_and(|tombstone| stamp <= tombstone.stamp)
+    }
+
+    fn is_in_span(&self, stamp: Stamp) -> bool {
+        self.spans.iter().any(|span| span.scope.contains(stamp.time) && stamp <= span.tombstone.stamp)
+    }
 }
 
 impl Deletions {
     /// Reads the deletions among the registers of a profile's own entry.
     pub fn new(registers: &[(Slot, Register)]) -> Self {
-        let deletions: Vec<_> =
+        let mut deletions: Vec<_> =
             registers.iter().filter_map(|(slot, register)| Deletion::decode(*slot, register)).collect();
+        deletions.sort_unstable_by_key(Deletion::is_span);
         if deletions.is_empty() { Self(None) } else { Self(Some(deletions.into())) }
     }
 
@@ -144,11 +171,11 @@ impl Deletions {
     /// Leaves out the deleted registers of a title.
     #[must_use]
     pub fn apply(&self, registers: Arc<[(Slot, Register)]>) -> Arc<[(Slot, Register)]> {
-        let deleted = self.deleted(&registers);
-        if deleted.is_empty() {
+        let Some(deletions) = self.of_title(&*registers) else { return registers };
+        if !registers.iter().any(|(slot, register)| deletions.hides(*slot, register)) {
             return registers;
         }
-        registers.iter().filter(|(slot, _)| !deleted.contains(slot)).cloned().collect()
+        registers.iter().filter(|(slot, register)| !deletions.hides(*slot, register)).cloned().collect()
     }
 
     /// Whether the profile has no deletions.
@@ -159,15 +186,11 @@ impl Deletions {
     /// Returns the writes that remove the stored registers of a title which reads leave out. They change no
     /// answer, and are the same at every node.
     pub fn remove_covered(&self, title: &TitleId, registers: &[(Slot, Register)]) -> Vec<Write> {
-        let mut writes = Vec::new();
-        for Deletion { scope, tombstone } in self.0.as_deref().unwrap_or_default() {
-            let overwritten = scope.overwrite(title, registers, tombstone.stamp);
-            match scope {
-                DeletionScope::Span(..) => writes.extend(overwritten),
-                DeletionScope::Series(_) if overwritten.is_empty() => {}
-                // The title must stay deleted when no register names its series any more.
-                DeletionScope::Series(_) => writes.push(tombstone.to_write(title)),
-            }
+        let Some(deletions) = self.of_title(registers) else { return Vec::new() };
+        let mut writes = overwrite(title, registers, |stamp| deletions.is_in_span(stamp));
+        if registers.iter().any(|(slot, it)| has_data(*slot, it) && deletions.is_in_series(it.stamp)) {
+            // The title must stay deleted when no register names its series any more.
+            writes.extend(deletions.series.map(|tombstone| tombstone.to_write(title)));
         }
         writes
     }
@@ -178,23 +201,26 @@ impl Deletions {
             return false;
         }
         let Write { key, stamp, value } = write;
-        let mut after: Vec<_> = registers.iter().filter(|(slot, _)| *slot != key.slot).cloned().collect();
-        after.push((key.slot, Register::new(key, *stamp, Dot::default(), value.clone())));
-        self.deleted(&after).contains(&key.slot)
+        let register = Register::new(key, *stamp, Dot::default(), value.clone());
+        let written = (key.slot, register.clone());
+        let after = registers.iter().filter(|(slot, _)| *slot != key.slot).chain([&written]);
+        self.of_title(after).is_some_and(|deletions| deletions.hides(key.slot, &register))
     }
 
-    fn deleted(&self, registers: &[(Slot, Register)]) -> BTreeSet<Slot> {
-        let mut deleted = BTreeSet::new();
-        let Some(deletions) = &self.0 else { return deleted };
-        for (slot, register) in registers {
-            let is_deleted = *register.value == *ERASED
-                || deletions
-                    .iter()
-                    .any(|deletion| deletion.scope.covers(registers, register, deletion.tombstone.stamp));
-            if *slot != TOMBSTONE && is_deleted {
-                deleted.insert(*slot);
+    /// Returns `None` if the profile has no deletions.
+    fn of_title<'a>(
+        &self,
+        registers: impl IntoIterator<Item = &'a (Slot, Register)>,
+    ) -> Option<TitleDeletions<'_>> {
+        let all = self.0.as_deref()?;
+        let (of_series, spans) = all.split_at(all.partition_point(|deletion| !deletion.is_span()));
+        let named = named_series(registers);
+        let mut series = None;
+        for Deletion { scope, tombstone } in of_series {
+            if matches!(scope, DeletionScope::Series(deleted) if named.contains(deleted)) {
+                series = series.max(Some(*tombstone));
             }
         }
-        deleted
+        Some(TitleDeletions { series, spans })
     }
 }

@@ -10,6 +10,7 @@ use crate::{
     playback::{
         CLOCK_TOLERANCE_MS, CLOCKS_APART_MS_MAX, Deletion, DeletionScope, TIME_MS_MAX, TitleState, Tombstone,
         Write,
+        deletion::{named_series, overwrite},
     },
 };
 
@@ -124,11 +125,11 @@ impl ProfileErasure {
     pub fn erase_stored(&self, title: &TitleId, stored: &TitleState) -> Vec<Write> {
         let needs_tombstone = match &self.scope {
             None => stored.registers.iter().any(|(_, register)| register.stamp > self.tombstone.stamp),
-            Some(scope @ DeletionScope::Series(_)) => {
-                self.listed.contains(&title.content) || scope.names_series_of(&stored.registers)
+            Some(DeletionScope::Series(series)) => {
+                self.listed.contains(&title.content) || named_series(&*stored.registers).contains(series)
             }
             Some(scope @ DeletionScope::Span(..)) => {
-                return scope.overwrite(title, &stored.registers, Tombstone::CLOSED.stamp);
+                return overwrite(title, &stored.registers, |stamp| scope.contains(stamp.time));
             }
         };
         Vec::from_iter(needs_tombstone.then(|| self.eraser.erase_title(title, stored)))
