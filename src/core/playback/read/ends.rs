@@ -4,6 +4,8 @@
 //! the credits replaces the end of its session, so that register does not say how the viewer got there. Each
 //! seek to the end therefore has another register, and a read compares both with the session's position.
 
+use std::collections::BTreeSet;
+
 use super::resume::has_played_since;
 use crate::{
     crdt::{Register, Slot, WallTime},
@@ -37,6 +39,11 @@ impl End {
         (self.milestone.stamp.time, self.seek_ms().is_none())
     }
 
+    /// Orders the ends of a title, session by session.
+    fn order(&self) -> (SessionId, (WallTime, bool)) {
+        (self.session(), self.rank())
+    }
+
     /// Target of the seek in milliseconds, if this end is one.
     pub(in crate::playback) fn seek_ms(&self) -> Option<u64> {
         self.completion.report.seek_ms()
@@ -50,8 +57,12 @@ impl End {
     }
 
     /// Whether the viewer had just jumped to this end, and has not stayed there.
-    fn is_slip(&self, ends: &[Self], positions: &[SessionPosition]) -> bool {
-        let Some(seek_ms) = self.find_seek_ms(ends) else { return false };
+    ///
+    /// `ends` are all those of the title, and `seeks` the seeks among them. Both are [sorted](Self::order).
+    fn is_slip(&self, ends: &[Self], seeks: &[Self], positions: &[SessionPosition]) -> bool {
+        let is_up_to_here = |other: &Self| other.order() <= self.order();
+        let last_seek = seeks[..seeks.partition_point(is_up_to_here)].last().copied();
+        let Some(seek_ms) = self.find_seek_ms(last_seek.as_slice()) else { return false };
         let report = self.completion.report;
         let is_final = match report {
             EndReport::Stopped => true,
@@ -63,7 +74,10 @@ impl End {
             return false;
         }
         // The later end decides about this viewing.
-        if ends.iter().any(|later| later.session() == self.session() && later.rank() > self.rank()) {
+        if ends
+            .get(ends.partition_point(is_up_to_here))
+            .is_some_and(|later| later.session() == self.session())
+        {
             return true;
         }
         let own = positions.iter().filter(|position| position.counts && position.session == self.session());
@@ -81,14 +95,17 @@ pub(super) fn remove_slips(ends: &mut Vec<End>, positions: &[SessionPosition]) {
     if ends.iter().all(|end| end.seek_ms().is_none()) {
         return;
     }
-    let stored = ends.clone();
-    ends.retain(|end| !end.is_slip(&stored, positions));
+    let mut sorted = ends.clone();
+    sorted.sort_by_key(End::order);
+    let seeks: Vec<_> = sorted.iter().filter(|end| end.seek_ms().is_some()).copied().collect();
+    ends.retain(|end| !end.is_slip(&sorted, &seeks, positions));
+
     // A seek that remains is the latest end of its session.
-    let seeks: Vec<_> = ends.iter().filter(|end| end.seek_ms().is_some()).copied().collect();
-    for seek in seeks {
+    let mut earlier = BTreeSet::new();
+    for seek in ends.iter().filter(|end| end.seek_ms().is_some()) {
         // A session with a token is one viewing, and has these slots. Without a token, each viewing has another.
         let session = seek.session();
-        let earlier = [slot::completed(session), slot::completed(session.of_clip())];
-        ends.retain(|end| !earlier.contains(&end.slot));
+        earlier.extend([slot::completed(session), slot::completed(session.of_clip())]);
     }
+    ends.retain(|end| !earlier.contains(&end.slot));
 }
