@@ -309,10 +309,12 @@ impl Read for RocksReader {
         limit: usize,
     ) -> Result<Vec<TitleRegisters>, StoreError> {
         let mut titles = Vec::new();
+        let mut count = 0;
         if limit > 0 {
             self.for_each_title(self.iter_contents(profile, after), &mut |title| {
+                count += title.registers.len();
                 titles.push(title);
-                if titles.len() == limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+                if count >= limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
             })?;
         }
         Ok(titles)

@@ -14,8 +14,8 @@ const SLICE_DURATION: Duration = Duration::from_micros(50);
 /// Maximum length of a list that begins without waiting for a slice. The SDK sends up to ten heartbeats.
 const SHORT_LIST_ITEMS_MAX: usize = 16;
 
-/// Maximum number of titles that a request reads from the disk at once: about 0.1 ms of work.
-pub const SLICE_TITLES: usize = 8;
+/// Number of registers that a request reads from the disk at once: about 0.1 ms of work, or nine usual titles.
+pub const SLICE_REGISTERS: usize = 32;
 
 /// Size of a body from which its request is long, and waits for a slice before it begins.
 pub const SLICE_BYTES: usize = 4 * 1024;

@@ -199,8 +199,14 @@ impl Read for MemoryStore {
         limit: usize,
     ) -> Result<Vec<TitleRegisters>, StoreError> {
         let mut titles = Vec::new();
+        let mut count = 0;
         for title in self.titles(profile, after, limit)? {
-            titles.push(TitleRegisters { registers: self.title(&title)?, title });
+            let registers = self.title(&title)?;
+            count += registers.len();
+            titles.push(TitleRegisters { title, registers });
+            if count >= limit {
+                break;
+            }
         }
         Ok(titles)
     }

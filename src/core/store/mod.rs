@@ -60,7 +60,10 @@ pub trait Read {
         limit: usize,
     ) -> Result<Vec<TitleId>, StoreError>;
 
-    /// The same titles with their registers, ordered by slot.
+    /// Like [`Self::titles`], with the registers of each title, ordered by slot.
+    ///
+    /// `limit` counts registers, because a title can have one or hundreds. The list ends with the title that
+    /// reaches the limit, so only an empty list shows the end of the profile.
     ///
     /// Each title is from one committed state, but two titles may be from different ones.
     fn titles_with_registers(

@@ -17,7 +17,7 @@ use playmark_core::{
     playback::{SessionId, fields},
 };
 use playmark_node::{ChangeCursor, CursorStatus, ReadError, Subscription, WriteError};
-use playmark_util::fairness::{SLICE_TITLES, next_slice};
+use playmark_util::fairness::next_slice;
 use serde::Deserialize;
 use tokio::time::sleep;
 
@@ -212,7 +212,7 @@ impl EventStream {
         }
     }
 
-    /// Scans the next few titles of the profile.
+    /// Scans the next title of the profile.
     async fn scan(
         &mut self,
         since: Arc<VersionVector>,
@@ -224,7 +224,7 @@ impl EventStream {
             self.reset(piece);
             return Ok(());
         }
-        let titles = self.app.node.profiles().titles(&self.profile, after.as_ref(), SLICE_TITLES)?;
+        let titles = self.app.node.profiles().titles(&self.profile, after.as_ref(), 1)?;
         for title in &titles {
             self.send_title(title, &since, piece)?;
         }

@@ -27,7 +27,7 @@ use playmark_core::{
     },
 };
 use playmark_node::{CursorStatus, ReadError};
-use playmark_util::fairness::{SLICE_TITLES, next_slice};
+use playmark_util::fairness::next_slice;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -41,7 +41,7 @@ use crate::{
     server::{App, metrics::requested_wait, path::PathParameters},
 };
 
-/// Target size of a piece. It ends with the title that reaches this size, or after [`SLICE_TITLES`].
+/// Target size of a piece. It ends with the title that reaches this size, or with its slice.
 pub const EXPORT_PIECE_BYTES: usize = 64 * 1024;
 
 /// The data of a profile, without its titles.
@@ -274,8 +274,8 @@ impl ExportStream {
         let node = &self.app.node;
         let after = self.after.as_ref();
         let state = node.profiles().profile_state(&self.profile)?;
-        let titles = node.profiles().titles_with_state(&self.profile, after, SLICE_TITLES, &state)?;
-        let has_more = titles.len() == SLICE_TITLES;
+        let titles = node.profiles().titles_with_state(&self.profile, after, &state)?;
+        let is_complete = titles.is_empty();
         let mut titles = titles.into_iter();
         while piece.len() < EXPORT_PIECE_BYTES
             && let Some((title, state)) = titles.next()
@@ -286,7 +286,7 @@ impl ExportStream {
             }
             self.after = Some(title.content);
         }
-        if titles.len() == 0 && !has_more {
+        if is_complete {
             self.section = Section::End;
             write_line(&mut piece, &EndLine { end: true, titles: self.titles });
         }

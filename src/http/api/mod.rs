@@ -35,7 +35,6 @@ mod warnings;
 
 pub use export::EXPORT_PIECE_BYTES;
 pub use import_result::{IMPORT_ROWS_MAX, ImportResult, RejectedRow};
-pub use playmark_util::fairness::SLICE_TITLES;
 pub use requests::{BATCH_TITLES_MAX, SYNC_COMMANDS_MAX, SYNC_SESSIONS_MAX};
 pub use schemas::CHANGES_MAX;
 pub use title_event::RECONNECT_TITLES_MAX;

@@ -4,7 +4,7 @@ use playmark_core::{
     crdt::{ContentId, ProfileId, TitleId},
     playback::{ProfileState, TitleState},
 };
-use playmark_util::fairness::{SLICE_TITLES, next_slice};
+use playmark_util::fairness::next_slice;
 
 use crate::{ProfileReader, ReadError, ReadMeter};
 
@@ -20,14 +20,13 @@ pub struct TitleScan<'a> {
     profile: &'a ProfileId,
     state: &'a ProfileState,
     after: Option<ContentId>,
-    is_done: bool,
     meter: ReadMeter<'a>,
 }
 
 impl<'a> ProfileReader<'a> {
     /// Begins a scan of a profile. `state` applies to all titles. The default shows everything that is stored.
     pub fn scan(self, profile: &'a ProfileId, state: &'a ProfileState) -> TitleScan<'a> {
-        TitleScan { reader: self, profile, state, after: None, is_done: false, meter: self.start_read() }
+        TitleScan { reader: self, profile, state, after: None, meter: self.start_read() }
     }
 
     /// Begins to count what a request reads from many titles.
@@ -42,18 +41,15 @@ impl TitleScan<'_> {
     /// # Errors
     /// See [`ReadError`].
     pub async fn next(&mut self) -> Result<Option<Vec<(TitleId, TitleState)>>, ReadError> {
-        if self.is_done {
-            return Ok(None);
-        }
         self.meter.wait_if_large().await;
         next_slice().await;
         let after = self.after.as_ref();
-        let titles = self.reader.titles_with_state(self.profile, after, SLICE_TITLES, self.state)?;
+        let titles = self.reader.titles_with_state(self.profile, after, self.state)?;
         for (_, title) in &titles {
             self.meter.add(title);
         }
-        self.is_done = titles.len() < SLICE_TITLES;
-        self.after = titles.last().map(|(title, _)| title.content.clone());
+        let Some((last, _)) = titles.last() else { return Ok(None) };
+        self.after = Some(last.content.clone());
         Ok(Some(titles))
     }
 }

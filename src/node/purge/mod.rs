@@ -45,9 +45,8 @@ const DAMAGE_CHECK_INTERVAL: Duration = Duration::from_mins(1);
 /// Number of registers or index entries in one read: at most 5 MB.
 const READ_MAX: usize = 4_096;
 
-/// Number of titles that are checked for hidden registers at a time, and of index entries that the driver changes
-/// in one turn. Each can cost a read from the disk.
-const TITLES_MAX: usize = 16;
+/// Number of index entries that the driver changes in one turn. Each can cost a read from the disk.
+const TURN_ENTRIES_MAX: usize = 16;
 
 /// Pause while the driver's queue is full, a large profile is being deleted, or an old file is in use.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
@@ -175,12 +174,12 @@ async fn remove_hidden(node: &Handle, profile: &ProfileId, state: &ProfileState)
     loop {
         let profile = profile.clone();
         let read =
-            move |store: &CachedReader<_>| store.titles_with_registers(&profile, after.as_ref(), TITLES_MAX);
+            move |store: &CachedReader<_>| store.titles_with_registers(&profile, after.as_ref(), READ_MAX);
         let titles = run_blocking(node, read).await?;
         for found in &titles {
             write(node, state.deletions.remove_covered(&found.title, &found.registers)).await?;
         }
-        if titles.len() < TITLES_MAX {
+        if titles.is_empty() {
             return Ok(());
         }
         after = titles.last().map(|found| found.title.content.clone());
@@ -203,7 +202,7 @@ async fn purge_index(node: &Handle) -> Result<u64> {
         let step = move |store: &CachedReader<RocksReader>| Ok((search.step(store, READ_MAX)?, search));
         let (suspects, rest) = run_paced(node, step).await?;
         search = rest;
-        for suspects in suspects.chunks(TITLES_MAX) {
+        for suspects in suspects.chunks(TURN_ENTRIES_MAX) {
             let suspects = suspects.to_vec();
             node.upkeep(move |replica| replica.purge_entries(&suspects)).await?;
         }
