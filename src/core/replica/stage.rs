@@ -12,7 +12,7 @@ use crate::{
         replaced::ReplacedEntries,
         unpruned::UnprunedProfiles,
     },
-    store::{Batch, CommitMode, Read, RegisterChanges, StoreError},
+    store::{Batch, CommitMode, Read, RegisterChanges, StoreError, TitleRegisters},
 };
 
 /// Number of changed registers from which a batch is full: 4 MB of the longest keys.
@@ -20,8 +20,10 @@ use crate::{
 /// One tombstone can delete millions of registers. The next commits then delete the rest.
 pub const STAGED_REGISTERS_MAX: usize = 8_192;
 
-/// Number of titles that are listed at a time while a profile is pruned.
-const TITLES_PAGE: usize = 256;
+/// Number of registers that a batch examines for the tombstones of profiles: about a millisecond of reading.
+///
+/// The tombstone of a full profile deletes few of its registers, but all must be read to find them.
+const EXAMINED_REGISTERS_MAX: usize = 1_024;
 
 /// Which registers a title keeps: the retention rule and the GC horizon.
 #[derive(Clone, Copy, Debug)]
@@ -60,6 +62,8 @@ pub(super) struct Stage {
     corrections: Vec<(Dot, Option<Key>)>,
     /// Registers found below the GC horizon.
     expired: Vec<Key>,
+    /// Number of stored registers that this batch has read to prune profiles.
+    examined: usize,
     /// Minimum durability of the next commit.
     pub(super) mode: CommitMode,
     /// Origins whose entries above the vector are removed, so that their spans start again.
@@ -75,6 +79,7 @@ impl Stage {
             replaced: ReplacedEntries::new(options.retain_rule.tombstone, options.gc.memory_bytes),
             corrections: Vec::new(),
             expired: Vec::new(),
+            examined: 0,
             mode: CommitMode::default(),
             restarted_origins: BTreeSet::new(),
             unpruned: UnprunedProfiles::default(),
@@ -86,7 +91,7 @@ impl Stage {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.batch.registers.len() >= STAGED_REGISTERS_MAX
+        self.batch.registers.len() >= STAGED_REGISTERS_MAX || self.examined >= EXAMINED_REGISTERS_MAX
     }
 
     /// The version of an origin after the commit.
@@ -144,6 +149,7 @@ impl Stage {
 
     /// Takes the batch for its commit, and begins the next one.
     pub(super) fn take_batch(&mut self) -> Batch {
+        self.examined = 0;
         // The next turn is probably as large as this one.
         let registers = RegisterChanges::with_capacity(self.batch.registers.len());
         std::mem::replace(&mut self.batch, Batch { registers, ..Batch::default() })
@@ -362,21 +368,26 @@ impl Merger<'_> {
 
     /// Prunes the stored titles of a profile that follow `after`. If the batch fills, records how far it came.
     fn prune_stored(&mut self, profile: &ProfileId, mut after: Option<ContentId>) -> Result<(), StoreError> {
-        loop {
-            let page = self.store.titles(profile, after.as_ref(), TITLES_PAGE)?;
+        while !self.stage.is_full() {
+            // A scan, because single reads take longer, and would evict other viewers' titles from the cache.
+            let limit = EXAMINED_REGISTERS_MAX - self.stage.examined;
+            let page = self.store.titles_with_registers(profile, after.as_ref(), limit)?;
             if page.is_empty() {
                 self.stage.unpruned.remove(profile);
                 return Ok(());
             }
-            for title in page {
-                if self.stage.is_full() {
-                    self.stage.unpruned.insert(profile, after);
-                    return Ok(());
+            for TitleRegisters { title, registers } in page {
+                self.stage.examined += registers.len();
+                let stamps: Vec<_> =
+                    registers.iter().map(|(slot, register)| (*slot, register.stamp)).collect();
+                if !self.retain.select_removed(&stamps, self.profile_tombstone(&title)?).is_empty() {
+                    self.prune(&title)?;
                 }
-                self.prune(&title)?;
                 after = Some(title.content);
             }
         }
+        self.stage.unpruned.insert(profile, after);
+        Ok(())
     }
 
     /// Removes the registers that a title does not keep.

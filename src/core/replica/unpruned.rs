@@ -2,8 +2,8 @@
 //!
 //! A tombstone usually deletes in its own batch. But a profile can have 11,000 titles of 293 registers, and
 //! one batch with all their keys takes over a gigabyte. Every node would run out of memory, and again after
-//! each restart, when a peer sends the tombstone again. So a batch deletes up to
-//! [`STAGED_REGISTERS_MAX`](super::STAGED_REGISTERS_MAX) registers, and the next commits delete the rest.
+//! each restart, when a peer sends the tombstone again. Just to read them all would stall the driver
+//! for seconds. So a batch examines about a thousand registers, and the next commits continue.
 //!
 //! Meanwhile:
 //!

@@ -182,6 +182,24 @@ fn tombstone_of_a_large_profile_deletes_in_bounded_batches_also_after_a_restart(
     assert!(!net.replicas[0].is_pruning());
 }
 
+/// The quota writes such tombstones, as often as a viewer adds a few hundred titles.
+#[test]
+fn tombstone_that_deletes_little_reads_a_large_profile_in_several_commits() {
+    let mut net = Net::new(1);
+    let film = |content: &str| TitleId::parse("ada", content).expect("both are ids").key(slot(0));
+    for number in 0..5_000 {
+        net.stage(0, &film(&format!("film {number}")), 30, b"kept");
+    }
+    net.write(0, &film("oldest film"), 10, b"deleted");
+    net.write(0, &tombstone(), 20, b"");
+    for _ in 0..4 {
+        assert!(net.replicas[0].is_pruning());
+        net.commit(0);
+    }
+    assert!(!net.replicas[0].is_pruning());
+    assert_eq!(net.replicas[0].store().memory().registers().count(), 5_001, "with the tombstone");
+}
+
 #[test]
 fn gc_state_keeps_its_metadata_key_and_format() {
     let mut net = Net::new(1);
