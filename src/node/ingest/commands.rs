@@ -95,7 +95,7 @@ impl Ingest<'_> {
     }
 
     /// Makes room for the writes of a command in a title with this state, and writes them.
-    pub(super) async fn write_to_title(
+    async fn write_to_title(
         &self,
         writes: Vec<Write>,
         state: &TitleState,

@@ -5,11 +5,11 @@ use std::{collections::BTreeSet, ops::RangeInclusive};
 use playmark_core::{
     crdt::{ContentId, Dot, ProfileId, Series, TitleId},
     playback::{
-        self, Eraser, Margin, ProfileErasure, ProfileState, RowEntry, series_progress, slot::TOMBSTONE,
+        self, Eraser, Margin, ProfileErasure, ProfileState, RowEntry, Write, series_progress, slot::TOMBSTONE,
     },
 };
 
-use super::{CommandReceipt, Ingest, IngestError};
+use super::{Ingest, IngestError};
 use crate::{DurabilityLevel, ReadError};
 
 /// Maximum number of tombstones in one write. Only an erased series or span has more than a few.
@@ -37,8 +37,7 @@ impl Ingest<'_> {
     ) -> Result<ErasureReceipt, IngestError> {
         let state = self.node.profiles().title(title)?;
         let tombstone = self.eraser(margin).erase_title(title, &state);
-        let written = self.write_to_title(vec![tombstone], &state, durability).await?;
-        self.erasure_receipt(&title.profile, written)
+        self.finish(vec![tombstone], durability).await
     }
 
     /// Erases the titles that name a series, and the others that its page lists.
@@ -98,8 +97,7 @@ impl Ingest<'_> {
         profile: &ProfileId,
         durability: DurabilityLevel,
     ) -> Result<ErasureReceipt, IngestError> {
-        let written = self.write_synced(vec![playback::close_profile(profile)], durability).await?;
-        self.erasure_receipt(profile, written)
+        self.finish(vec![playback::close_profile(profile)], durability).await
     }
 
     fn eraser(&self, margin: Margin) -> Eraser {
@@ -146,22 +144,29 @@ impl Ingest<'_> {
             }
         }
         tombstones.push(erasure.to_write());
-        let written = self.write_synced(tombstones, durability).await?;
-        self.erasure_receipt(profile, written)
+        self.finish(tombstones, durability).await
     }
 
-    fn erasure_receipt(
+    /// Writes the last tombstones of an erasure. They never count towards the quota of titles.
+    async fn finish(
         &self,
-        profile: &ProfileId,
-        written: CommandReceipt,
+        tombstones: Vec<Write>,
+        durability: DurabilityLevel,
     ) -> Result<ErasureReceipt, IngestError> {
-        let dot = if let Some(dot) = written.dot {
-            dot
-        } else {
-            // Pruned already, because a later tombstone has erased the whole profile.
-            let tombstone = self.node.profiles().register(&profile.profile_entry().key(TOMBSTONE))?;
-            tombstone.expect("only a profile's tombstone prunes others").dot
+        let Write { key, stamp, .. } = tombstones.last().expect("an erasure writes something").clone();
+        let written = self.write_synced(tombstones, durability).await?;
+        let durability = written.durability;
+        if let Some(dot) = written.dot {
+            return Ok(ErasureReceipt { dot, durability });
+        }
+        // The last write is pruned already. Either a later tombstone has erased the whole profile, or concurrent
+        // erasures have filled its list of deletions. This node's latest write then covers the erased titles.
+        let tombstone = self.node.profiles().register(&key.title.profile.profile_entry().key(TOMBSTONE))?;
+        let origin = self.node.origin();
+        let dot = match tombstone {
+            Some(tombstone) if tombstone.stamp >= stamp => tombstone.dot,
+            Some(_) | None => Dot { origin, version: self.node.vector().get(origin) },
         };
-        Ok(ErasureReceipt { dot, durability: written.durability })
+        Ok(ErasureReceipt { dot, durability })
     }
 }

@@ -1,6 +1,7 @@
 //! Erasing a series or a span of time, and devices that report later.
 
-use harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat};
+use futures_util::future::join_all;
+use harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat, wait_for};
 use playmark_util::clock::Clock;
 use reqwest::Response;
 use serde_json::{Value, json};
@@ -100,6 +101,28 @@ async fn span_that_ends_now_erases_a_report_that_is_ahead() {
     let last_hour = format!("/v1/profiles/ada/history?from_ms={}&to_ms={now_ms}", now_ms - HOUR_MS);
     expect_erasure(&node, node.delete(&last_hour).await).await;
     assert_eq!(node.history_titles().await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn more_concurrent_erasures_than_a_profile_keeps_are_all_accepted() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    node.store_films(40).await;
+    let erase = async |number| {
+        let path = format!("/v1/profiles/ada/series/{number}");
+        // On a busy machine, some wait too long for the others.
+        let response =
+            wait_for(async || Some(node.delete(&path).await).filter(|it| it.status() != 429)).await;
+        expect_erasure(&node, response).await;
+    };
+    join_all((0..200).map(erase)).await;
+}
+
+#[tokio::test]
+async fn erasing_an_unknown_title_of_a_full_profile_drops_no_other() {
+    let (_home, node) = Node::start_with_config("limits.titles_per_profile = 1").await;
+    node.store_position("metropolis", 61_000).await;
+    expect_erasure(&node, node.delete("/v1/profiles/ada/titles/unknown").await).await;
+    assert_eq!(node.history_titles().await, ["metropolis"]);
 }
 
 fn row((content, time_ms): &(&str, u64)) -> String {
