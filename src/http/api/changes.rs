@@ -1,6 +1,6 @@
 //! `GET /v1/changes`: lists every title that changed, for systems that keep a copy.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::{
     extract::{Query, State, rejection::QueryRejection},
@@ -9,17 +9,20 @@ use axum::{
 };
 use playmark_core::{
     cells::CellState,
-    crdt::{Key, Span, TitleId, VersionVector},
+    crdt::{Key, ProfileId, Span, TitleId, VersionVector},
+    playback::{ProfileState, TitleState, slot::SETTINGS},
 };
 use playmark_node::{CursorStatus, ReadError, TAIL_ENTRIES_MAX};
 use playmark_util::fairness::Slice;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use crate::{
     api::{
         params::{CellQuery, no_such_cell, parse_limit},
         schemas::{self, CHANGES_MAX, lines},
-        title_event::{ChangedData, TitleSnapshot, parse_cursor},
+        title_event::{ChangedData, parse_cursor},
+        views::ResumeView,
     },
     problems::Problem,
     server::{App, handler::STALE, metrics::requested_wait},
@@ -29,6 +32,9 @@ const CURSOR: HeaderName = HeaderName::from_static("playmark-cursor");
 
 /// Approximate maximum size of a page.
 const PAGE_BYTES_MAX: usize = 1024 * 1024;
+
+/// Maximum number of postponed titles that a page remembers. Beyond it, the page forgets them, and reads them again.
+const POSTPONED_MAX: usize = 4_096;
 
 #[derive(Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -121,21 +127,34 @@ struct ChangePage {
     /// How far the change log has been read.
     read_up_to: VersionVector,
     sent: BTreeSet<TitleId>,
+    /// Titles that a later entry reports, each with how far the log must be read for that.
+    postponed: BTreeMap<TitleId, VersionVector>,
+    /// The profile of the last title, whose deletions cost more to decode than a title. A later page reports new ones.
+    last_profile: Option<(ProfileId, ProfileState)>,
     lines: Vec<u8>,
     limit: usize,
 }
 
 impl ChangePage {
     fn after(from: VersionVector, limit: usize) -> Self {
-        Self { read_up_to: from.clone(), from, sent: BTreeSet::new(), lines: Vec::new(), limit }
+        Self {
+            read_up_to: from.clone(),
+            from,
+            sent: BTreeSet::new(),
+            postponed: BTreeMap::new(),
+            last_profile: None,
+            lines: Vec::new(),
+            limit,
+        }
     }
 
     fn is_full(&self) -> bool {
         self.sent.len() >= self.limit || self.lines.len() >= PAGE_BYTES_MAX
     }
 
-    /// Reads up to the committed state, or until the page is full.
+    /// Reads up to the committed state, or until the page is full or out of time.
     async fn fill(&mut self, app: &App) -> Result<(), ReadError> {
+        let deadline = Instant::now() + app.change_page_duration;
         let up_to = app.node.changes().vector();
         let mut spans = up_to.missing_in(&self.read_up_to);
         // A cursor names only the latest origins, so the others must be complete.
@@ -152,7 +171,13 @@ impl ChangePage {
                     }
                     span.after = version;
                     self.read_up_to.advance(span.origin, version);
+                    if key.title.profile.is_of_cell() {
+                        continue;
+                    }
                     self.add_title(app, &key, &up_to)?;
+                    if Instant::now() >= deadline {
+                        return self.end_early(app, key.title);
+                    }
                 }
                 if is_last {
                     break;
@@ -166,20 +191,64 @@ impl ChangePage {
 
     fn add_title(&mut self, app: &App, key: &Key, up_to: &VersionVector) -> Result<(), ReadError> {
         let title = &key.title;
-        if self.sent.contains(title) || title.profile.is_of_cell() {
+        let is_postponed = self.postponed.get(title).is_some_and(|due| !self.read_up_to.covers_all(due));
+        // Settings change no title, and a line for them would make consumers export the whole profile.
+        if is_postponed || self.sent.contains(title) || key.slot == SETTINGS {
             return Ok(());
         }
         if title.is_profile_entry() {
             self.push_line(app, title.clone(), ChangedData::whole_profile(&title.profile));
             return Ok(());
         }
-        let snapshot = TitleSnapshot::read(app, title)?;
-        let mut dots = snapshot.title.registers.iter().map(|(_, register)| register.dot);
+        let state = self.read_title(app, title)?;
+        let mut is_new = false;
         // The rest of the log may have another register of the title, which then reports it.
-        let is_reported_later = dots.any(|dot| up_to.covers(dot) && !self.read_up_to.covers(dot));
-        if !snapshot.is_covered_by(&self.from) && !is_reported_later {
-            self.push_line(app, title.clone(), ChangedData::Title(Box::new(snapshot.event)));
+        let mut due = VersionVector::default();
+        for (_, register) in &*state.registers {
+            is_new |= !self.from.covers(register.dot);
+            if up_to.covers(register.dot) {
+                due.advance(register.dot.origin, register.dot.version);
+            }
         }
+        if !self.read_up_to.covers_all(&due) {
+            if self.postponed.len() == POSTPONED_MAX {
+                self.postponed.clear();
+            }
+            self.postponed.insert(title.clone(), due);
+        } else if is_new {
+            let view = ResumeView::from_state(app, title, &state, &state.resume());
+            self.push_line(app, title.clone(), ChangedData::Title(Box::new(view)));
+        }
+        Ok(())
+    }
+
+    fn read_title(&mut self, app: &App, title: &TitleId) -> Result<TitleState, ReadError> {
+        if let Some((profile, state)) = &self.last_profile
+            && *profile == title.profile
+        {
+            return app.node.profiles().title_with_profile(title, state);
+        }
+        let state = app.node.profiles().title(title)?;
+        self.last_profile = Some((title.profile.clone(), state.profile.clone()));
+        Ok(state)
+    }
+
+    /// Ends a page that is out of time, at an entry of this title.
+    ///
+    /// Consumers take an empty page for the end of the feed. So such a page reports the title anyway, which at
+    /// worst repeats its state.
+    fn end_early(&mut self, app: &App, title: TitleId) -> Result<(), ReadError> {
+        if !self.lines.is_empty() {
+            return Ok(());
+        }
+        let state = app.node.profiles().title(&title)?;
+        // The id of a title that is gone must not return to the consumer's copy.
+        let change = if title.is_profile_entry() || state.registers.is_empty() {
+            ChangedData::whole_profile(&title.profile)
+        } else {
+            ChangedData::Title(Box::new(ResumeView::from_state(app, &title, &state, &state.resume())))
+        };
+        self.push_line(app, title, change);
         Ok(())
     }
 

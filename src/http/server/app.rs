@@ -5,7 +5,7 @@ use std::{
     ops::Deref,
     path::PathBuf,
     sync::{Arc, atomic::AtomicU64},
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 use parking_lot::Mutex;
@@ -36,6 +36,9 @@ use crate::{
 /// Maximum number of concurrent requests that read whole shards. Each of them keeps a core busy.
 const SHARD_SCANS_MAX: usize = 2;
 
+/// Default time for a page of the change feed: well below the timeouts of requests, also between cells.
+const CHANGE_PAGE_DURATION: Duration = Duration::from_secs(3);
+
 /// The state that all handlers share. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct App(Arc<AppState>);
@@ -63,6 +66,8 @@ pub struct AppState {
     pub(crate) last_backup: LastBackup,
     /// The event streams.
     pub streams: Streams,
+    /// Time after which a page of the change feed ends with what it has found.
+    pub change_page_duration: Duration,
     /// The cells of the service. `None` if it is one cluster without `cells_file`.
     pub cells: Option<Cells>,
     shard_scans: Semaphore,
@@ -141,6 +146,7 @@ impl AppState {
             backups: None,
             last_backup: LastBackup::default(),
             streams: Streams::new(STREAMS_MAX),
+            change_page_duration: CHANGE_PAGE_DURATION,
             cells: None,
             shard_scans: Semaphore::new(SHARD_SCANS_MAX),
         }

@@ -1,12 +1,25 @@
 //! The change feed for other systems, `GET /v1/changes`.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
-use harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat};
-use playmark_core::crdt::VersionVector;
+use axum::{
+    body::{Body, to_bytes},
+    extract::Request,
+};
+use harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat, start_in_process};
+use playmark_core::{
+    crdt::VersionVector,
+    playback::{Policy, TokenKeys},
+};
+use playmark_http::{
+    listener::Respond,
+    routes::Routes,
+    server::{AppState, Listener, RequestGuard},
+};
 use playmark_node::ChangeCursor;
 use reqwest::{Response, header};
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
 /// A page of changes.
 struct Page {
@@ -123,4 +136,73 @@ async fn expired_cursor_is_410_and_invalid_parameters_are_named() {
         let response = node.get(&format!("/v1/changes?{query}")).await;
         expect_invalid(response, field, query).await;
     }
+}
+
+/// With a search of each title for each of its registers and each erasure, these reads would time out.
+#[tokio::test]
+async fn many_ends_and_many_erased_series_stop_neither_the_feed_nor_a_list() {
+    const TITLES: usize = 10;
+    let (_home, node) = Node::start_in_temp_dir().await;
+    for series in 0..128 {
+        assert_eq!(node.delete(&format!("/v1/profiles/ada/series/other{series}")).await.status(), 202);
+    }
+    let mut page = Page::get(&node, "now", 1).await;
+    for title in 0..TITLES {
+        let row = |day: u64| {
+            let time_ms = 1_400_000_000_000 + day * 86_400_000;
+            json!({
+                "profile": "ada", "content": format!("episode {title}"), "series": "kept", "time_ms": time_ms,
+                "position_ms": 3_000_000, "duration_ms": 3_000_000,
+            })
+            .to_string()
+        };
+        let rows: Vec<_> = (0..256).map(row).collect();
+        for rows in rows.chunks(32) {
+            assert_eq!(node.post("/v1/import", "application/x-ndjson", rows.join("\n")).await.status(), 200);
+        }
+    }
+    assert_eq!(node.history_titles().await.len(), TITLES);
+    node.store_position("metropolis", 61_000).await;
+    while !page.positions().contains(&("metropolis", 61_000)) {
+        page = Page::get(&node, &page.cursor, 1_000).await;
+        assert!(!page.lines.is_empty());
+    }
+}
+
+#[tokio::test]
+async fn settings_make_no_consumer_read_the_profile_again() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    assert_eq!(node.put("/v1/profiles/ada/settings", &json!({"completed_percent": 80})).await.status(), 200);
+    assert!(Page::get(&node, "", 10).await.lines.is_empty());
+}
+
+#[tokio::test]
+async fn page_that_is_out_of_time_is_not_empty_and_names_no_erased_title() {
+    let home = TempDir::new().expect("a directory can be made");
+    let node = start_in_process(&home);
+    let keys = TokenKeys::new(&[7; 32]).expect("it is long enough");
+    let mut app = AppState::new(node.handle(), keys, Policy::default(), RequestGuard::default());
+    app.change_page_duration = Duration::ZERO;
+    let routes = Routes::new(app.into(), Listener::Players);
+    let send = async |method: &str, path: &str, body: String| {
+        let request = Request::builder().method(method).uri(path).body(Body::from(body)).expect("a request");
+        let response = routes.respond(request, ([127, 0, 0, 1], 0).into()).await;
+        assert!(response.status().is_success(), "{path}: {response:?}");
+        to_bytes(response.into_body(), usize::MAX).await.expect("a body")
+    };
+    for (profile, content) in [("eve", "secret"), ("ada", "faust")] {
+        // Two registers, so the first entry of the title has no line of its own.
+        let heartbeat = json!({"profile": profile, "content": content, "position_ms": 99_000, "next": "n"});
+        send("POST", "/v1/heartbeats", heartbeat.to_string()).await;
+    }
+    send("DELETE", "/v1/profiles/eve", String::new()).await;
+
+    let mut listed = Vec::new();
+    let mut path = "/v1/changes".to_owned();
+    while let Ok(line) = serde_json::from_slice::<Value>(&send("GET", &path, String::new()).await) {
+        path = format!("/v1/changes?cursor={}", line["cursor"].as_str().expect("a cursor"));
+        listed.push(line.get("content").unwrap_or(&line["profile"]).clone());
+    }
+    node.shut_down().await.expect("it ends cleanly");
+    assert_eq!(listed, ["eve", "eve", "faust", "faust", "eve"]);
 }
