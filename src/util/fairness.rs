@@ -28,8 +28,18 @@ thread_local! {
 /// Waits until this request may do one slice of work. Call it before each slice.
 ///
 /// The slice ends with the next `await`, because nothing else runs on the thread until then.
+///
+/// # Panics
+/// If the runtime shuts down meanwhile.
 pub async fn next_slice() {
-    run_as_slice(async {}).await;
+    let queue = QUEUE.with(Arc::clone);
+    // The task holds the place in the queue, and not this future. A server stops polling a response whose client
+    // accepts no data, and that must not block the other long requests.
+    let waiting = spawn(async move {
+        let _permit = queue.acquire().await.expect("the semaphore is never closed");
+        yield_now().await;
+    });
+    waiting.await.expect("it does not panic");
 }
 
 /// Waits for this request's next slice, which lasts until `work` is done. `work` must not wait for
@@ -104,6 +114,13 @@ mod tests {
         spawn(async {}).await.expect("it ends");
         let waited_for = slices.load(Relaxed) - before;
         assert!(waited_for <= 2, "it waited for {waited_for} slices");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn request_that_is_no_longer_polled_blocks_no_other() {
+        let mut stalled = pin!(next_slice());
+        assert!(stalled.as_mut().now_or_never().is_none());
+        assert!(tokio::time::timeout(Duration::from_secs(1), next_slice()).await.is_ok());
     }
 
     #[tokio::test(start_paused = true)]
