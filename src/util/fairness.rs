@@ -12,7 +12,7 @@ use tokio::{spawn, sync::Semaphore, task::yield_now, time::Instant};
 const SLICE_DURATION: Duration = Duration::from_micros(50);
 
 /// Maximum length of a list that begins without waiting for a slice. The SDK sends up to ten heartbeats.
-const SHORT_LIST_ITEMS_MAX: usize = 16;
+pub const SHORT_LIST_ITEMS_MAX: usize = 16;
 
 /// Number of registers that a request reads from the disk at once: about 0.1 ms of work, or nine usual titles.
 pub const SLICE_REGISTERS: usize = 32;

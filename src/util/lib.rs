@@ -11,6 +11,7 @@ pub mod clock;
 pub mod durable;
 pub mod fairness;
 pub mod file_watch;
+pub mod keyed_mutex;
 pub mod pem;
 pub mod per_thread;
 pub mod progress;
