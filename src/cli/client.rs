@@ -30,6 +30,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRIES_MAX: usize = 10;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The longest `Retry-After` that a command respects.
+const RETRY_AFTER_MAX: Duration = Duration::from_mins(1);
+
 /// Maximum length of a response: a page of a shard's registers.
 const RESPONSE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
@@ -281,7 +284,7 @@ impl Client {
                 "the node requires a key: add --key-file FILE. Without --http, commands on the node's machine \
                  also find it in {OPERATOR_KEY}, beside auth.keys_file"
             );
-            bail!(ErrorResponse { status, message });
+            bail!(ErrorResponse { status, message, retry_after: None });
         }
         read_body(response)
     }
@@ -299,11 +302,12 @@ pub(super) fn retry<T>(request: impl Fn() -> anyhow::Result<T>) -> anyhow::Resul
     loop {
         let result = request();
         if let Err(error) = &result
-            && error.downcast_ref().is_some_and(ErrorResponse::is_temporary)
+            && let Some(response) = error.downcast_ref::<ErrorResponse>()
+            && response.is_temporary()
             && retries < RETRIES_MAX
         {
             retries += 1;
-            sleep(RETRY_INTERVAL);
+            sleep(response.retry_after.unwrap_or_default().clamp(RETRY_INTERVAL, RETRY_AFTER_MAX));
             continue;
         }
         return result;
@@ -337,7 +341,9 @@ fn read_body(mut response: Response<Body>) -> anyhow::Result<Vec<u8>> {
             // From a proxy.
             Err(_) => format!("the response is {status}"),
         };
-        bail!(ErrorResponse { status, message });
+        let header = response.headers().get(header::RETRY_AFTER);
+        let retry_after = header.and_then(|value| value.to_str().ok()?.parse().ok()).map(Duration::from_secs);
+        bail!(ErrorResponse { status, message, retry_after });
     }
     Ok(body)
 }
@@ -376,6 +382,7 @@ struct ErrorDocument {
 struct ErrorResponse {
     status: StatusCode,
     message: String,
+    retry_after: Option<Duration>,
 }
 
 impl ErrorResponse {
