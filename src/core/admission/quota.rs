@@ -90,9 +90,11 @@ impl Room {
         Self { quota, free: None, added: BTreeMap::new() }
     }
 
-    /// Whether the stored titles must be counted before the next [`Self::add`]. Clients must not know `random`.
-    pub fn needs_count(&self, random: u64) -> bool {
-        self.free.is_none() && random.is_multiple_of(self.quota.titles_per_count() as u64)
+    /// Whether the stored titles must be counted before this one is [added](Self::add). Clients must not know `random`.
+    pub fn needs_count(&self, content: &ContentId, random: u64) -> bool {
+        self.free.is_none()
+            && !self.added.contains_key(content)
+            && random.is_multiple_of(self.quota.titles_per_count() as u64)
     }
 
     /// Records the number of stored titles. Counting may stop at [`Quota::titles_max`].
@@ -115,10 +117,18 @@ impl Room {
     }
 
     /// Returns the tombstone that makes room again. `stored` are the latest stamps of the stored titles.
-    pub fn erase_oldest(&mut self, profile: &ProfileId, mut stored: Vec<Stamp>) -> Option<Write> {
+    pub fn erase_oldest(
+        &mut self,
+        profile: &ProfileId,
+        mut stored: BTreeMap<ContentId, Stamp>,
+    ) -> Option<Write> {
         self.free = Some(self.quota.titles_max() - self.quota.0.get());
-        stored.extend(self.added.values());
-        self.quota.erase_oldest(profile, stored)
+        // An added title may have been stored meanwhile. Counted twice, it would push out one that fits.
+        for (content, &stamp) in &self.added {
+            let latest = stored.entry(content.clone()).or_insert(stamp);
+            *latest = stamp.max(*latest);
+        }
+        self.quota.erase_oldest(profile, stored.into_values().collect())
     }
 }
 
@@ -129,6 +139,16 @@ mod tests {
     use super::*;
 
     #[test]
+    fn title_that_is_stored_during_the_count_counts_once() {
+        let [old, new] = ["old", "new"].map(|id| ContentId::parse(id).expect("an id"));
+        let mut room = Room::new(Quota(NonZeroUsize::new(2).expect("it is not zero")));
+        room.set_count(2);
+        assert_eq!(room.add(&new, Stamp::default()), Fit::Full);
+        let stored = [(old, Stamp::default()), (new, Stamp::default())].into();
+        assert_eq!(room.erase_oldest(&ProfileId::parse("ada").expect("an id"), stored), None);
+    }
+
+    #[test]
     fn rare_counts_keep_a_profile_near_its_quota() {
         let quota = Quota(NonZeroUsize::new(10_000).expect("it is not zero"));
         let mut stored = 0;
@@ -137,7 +157,7 @@ mod tests {
         for number in 0..100_000_u64 {
             let content = ContentId::parse(&format!("film {number}")).expect("an id");
             let mut room = Room::new(quota);
-            if room.needs_count(xxh3_64(&number.to_le_bytes())) {
+            if room.needs_count(&content, xxh3_64(&number.to_le_bytes())) {
                 counts += 1;
                 room.set_count(stored);
             }

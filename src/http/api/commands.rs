@@ -21,6 +21,7 @@ use crate::{
         params::{DurabilityQuery, TitleParams, write_headers},
         requests::{MarkWatched, SetResumePoint},
     },
+    auth::RequestAuth,
     problems::Problem,
     server::{App, body::JsonBody},
 };
@@ -38,12 +39,13 @@ use crate::{
 )]
 pub(crate) async fn mark_watched(
     State(app): State<App>,
+    auth: RequestAuth,
     title: TitleId,
     durability: DurabilityLevel,
     JsonBody(MarkWatched { watched, next, series, position_ms }): JsonBody<MarkWatched>,
 ) -> Result<Response, Problem> {
     let mark = Watched { watched, position_ms: position_ms.map(Into::into), series: series.map(Into::into) };
-    execute(&app, &title, ViewerCommand::Mark { mark, next: next.map(Into::into) }, durability).await
+    execute(&app, &auth, &title, ViewerCommand::Mark { mark, next: next.map(Into::into) }, durability).await
 }
 
 #[utoipa::path(
@@ -57,10 +59,11 @@ pub(crate) async fn mark_watched(
 )]
 pub(crate) async fn dismiss(
     State(app): State<App>,
+    auth: RequestAuth,
     title: TitleId,
     durability: DurabilityLevel,
 ) -> Result<Response, Problem> {
-    execute(&app, &title, ViewerCommand::Dismiss, durability).await
+    execute(&app, &auth, &title, ViewerCommand::Dismiss, durability).await
 }
 
 #[utoipa::path(
@@ -74,10 +77,11 @@ pub(crate) async fn dismiss(
 )]
 pub(crate) async fn undo_dismissal(
     State(app): State<App>,
+    auth: RequestAuth,
     title: TitleId,
     durability: DurabilityLevel,
 ) -> Result<Response, Problem> {
-    execute(&app, &title, ViewerCommand::UndoDismissal, durability).await
+    execute(&app, &auth, &title, ViewerCommand::UndoDismissal, durability).await
 }
 
 #[utoipa::path(
@@ -94,21 +98,25 @@ pub(crate) async fn undo_dismissal(
 )]
 pub(crate) async fn set_resume_point(
     State(app): State<App>,
+    auth: RequestAuth,
     title: TitleId,
     durability: DurabilityLevel,
     JsonBody(mut body): JsonBody<SetResumePoint>,
 ) -> Result<Response, Problem> {
     let name = body.session.take().map(Into::into);
     let session = name.unwrap_or_else(|| SessionId::from_random(identity::random()));
-    execute(&app, &title, ViewerCommand::SetPosition { session, bookmark: body.into() }, durability).await
+    execute(&app, &auth, &title, ViewerCommand::SetPosition { session, bookmark: body.into() }, durability)
+        .await
 }
 
 async fn execute(
     app: &App,
+    auth: &RequestAuth,
     title: &TitleId,
     command: ViewerCommand,
     durability: DurabilityLevel,
 ) -> Result<Response, Problem> {
+    let _admitted = app.guard.limits.writes.admit(auth, &title.profile, 1)?;
     let receipt = app.ingest().execute(title, command, durability).await?;
     Ok((StatusCode::NO_CONTENT, write_headers(receipt.dot, receipt.durability)).into_response())
 }

@@ -22,6 +22,7 @@ use crate::{
         },
         schemas,
     },
+    auth::RequestAuth,
     problems::Problem,
     server::{App, path::PathParameters},
 };
@@ -87,9 +88,11 @@ impl ReplicaProgress {
 )]
 pub(crate) async fn erase_title(
     State(app): State<App>,
+    auth: RequestAuth,
     title: TitleId,
     durability: DurabilityLevel,
 ) -> Result<Response, Problem> {
+    let _admitted = app.guard.limits.writes.admit(&auth, &title.profile, 1)?;
     Ok(respond(app.ingest().erase_title(&title, margin(&app), durability).await?))
 }
 
@@ -111,11 +114,14 @@ pub(crate) async fn erase_title(
 )]
 pub(crate) async fn erase_series(
     State(app): State<App>,
+    auth: RequestAuth,
     path: PathParameters,
     durability: DurabilityLevel,
 ) -> Result<Response, Problem> {
     let (profile, series) = parse_series_path(&app, &path)?;
-    Ok(respond(app.ingest().erase_series(&profile, series, margin(&app), durability).await?))
+    let reading = app.guard.limits.locks.read(&auth, &profile).await?;
+    let _admitted = app.guard.limits.writes.admit(&auth, &profile, 1)?;
+    Ok(respond(app.ingest().erase_series(&profile, series, margin(&app), durability, reading).await?))
 }
 
 #[utoipa::path(
@@ -131,6 +137,7 @@ pub(crate) async fn erase_series(
 )]
 pub(crate) async fn erase_history(
     State(app): State<App>,
+    auth: RequestAuth,
     profile: ProfileId,
     span: Result<Query<SpanQuery>, QueryRejection>,
     durability: DurabilityLevel,
@@ -141,7 +148,9 @@ pub(crate) async fn erase_history(
         return Err(Problem::invalid("from_ms", fix));
     }
     let span_ms = check_span(from_ms, to_ms)?;
-    Ok(respond(app.ingest().erase_span(&profile, span_ms, margin(&app), durability).await?))
+    let reading = app.guard.limits.locks.read(&auth, &profile).await?;
+    let _admitted = app.guard.limits.writes.admit(&auth, &profile, 1)?;
+    Ok(respond(app.ingest().erase_span(&profile, span_ms, margin(&app), durability, reading).await?))
 }
 
 #[utoipa::path(
@@ -157,10 +166,14 @@ pub(crate) async fn erase_history(
 )]
 pub(crate) async fn erase_profile(
     State(app): State<App>,
+    auth: RequestAuth,
     profile: ProfileId,
     durability: DurabilityLevel,
 ) -> Result<Response, Problem> {
-    Ok(respond(app.ingest().erase_profile(&profile, margin(&app), durability).await?))
+    let reading = app.guard.limits.locks.read(&auth, &profile).await?;
+    // A service can always erase a profile, also that of a viewer who is over the limit.
+    let _admitted = auth.viewer().map(|_| app.guard.limits.writes.admit(&auth, &profile, 1)).transpose()?;
+    Ok(respond(app.ingest().erase_profile(&profile, margin(&app), durability, reading).await?))
 }
 
 #[utoipa::path(

@@ -32,6 +32,7 @@ use crate::{
     server::{
         App,
         openapi::responses::ServerSentEvent,
+        permits::Viewer,
         streams::{self, EventSource},
     },
 };
@@ -103,6 +104,7 @@ pub(crate) async fn follow_profile(
     let state = StreamState::Opening(cursor);
     let events = EventStream {
         app,
+        viewer: Viewer::new(&auth, &profile),
         profile,
         subscription,
         sent_events: SentEvents::default(),
@@ -118,6 +120,7 @@ const STALE_EVENT: &[u8] = b"event: stale\ndata: {}\n\n";
 /// An open stream.
 struct EventStream {
     app: App,
+    viewer: Viewer,
     profile: ProfileId,
     subscription: Subscription,
     sent_events: SentEvents,
@@ -219,6 +222,7 @@ impl EventStream {
         after: Option<ContentId>,
         piece: &mut Vec<u8>,
     ) -> Result<(), ReadError> {
+        let _reading = self.app.guard.limits.locks.read_piece(&self.viewer).await;
         next_slice().await;
         if after.is_none() && titles_to_scan(&self.app, &self.profile, Some(&since))?.is_none() {
             self.reset(piece);
@@ -245,6 +249,12 @@ impl EventStream {
             && let Some(waiting) =
                 self.subscription.take_title(|content| self.sent_events.due(content.as_str()) <= now)
         {
+            let _reading = self.app.guard.limits.locks.read_piece(&self.viewer).await;
+            next_slice().await;
+            // The cursor of this event would cover an erasure that came during the wait.
+            if self.subscription.take_profile_change() {
+                self.reset(piece);
+            }
             let title = TitleId { profile: self.profile.clone(), content: waiting.content };
             self.send_title(&title, &waiting.before, piece)?;
         }

@@ -37,8 +37,9 @@ use crate::{
         title_event::parse_cursor,
         views::{EffectiveSettings, ResumeView, StampView},
     },
+    auth::RequestAuth,
     problems::Problem,
-    server::{App, metrics::requested_wait, path::PathParameters},
+    server::{App, budget::ReservedMemory, metrics::requested_wait, path::PathParameters, permits::Viewer},
 };
 
 /// Target size of a piece. It ends with the title that reaches this size, or with its slice.
@@ -197,6 +198,7 @@ pub(crate) struct ExportQuery {
 )]
 pub(crate) async fn export_profile(
     State(app): State<App>,
+    auth: RequestAuth,
     path: PathParameters,
     query: Result<Query<ExportQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
@@ -204,9 +206,22 @@ pub(crate) async fn export_profile(
     wait_for_cursor(&app, query?.cursor.as_deref()).await?;
     // After the wait, because the awaited changes may close the account.
     check_open(&app, &profile)?;
-    let mut lines = ExportStream { app, profile, section: Section::Profile, after: None, titles: 0 };
+    let viewer = Viewer::new(&auth, &profile);
+    // A client that reads slowly keeps a piece in memory, whose last title can be as large again.
+    let memory = app.budget.reserve(Some(viewer.clone()), 2 * EXPORT_PIECE_BYTES)?;
+    let _reading = app.guard.limits.locks.read(&auth, &profile).await?;
+    let mut lines = ExportStream {
+        app,
+        viewer,
+        _memory: memory,
+        profile,
+        section: Section::Profile,
+        after: None,
+        titles: 0,
+    };
     // Reads the first piece now, while an error can still set the status.
-    let first = lines.piece().await.transpose()?;
+    next_slice().await;
+    let first = Some(lines.read_piece()?);
     // A later error closes the connection without an end, which the client notices.
     let pieces = unfold((first, lines), async |(first, mut lines)| {
         let piece = match first {
@@ -236,6 +251,8 @@ async fn wait_for_cursor(app: &App, cursor: Option<&str>) -> Result<(), Problem>
 /// The remaining lines of an export.
 struct ExportStream {
     app: App,
+    viewer: Viewer,
+    _memory: ReservedMemory,
     profile: ProfileId,
     section: Section,
     /// The last title that was exported or skipped.
@@ -257,6 +274,7 @@ impl ExportStream {
         if self.section == Section::End {
             return None;
         }
+        let _reading = self.app.guard.limits.locks.read_piece(&self.viewer).await;
         next_slice().await;
         let piece = self.read_piece();
         if piece.is_err() {

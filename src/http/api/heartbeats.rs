@@ -34,7 +34,8 @@ pub(crate) struct Documentation;
     summary = "Send heartbeats",
     description = "The node responds after the commit. A busy node defers a `playing` heartbeat that only \
         continues the stored position: it logs it, responds without a dot, and writes it within 13 s. \
-        `durability=synced` prevents that. An invalid heartbeat is rejected alone. Heartbeats with \
+        `durability=synced` prevents that. An invalid heartbeat is rejected alone. So are those of a viewer \
+        who is over the write limit: send them again if their `problem` has the status 429. Heartbeats with \
         a token need no other credential. Retries of them change nothing, at any node. You can also send a \
         single object. If it is valid and the player need not react, the response is 204. It counts only \
         with the header `Playmark-Durability`, and also has `Playmark-Heartbeat-Interval-Ms`.",
@@ -59,15 +60,19 @@ pub(crate) async fn send_heartbeats(
     let media_type = body::parse_media_type(request.headers());
     let seqs =
         if app.cells.is_some() { ForwardedSeqs::parse(request.headers()) } else { ForwardedSeqs::default() };
-    let bytes = body::read_bytes(app, request.into_body()).await?;
-    // Before the parsing, so that an overloaded node rejects a request cheaply.
-    let reservation = app.ingest().reserve(ingest::estimate_count(&bytes))?;
-    let Heartbeats { items, form } = ingest::parse_heartbeats(media_type, &bytes, seqs).await?;
+    let bytes = body::read_bytes(app, auth, request.into_body()).await?;
+    let texts = ingest::split_heartbeats(media_type, &bytes)?;
+    let parsing = app.guard.limits.locks.parse_list(auth, texts.count()).await?;
+    // Only a check, so that an overloaded node rejects a list before it parses the items.
+    drop(app.ingest().reserve(texts.count())?);
+    let Heartbeats { mut items, form } = ingest::parse_heartbeats(texts, seqs).await;
     let ignored: Vec<_> = items.iter().flatten().flat_map(|item| item.ignored.clone()).collect();
     let has_token = items.iter().flatten().any(|item| item.token.is_some());
     let interval_ms = app.heartbeat_interval_ms(items.iter().flatten().next().map_or("", name_player));
-    let Submitted { results, durability: achieved } =
-        ingest::submit(app, auth, items, durability, reservation).await?;
+    let mut identified = ingest::identify(app, auth, &mut items).await;
+    let _admitted = ingest::apply_limit(app, auth, &mut identified)?;
+    drop(parsing);
+    let Submitted { results, durability: achieved } = ingest::submit(app, identified, durability).await?;
 
     // To encode hundreds of results takes a slice of its own.
     Slice::for_list(results.len()).renew_if_over().await;

@@ -16,6 +16,7 @@ use crate::{
         App,
         body::{self, MediaType},
         ignored::IgnoredNames,
+        limits::Burst,
     },
 };
 
@@ -39,10 +40,10 @@ pub(crate) async fn import_rows(
     if body::parse_media_type(&headers) != Some(MediaType::JsonLines) {
         return Err(body::unsupported_media_type("application/x-ndjson"));
     }
-    let bytes = body::read_bytes(&app, body).await?;
+    let bytes = body::read_bytes(&app, &auth, body).await?;
     let lines = split_rows(&bytes);
     body::check_count("rows", lines.len(), IMPORT_ROWS_MAX)?;
-    let reservation = app.ingest().reserve(lines.len())?;
+    let parsing = app.guard.limits.locks.parse_list(&auth, lines.len()).await?;
     let mut result = ImportResult::default();
     let mut rows = Vec::new();
     let mut slice = Slice::for_list(lines.len());
@@ -53,7 +54,18 @@ pub(crate) async fn import_rows(
             Err(problem) => result.reject(number, &problem),
         }
     }
-    for ImportLine { number, item: outcome } in app.ingest().import(rows, reservation).await? {
+    drop(parsing);
+    // A service imports whole histories, so only a viewer's own rows count against the write limit.
+    let mut admitted = app.guard.limits.writes.begin(&auth);
+    let mut ingest = app.unmetered_ingest();
+    if auth.viewer().is_some() {
+        for row in &rows {
+            admitted.add(&row.item.title.profile, 1, Burst::Whole)?;
+        }
+        ingest = app.ingest();
+    }
+    let reservation = ingest.reserve(rows.len())?;
+    for ImportLine { number, item: outcome } in ingest.import(rows, reservation).await? {
         match outcome {
             RowOutcome::Stored => result.stored += 1,
             RowOutcome::Unchanged => result.unchanged += 1,

@@ -13,7 +13,7 @@ use playmark_core::{
     },
 };
 use playmark_node::TitleScan;
-use playmark_util::fairness::next_slice;
+use playmark_util::{fairness::next_slice, keyed_mutex::KeyGuard};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -23,8 +23,12 @@ use crate::{
         views::{TitleView, to_text},
         warnings::Warnings,
     },
+    auth::RequestAuth,
     problems::Problem,
-    server::{App, etag, ignored::IgnoredNames, openapi::params::IfNoneMatchHeader, path::PathParameters},
+    server::{
+        App, etag, ignored::IgnoredNames, openapi::params::IfNoneMatchHeader, path::PathParameters,
+        permits::Viewer,
+    },
 };
 
 /// Number of items to sort into a page in one slice: about 0.1 ms of work.
@@ -67,7 +71,7 @@ pub(crate) struct PlayedQuery {
     to_ms: Option<u64>,
 }
 
-/// A request for a page.
+/// A request for a page. The viewer's other long reads wait until it is dropped.
 pub(crate) struct PageRequest {
     headers: HeaderMap,
     profile: ProfileId,
@@ -75,6 +79,7 @@ pub(crate) struct PageRequest {
     limit: usize,
     filter: TitleFilter,
     warnings: Warnings,
+    _reading: KeyGuard<Viewer>,
 }
 
 /// A page of titles.
@@ -170,11 +175,13 @@ pub(crate) async fn list_continue_watching(
 )]
 pub(crate) async fn get_series(
     State(app): State<App>,
+    auth: RequestAuth,
     path: PathParameters,
     ignored: IgnoredNames,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let (profile, series) = parse_series_path(&app, &path)?;
+    let _reading = app.guard.limits.locks.read(&auth, &profile).await?;
     let warnings = Warnings::new(&app, &ignored);
     let state = app.node.profiles().profile_state(&profile)?;
     let mut scan = app.node.profiles().scan(&profile, &state);
@@ -274,7 +281,9 @@ impl FromRequestParts<App> for PageRequest {
         let limit = query.limit.map(|limit| parse_limit(&limit, PAGE_MAX)).transpose()?;
         let after = query.cursor.as_deref().map(PageCursor::parse).transpose();
         let series = query.series.as_deref().map(parse_series).transpose()?;
+        let auth = RequestAuth::from_request_parts(parts, app).await?;
         Ok(Self {
+            _reading: app.guard.limits.locks.read(&auth, &profile).await?,
             headers: parts.headers.clone(),
             profile,
             after: after.map_err(|error| Problem::invalid("cursor", error))?,

@@ -129,6 +129,7 @@ pub(crate) async fn batch_get_resume_points(
     JsonBody(request): JsonBody<BatchGetResumePoints>,
 ) -> Result<Json<BatchGetResponse>, Problem> {
     check_count("contents", request.contents.len(), BATCH_TITLES_MAX)?;
+    let _reading = app.guard.limits.locks.read(&auth, &profile).await?;
     let rights = auth.rights(&profile);
     let warnings = Warnings::new(&app, &ignored);
     let scope = app.node.profiles().profile_state(&profile)?;

@@ -16,6 +16,7 @@ use crate::{
         requests::UpdateSettings,
         views::EffectiveSettings,
     },
+    auth::RequestAuth,
     problems::Problem,
     server::{App, body::JsonBody, etag, openapi::params::IfNoneMatchHeader},
 };
@@ -59,10 +60,12 @@ pub(crate) async fn get_settings(
 )]
 pub(crate) async fn update_settings(
     State(app): State<App>,
+    auth: RequestAuth,
     profile: ProfileId,
     durability: DurabilityLevel,
     JsonBody(body): JsonBody<UpdateSettings>,
 ) -> Result<Response, Problem> {
+    let _admitted = app.guard.limits.writes.admit(&auth, &profile, 1)?;
     let receipt = app.ingest().change_settings(&profile, &Settings::from(body), durability).await?;
     Ok((write_headers(receipt.dot, receipt.durability), Json(build_view(&app, &profile)?)).into_response())
 }

@@ -9,7 +9,7 @@ use axum::{
 use playmark_core::{crdt::ProfileId, playback::Rights};
 
 use super::{ClaimOptions, Principal, Scope, Subject, access::Access};
-use crate::problems::Problem;
+use crate::{listener::client_network::ClientNetwork, problems::Problem};
 
 /// The authentication result of a request, for its handler.
 ///
@@ -18,6 +18,8 @@ use crate::problems::Problem;
 pub(crate) struct RequestAuth {
     principal: Arc<Result<Principal, Problem>>,
     access: Access,
+    /// The network that the limits count. `None` for this machine, and for a proxy that names no client.
+    pub(crate) network: Option<ClientNetwork>,
 }
 
 impl<S: Sync> FromRequestParts<S> for RequestAuth {
@@ -30,8 +32,12 @@ impl<S: Sync> FromRequestParts<S> for RequestAuth {
 
 impl RequestAuth {
     /// Combines the authentication result with the requirement of the route.
-    pub(crate) fn new(principal: Result<Principal, Problem>, access: Access) -> Self {
-        Self { principal: Arc::new(principal), access }
+    pub(crate) fn new(
+        principal: Result<Principal, Problem>,
+        access: Access,
+        network: Option<ClientNetwork>,
+    ) -> Self {
+        Self { principal: Arc::new(principal), access, network }
     }
 
     /// The caller, or why authentication failed.
@@ -56,7 +62,21 @@ impl RequestAuth {
 
     /// The subject of a credential for some profiles. `None` for a service, which acts for many viewers.
     pub(crate) fn viewer(&self) -> Option<&Subject> {
-        self.principal().ok().filter(|principal| !principal.may_access_all())?.subject()
+        self.valid().filter(|principal| !principal.may_access_all())?.subject()
+    }
+
+    /// The subject of a valid credential, whether a viewer's or a service's.
+    pub(crate) fn subject(&self) -> Option<&Subject> {
+        self.valid()?.subject()
+    }
+
+    /// Whether the request has a valid credential that covers the profile, or needs none.
+    pub(crate) fn may_access(&self, profile: &ProfileId) -> bool {
+        self.valid().is_some_and(|principal| principal.may_access(profile))
+    }
+
+    fn valid(&self) -> Option<&Principal> {
+        self.principal.as_ref().as_ref().ok()
     }
 
     /// Checks the requirement of the route. `profile` is the one in the path.
@@ -165,7 +185,7 @@ mod tests {
             (missing.clone(), Public, None, true),
             (Ok(Principal::Anonymous), play_or_read, Some("anyone"), true),
         ] {
-            let request_auth = RequestAuth::new(principal, access);
+            let request_auth = RequestAuth::new(principal, access, None);
             assert_eq!(request_auth.authorize(profile).is_ok(), expected, "{request_auth:?} {profile:?}");
         }
     }

@@ -10,7 +10,7 @@
 mod conversions;
 pub(crate) mod types;
 
-use std::{borrow::Cow, fmt::Write};
+use std::{borrow::Cow, fmt::Write, time::Duration};
 
 use axum::{
     Json,
@@ -66,6 +66,19 @@ impl Problem {
         Self::INVALID.because(format!("`{field}`: {fix}")).with("field", field)
     }
 
+    /// The client exceeds the limit `policy`, and should retry after `wait`, but a second at least.
+    pub(crate) fn too_many(
+        policy: &'static str,
+        wait: Duration,
+        detail: impl Into<Cow<'static, str>>,
+    ) -> Self {
+        let wait_s = whole_seconds(wait);
+        // Also as a field, because an item of a batch has no headers.
+        let problem =
+            Self::TOO_MANY_REQUESTS.because(detail).with("policy", policy).with("retry_after_s", wait_s);
+        problem.with_header(header::RETRY_AFTER, wait_s.into())
+    }
+
     /// Sets the detail.
     pub(crate) fn because(self, detail: impl Into<Cow<'static, str>>) -> Self {
         Self { detail: detail.into(), ..self }
@@ -96,6 +109,11 @@ impl Problem {
         let fields = common.into_iter().chain(self.fields.iter().cloned());
         fields.map(|(name, value)| (name.to_owned(), value)).collect()
     }
+}
+
+/// Rounds a client's wait up to whole seconds, and to at least one.
+pub(crate) fn whole_seconds(wait: Duration) -> u64 {
+    (wait.as_secs() + u64::from(wait.subsec_nanos() > 0)).max(1)
 }
 
 impl IntoResponse for Problem {

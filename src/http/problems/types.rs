@@ -39,11 +39,12 @@ problems! {
          this host name, or pages of this origin."
         "Get a credential that has one of the `scopes` and covers the profile. `detail` names the claim and the \
          setting. The operator can allow host names (`http.allowed_hosts`) and origins (`http.cors_origins`).";
-    TOO_MANY_REQUESTS: 429 "too-many-requests" "Too many requests" {"policy": "subject"}
+    TOO_MANY_REQUESTS: 429 "too-many-requests" "Too many requests" {"policy": "subject", "retry_after_s": 1}
         "more than 100 requests in 1s (\"subject\"); wait 10ms"
-        "The request exceeds a rate limit, or the viewer has too many event streams or forwarded requests. `policy` names the limit, and \
+        "The request exceeds a rate limit, or the viewer has too many event streams or requests in progress. `policy` names the limit, and \
          `RateLimit-Policy` has the value of a rate."
-        "Wait for the time in `Retry-After`, then send the same request again.";
+        "Wait for the time in `Retry-After`, then send the same request again. If only some heartbeats of a \
+         batch are refused, send those again after their `retry_after_s`.";
     NOT_FOUND: 404 "not-found" "Not found" {}
         "there is nothing at this path"
         "The path does not exist, or only at the address for operators. Or this node does not know what it names."

@@ -13,7 +13,7 @@ use playmark_core::{
     admission::Quota,
     playback::{Claims, Policy, to_ms},
 };
-use playmark_node::{Backup, BackupOptions, Handle, Ingest};
+use playmark_node::{Backup, BackupOptions, Handle, Ingest, WorkMeter};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 use crate::{
@@ -71,6 +71,8 @@ pub struct AppState {
     /// The cells of the service. `None` if it is one cluster without `cells_file`.
     pub cells: Option<Cells>,
     shard_scans: Semaphore,
+    /// The write limit of `guard`, as the node sees it.
+    work_meter: Arc<dyn WorkMeter>,
 }
 
 /// What is known about the latest backup.
@@ -136,6 +138,7 @@ impl AppState {
             node,
             tokens: tokens.into(),
             policy,
+            work_meter: guard.limits.writes.clone(),
             guard,
             connections: Connections::new(CONNECTIONS_MAX, Vec::new()),
             budget: MemoryBudget::new(BODIES_BYTES),
@@ -163,8 +166,13 @@ impl AppState {
         cells.contradiction(&self.node).map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// The part of the node that stores what clients send.
+    /// The part of the node that stores what viewers send. What it reads for that counts against their write limit.
     pub(crate) fn ingest(&self) -> Ingest<'_> {
+        self.unmetered_ingest().with_meter(&self.work_meter)
+    }
+
+    /// Like [`Self::ingest`], for a service's own work, which must not use up a viewer's limit.
+    pub(crate) fn unmetered_ingest(&self) -> Ingest<'_> {
         let titles = usize::try_from(self.guard.limits.titles_per_profile).unwrap_or(usize::MAX);
         self.node.ingest(&self.policy, NonZeroUsize::new(titles).map(Quota))
     }

@@ -17,9 +17,10 @@ use playmark_util::{
 use serde::Serialize;
 
 use crate::{
+    auth::RequestAuth,
     listener::BODY_BYTES_MAX,
     problems::Problem,
-    server::{app::App, ignored::IgnoredNames},
+    server::{app::App, ignored::IgnoredNames, permits::Viewer},
 };
 
 /// Maximum size of a step of `playmark reshard`: a page of registers, which ends after a whole title.
@@ -61,22 +62,24 @@ impl<T: json::Request> FromRequest<App> for JsonBody<T> {
             Some(MediaType::Json | MediaType::Text) => {}
             Some(MediaType::JsonLines) | None => return Err(unsupported_media_type("application/json")),
         }
-        let ignored_names = IgnoredNames::of(request.extensions());
-        let (body, ignored) = json::parse(&read_bytes(app, request.into_body()).await?)?;
-        ignored_names.extend(ignored);
+        let (head, body) = request.into_parts();
+        let auth = head.extensions.get().expect("the routes add it");
+        let (body, ignored) = json::parse(&read_bytes(app, auth, body).await?)?;
+        IgnoredNames::of(&head.extensions).extend(ignored);
         Ok(Self(body))
     }
 }
 
 /// Reads a whole body. If it takes long to parse, waits for its [next slice](next_slice).
-pub(crate) async fn read_bytes(app: &App, body: Body) -> Result<Bytes, Problem> {
-    let Some(read) = with_timeout(BODY_TIMEOUT, receive(app, body)).await else {
+pub(crate) async fn read_bytes(app: &App, auth: &RequestAuth, body: Body) -> Result<Bytes, Problem> {
+    let Some(read) = with_timeout(BODY_TIMEOUT, receive(app, auth, body)).await else {
         return Err(
             Problem::BODY_TOO_SLOW.because(format!("the body did not arrive within {BODY_TIMEOUT:?}"))
         );
     };
     let bytes = read?;
     if bytes.len() > SLICE_BYTES {
+        let _parsing = app.guard.limits.locks.parse(auth).await?;
         next_slice().await;
     }
     Ok(bytes)
@@ -89,8 +92,8 @@ pub(crate) async fn read_step(body: Body) -> Result<Bytes, Problem> {
         .map_err(|error| Problem::TOO_LARGE.because(format!("cannot read the body: {error}")))
 }
 
-/// Receives a body. A large one counts against the node's memory while the client is still sending.
-async fn receive(app: &App, mut body: Body) -> Result<Bytes, Problem> {
+/// Receives a body. A large one counts against the node's memory until it is dropped.
+async fn receive(app: &App, auth: &RequestAuth, mut body: Body) -> Result<Bytes, Problem> {
     let mut received = Vec::new();
     let mut reserved = None;
     while let Some(frame) = body.frame().await {
@@ -103,15 +106,18 @@ async fn receive(app: &App, mut body: Body) -> Result<Bytes, Problem> {
                 format!("the body has more than {BODY_BYTES_MAX} bytes; split it into several requests");
             return Err(Problem::TOO_LARGE.because(detail));
         }
-        if received.is_empty() && body.is_end_stream() {
+        if received.is_empty() && body.is_end_stream() && length <= SMALL_BODY_BYTES {
             return Ok(piece);
         }
         if length > SMALL_BODY_BYTES && reserved.is_none() {
-            reserved = Some(app.budget.reserve(BODY_BYTES_MAX)?);
+            reserved = Some(app.budget.reserve(Viewer::of_request(auth), BODY_BYTES_MAX)?);
         }
         received.extend_from_slice(&piece);
     }
-    Ok(received.into())
+    Ok(match reserved {
+        Some(memory) => memory.attach(received.into()),
+        None => received.into(),
+    })
 }
 
 /// Parses the content type. The default is JSON, because browsers send no type if a page sets none.

@@ -8,8 +8,8 @@ use tokio::time::Instant;
 use crate::{
     auth::Access,
     server::{
-        app::App, caller::Caller, endpoint::Endpoint, guard::Listener, path::PathParameters, policy::Policy,
-        request_log::LoggedRequest,
+        app::App, caller::Caller, endpoint::Endpoint, guard::Listener, path::PathParameters, permits::Viewer,
+        policy::Policy, request_log::LoggedRequest,
     },
 };
 
@@ -22,6 +22,8 @@ pub(crate) struct Exchange<'a> {
     pub(crate) path: PathParameters,
     pub(crate) policy: Policy,
     pub(crate) caller: Caller,
+    /// Whose share of the node it uses. `None` for a service.
+    pub(super) viewer: Option<Viewer>,
     /// Whether the node has sent it, or a part of it, to another cell.
     pub(crate) is_forwarded: AtomicBool,
     pub(super) logged: LoggedRequest,
@@ -56,6 +58,7 @@ impl<'a> Exchange<'a> {
             policy,
             is_forwarded: AtomicBool::new(false),
             logged: LoggedRequest::new(request, caller.network()),
+            viewer: caller.network().map(Viewer::Address),
             caller,
             allowed_origin: app.guard.origins(listener).allow_origin(request.headers()),
             started,

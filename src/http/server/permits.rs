@@ -5,7 +5,10 @@ use std::{collections::HashMap, sync::Arc};
 use parking_lot::Mutex;
 use playmark_core::crdt::ProfileId;
 
-use crate::auth::{RequestAuth, Subject};
+use crate::{
+    auth::{RequestAuth, Subject},
+    listener::client_network::ClientNetwork,
+};
 
 /// The permits that are taken.
 #[derive(Debug, Default)]
@@ -24,7 +27,11 @@ pub(crate) enum Viewer {
     /// The subject of a credential for some profiles, whichever of them it uses.
     Subject(Subject),
     /// The profile, if the node does not know the viewer: behind a gateway, or without authentication.
-    Profile(ProfileId),
+    ///
+    /// Each service has its own share, so that a consumer of the change feed never waits for a gateway's viewer.
+    Profile { profile: ProfileId, service: Option<Subject> },
+    /// The address, if the request has no credential, and its profile is not known yet.
+    Address(ClientNetwork),
 }
 
 /// A permit. Dropping it frees it.
@@ -32,6 +39,7 @@ pub(crate) enum Viewer {
 pub(crate) struct Permit {
     counts: Arc<Mutex<Counts>>,
     viewer: Viewer,
+    amount: u32,
 }
 
 /// Who has no permit left.
@@ -44,23 +52,47 @@ pub(crate) enum Full {
 impl Viewer {
     /// The viewer behind a request about a profile.
     pub(crate) fn new(auth: &RequestAuth, profile: &ProfileId) -> Self {
-        auth.viewer().map_or_else(|| Self::Profile(profile.clone()), |subject| Self::Subject(subject.clone()))
+        match auth.viewer() {
+            Some(subject) => Self::Subject(subject.clone()),
+            None => Self::Profile { profile: profile.clone(), service: auth.subject().cloned() },
+        }
+    }
+
+    /// The viewer behind any request. `None` for a service or a proxy, which acts for many.
+    pub(crate) fn of_request(auth: &RequestAuth) -> Option<Self> {
+        match auth.subject() {
+            Some(_) => auth.viewer().cloned().map(Self::Subject),
+            None => auth.network.map(Self::Address),
+        }
     }
 }
 
 impl Permits {
     /// Takes a permit, unless the viewer or the node has the maximum number. A `viewer_max` of 0 is no limit.
     pub(crate) fn acquire(&self, viewer: Viewer, viewer_max: u32, max: usize) -> Result<Permit, Full> {
+        self.acquire_weighted(viewer, 1, viewer_max, max)
+    }
+
+    /// Takes a permit that counts `amount` against `viewer_max`. A viewer's only permit may exceed that.
+    pub(crate) fn acquire_weighted(
+        &self,
+        viewer: Viewer,
+        amount: u32,
+        viewer_max: u32,
+        max: usize,
+    ) -> Result<Permit, Full> {
         let mut counts = self.0.lock();
-        if viewer_max > 0 && counts.by_viewer.get(&viewer).is_some_and(|count| *count >= viewer_max) {
+        if viewer_max > 0
+            && counts.by_viewer.get(&viewer).is_some_and(|count| count.saturating_add(amount) > viewer_max)
+        {
             return Err(Full::Viewer);
         }
         if counts.total >= max {
             return Err(Full::Node);
         }
         counts.total += 1;
-        *counts.by_viewer.entry(viewer.clone()).or_default() += 1;
-        Ok(Permit { counts: Arc::clone(&self.0), viewer })
+        *counts.by_viewer.entry(viewer.clone()).or_default() += amount;
+        Ok(Permit { counts: Arc::clone(&self.0), viewer, amount })
     }
 }
 
@@ -69,7 +101,7 @@ impl Drop for Permit {
         let mut counts = self.counts.lock();
         counts.total -= 1;
         let count = counts.by_viewer.get_mut(&self.viewer).expect("each permit is counted");
-        *count -= 1;
+        *count -= self.amount;
         if *count == 0 {
             counts.by_viewer.remove(&self.viewer);
         }

@@ -27,6 +27,7 @@ use crate::{
         guard::Listener,
         handler::Handler,
         metrics::requested_wait,
+        permits::Viewer,
         policy::{Policy, Purpose},
         request_log::REQUEST_ID,
     },
@@ -60,6 +61,7 @@ pub(crate) fn authorize(
     request: &Request,
 ) -> Result<RequestAuth, Problem> {
     let auth = authenticate(app, exchange, request)?;
+    exchange.viewer = Viewer::of_request(&auth);
     if let Err(error) = auth.authorize(exchange.path.find("profile")) {
         tracing::debug!(%error, pattern = exchange.pattern(), "request rejected");
         return Err(error);
@@ -84,7 +86,7 @@ fn authenticate(app: &App, exchange: &Exchange<'_>, request: &Request) -> Result
     }
     // The node that has signed it has authorised the operator, or asks for itself.
     if caller.is_cell() && matches!(access, Access::OperatorOrCell(_)) {
-        return Ok(RequestAuth::new(Ok(Principal::Anonymous), *access));
+        return Ok(RequestAuth::new(Ok(Principal::Anonymous), *access, caller.network()));
     }
     if access.is_for_operators() && *listener == Listener::Players {
         let detail = "this is the address for players; the console, metrics and administration are at \
@@ -102,7 +104,7 @@ fn authenticate(app: &App, exchange: &Exchange<'_>, request: &Request) -> Result
     if let Ok(principal) = &principal {
         guard.limits.check_principal(principal)?;
     }
-    Ok(RequestAuth::new(principal, *access))
+    Ok(RequestAuth::new(principal, *access, caller.network()))
 }
 
 /// Runs the rest of an authorised request, for a limited time. A stream that it returns ends with the credential.
@@ -130,10 +132,11 @@ pub(crate) fn run_limited<'a, F: Future<Output = Result<Response, Problem>>>(
 /// Counts and logs a response, and adds the headers that all responses have. It delays a 429.
 pub(crate) async fn finish(app: &App, exchange: Exchange<'_>, mut response: Response) -> Response {
     let pattern = exchange.pattern();
-    let Exchange { listener, policy, caller, is_forwarded, logged, allowed_origin, started, .. } = exchange;
+    let Exchange { listener, policy, caller, viewer, is_forwarded, logged, allowed_origin, started, .. } =
+        exchange;
     let purpose = policy.purpose;
     if purpose != Purpose::Operate && budget::is_large(&response) {
-        response = Box::pin(app.budget.count_response(response)).await;
+        response = Box::pin(app.budget.count_response(viewer.clone(), response)).await;
     }
     // A cell checks a new connection first. The request for which it has connected comes next.
     let proves_connection = caller.is_cell() && policy.access == Access::HealthCheck;

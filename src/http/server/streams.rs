@@ -4,7 +4,7 @@ use std::{convert::Infallible, time::Duration};
 
 use axum::{
     body::Body,
-    http::{HeaderName, HeaderValue, header},
+    http::{HeaderName, header},
     response::{IntoResponse, Response},
 };
 use futures_util::stream::unfold;
@@ -61,9 +61,7 @@ impl Streams {
                     "the viewer has {viewer_max} event streams (limits.streams_per_viewer); close one"
                 );
                 // By then, a keep-alive has been sent to each of them, which finds those that are closed.
-                let retry_after = HeaderValue::from(KEEP_ALIVE_INTERVAL.as_secs());
-                let problem = Problem::TOO_MANY_REQUESTS.because(detail).with("policy", "streams");
-                problem.with_header(header::RETRY_AFTER, retry_after)
+                Problem::too_many("streams", KEEP_ALIVE_INTERVAL, detail)
             }
             Full::Node => Problem::UNAVAILABLE.because(
                 "this node has the maximum number of event streams; use another node, or retry later",
@@ -108,7 +106,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn stream_ends_after_its_lifetime_and_frees_its_permit() {
         let streams = Streams::new(1);
-        let ada = Viewer::Profile(ProfileId::parse("ada").expect("an id"));
+        let ada = Viewer::Profile { profile: ProfileId::parse("ada").expect("an id"), service: None };
         let acquire = || streams.open.acquire(ada.clone(), 1, streams.max);
         let response = respond(Some(acquire().expect("there is space")), Silence);
         assert!(acquire().is_err());

@@ -31,7 +31,7 @@ impl Ingest<'_> {
         command: ViewerCommand,
         durability: DurabilityLevel,
     ) -> Result<CommandReceipt, IngestError> {
-        let state = self.node.profiles().title(title)?;
+        let state = self.read_title(title)?;
         let context =
             CommandContext { title, state: &state, origin: self.node.origin(), now: self.node.now().wall };
         let writes = decide_command(command, context, self.policy);
@@ -50,7 +50,7 @@ impl Ingest<'_> {
         claims: &Claims,
         durability: DurabilityLevel,
     ) -> Result<Option<CommandReceipt>, IngestError> {
-        let state = self.node.profiles().title(&claims.title)?;
+        let state = self.read_title(&claims.title)?;
         let writes = decide_offline_command(command, index, claims, &state, self.node.now().wall)?;
         if writes.is_empty() {
             return Ok(None);
@@ -101,7 +101,7 @@ impl Ingest<'_> {
         state: &TitleState,
         durability: DurabilityLevel,
     ) -> Result<CommandReceipt, IngestError> {
-        TitleQuota::new(self.node, self.quota).erase_oldest_if_full(&writes, state).await?;
+        TitleQuota::new(*self).erase_oldest_if_full(&writes, state).await?;
         self.write_synced(writes, durability).await
     }
 

@@ -1,4 +1,7 @@
 //! Erases a title, a series, a span of time or a profile, and closes a profile.
+//!
+//! The erasures that scan the profile take a `scan_guard`, with which the caller limits a viewer's scans. They drop it
+//! before the last write, so that the viewer's reads do not wait for a sync or a peer.
 
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
@@ -9,7 +12,7 @@ use playmark_core::{
     },
 };
 
-use super::{Ingest, IngestError};
+use super::{Ingest, IngestError, work::Work};
 use crate::{DurabilityLevel, ReadError};
 
 /// Maximum number of tombstones in one write. Only an erased series or span has more than a few.
@@ -50,11 +53,12 @@ impl Ingest<'_> {
         series: Series,
         margin: Margin,
         durability: DurabilityLevel,
+        scan_guard: impl Send,
     ) -> Result<ErasureReceipt, IngestError> {
         let listed = self.list_series(profile, &series).await?;
         let entry = self.node.profiles().title(&profile.profile_entry())?;
-        self.erase(profile, &self.eraser(margin).erase_series(profile, &entry, series, listed), durability)
-            .await
+        let erasure = self.eraser(margin).erase_series(profile, &entry, series, listed);
+        self.erase(profile, &erasure, durability, scan_guard).await
     }
 
     /// Erases what the viewer did in a span of time, in milliseconds.
@@ -67,11 +71,12 @@ impl Ingest<'_> {
         span_ms: RangeInclusive<u64>,
         margin: Margin,
         durability: DurabilityLevel,
+        scan_guard: impl Send,
     ) -> Result<ErasureReceipt, IngestError> {
         let (from_ms, to_ms) = span_ms.into_inner();
         let entry = self.node.profiles().title(&profile.profile_entry())?;
-        self.erase(profile, &self.eraser(margin).erase_span(profile, &entry, from_ms, to_ms), durability)
-            .await
+        let erasure = self.eraser(margin).erase_span(profile, &entry, from_ms, to_ms);
+        self.erase(profile, &erasure, durability, scan_guard).await
     }
 
     /// Erases all titles of a profile.
@@ -83,9 +88,10 @@ impl Ingest<'_> {
         profile: &ProfileId,
         margin: Margin,
         durability: DurabilityLevel,
+        scan_guard: impl Send,
     ) -> Result<ErasureReceipt, IngestError> {
         let entry = self.node.profiles().title(&profile.profile_entry())?;
-        self.erase(profile, &self.eraser(margin).erase_profile(profile, &entry), durability).await
+        self.erase(profile, &self.eraser(margin).erase_profile(profile, &entry), durability, scan_guard).await
     }
 
     /// Closes a profile for good.
@@ -128,12 +134,16 @@ impl Ingest<'_> {
         profile: &ProfileId,
         erasure: &ProfileErasure,
         mut durability: DurabilityLevel,
+        scan_guard: impl Send,
     ) -> Result<ErasureReceipt, IngestError> {
         let everything = ProfileState::default();
         let mut scan = self.node.profiles().scan(profile, &everything);
+        // Only the reads count. Each tombstone replaces something that the viewer has already paid for.
+        let mut work = Work::new(self.meter, profile);
         let mut tombstones = Vec::new();
         while let Some(titles) = scan.next().await? {
             for (title, state) in &titles {
+                work.add(state.registers.len());
                 tombstones.extend(erasure.erase_stored(title, state));
             }
             // A span can cover millions of registers, so they do not wait for the end of the scan.
@@ -143,6 +153,7 @@ impl Ingest<'_> {
                 durability = self.write_synced(part, durability).await?.durability;
             }
         }
+        drop((scan, scan_guard));
         tombstones.push(erasure.to_write());
         self.finish(tombstones, durability).await
     }

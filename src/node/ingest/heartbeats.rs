@@ -11,7 +11,7 @@ use playmark_core::{
 
 use super::{Ingest, IngestError, quota::TitleQuota};
 use crate::{
-    DurabilityLevel, Handle, Reservation, WriteError,
+    DurabilityLevel, Reservation, WriteError,
     deferral::Deferral,
     runner::{ItemOutcome, ItemWrites},
 };
@@ -20,7 +20,7 @@ use crate::{
 /// [`Self::receipt`] for each that was accepted.
 #[derive(Debug)]
 pub struct HeartbeatIngest<'a> {
-    node: &'a Handle,
+    ingest: Ingest<'a>,
     admission: HeartbeatAdmission<'a>,
     quota: TitleQuota<'a>,
     deferral: Deferral<'a>,
@@ -74,13 +74,13 @@ pub enum HeartbeatStatus {
 impl<'a> Ingest<'a> {
     /// Begins a request with heartbeats, which asks for this durability.
     pub fn heartbeats(self, requested: DurabilityLevel) -> HeartbeatIngest<'a> {
-        let Self { node, policy, quota } = self;
+        let Self { node, policy, .. } = self;
         let now = node.now();
         let window = node.deferrals().window();
         HeartbeatIngest {
-            node,
+            ingest: self,
             admission: HeartbeatAdmission::new(policy, requested, window, now.wall),
-            quota: TitleQuota::new(node, quota),
+            quota: TitleQuota::new(self),
             deferral: Deferral::new(node, window, now.mono),
             requested,
             now,
@@ -100,9 +100,9 @@ impl HeartbeatIngest<'_> {
     ) -> Result<PendingHeartbeat, IngestError> {
         let title = sender.title();
         if needs_promotion(heartbeat, sender) {
-            self.node.promote_profile(&title.profile).await?;
+            self.ingest.node.promote_profile(&title.profile).await?;
         }
-        let state = self.node.profiles().title(title)?;
+        let state = self.ingest.read_title(title)?;
         let Decision { mut accepted, handling } = self.admission.decide(heartbeat, sender, &state)?;
         let writes = std::mem::take(&mut accepted.writes);
         self.quota.erase_oldest_if_full(&writes, &state).await?;
@@ -149,11 +149,11 @@ impl HeartbeatIngest<'_> {
             if any_needs_sync { self.requested.max(DurabilityLevel::Synced) } else { self.requested };
         let achieved = if any_needs_sync && to_commit.is_empty() {
             // A pause at the stored position. A write of nothing would return at once, and sync nothing.
-            self.node.sync().await?.durability
+            self.ingest.node.sync().await?.durability
         } else {
-            self.node.write_items(to_commit, durability).await?
+            self.ingest.node.write_items(to_commit, durability).await?
         };
-        self.node.counters().heartbeats.add(count);
+        self.ingest.node.counters().heartbeats.add(count);
         // Its pauses are synced, but the client learns what all heartbeats of its request have survived.
         Ok(if deferred_profiles.is_empty() { achieved } else { DurabilityLevel::Process })
     }
@@ -174,7 +174,7 @@ impl HeartbeatIngest<'_> {
         };
         outcome.map_or(Ok(()), ItemOutcome::check_not_expired)?;
         let accepted = &pending.accepted;
-        let title = self.node.profiles().title_with_profile(&accepted.title, &pending.profile)?;
+        let title = self.ingest.node.profiles().title_with_profile(&accepted.title, &pending.profile)?;
         let sent_elapsed_ms = heartbeat.sent_elapsed_ms.unwrap_or_default();
         let reply = playback::reply(accepted, claims, sent_elapsed_ms, &title, self.now.wall);
         let status = if reply.is_superseded {
@@ -198,7 +198,7 @@ impl HeartbeatIngest<'_> {
         claims: &Claims,
     ) -> Option<Claims> {
         let RejectReason::ClientClockAhead { .. } = reason else { return None };
-        let state = self.node.profiles().title(&claims.title).ok()?;
+        let state = self.ingest.node.profiles().title(&claims.title).ok()?;
         claims.renew(heartbeat.sent_elapsed_ms.unwrap_or_default(), &state, self.now.wall)
     }
 

@@ -46,7 +46,7 @@ impl Ingest<'_> {
         reservation: Reservation,
     ) -> Result<Vec<ImportLine<RowOutcome>>, IngestError> {
         let now = self.node.now().wall;
-        let mut quota = TitleQuota::new(self.node, self.quota);
+        let mut quota = TitleQuota::new(*self);
         rows.sort_by_key(|row| row_order(&row.item));
         let mut outcomes = Vec::with_capacity(rows.len());
         let mut accepted = Vec::with_capacity(rows.len());
@@ -96,7 +96,7 @@ impl Ingest<'_> {
         quota: &mut TitleQuota<'_>,
         now: WallTime,
     ) -> Result<ItemWrites, IngestError> {
-        let state = self.node.profiles().title(&row.title)?;
+        let state = self.read_title(&row.title)?;
         let writes = decide_row(row, &state, now, self.policy)?;
         quota.erase_oldest_if_full(&writes, &state).await?;
         Ok(ItemWrites::new(writes))

@@ -8,18 +8,23 @@ mod erasures;
 mod heartbeats;
 mod imports;
 mod quota;
+mod work;
 
 pub use commands::CommandReceipt;
 pub use erasures::ErasureReceipt;
 pub use heartbeats::{HeartbeatIngest, HeartbeatReceipt, HeartbeatStatus, PendingHeartbeat};
 pub use imports::{ImportLine, RowOutcome};
+pub use work::WorkMeter;
+
+use std::sync::Arc;
 
 use playmark_core::{
     admission::Quota,
-    crdt::ProfileId,
-    playback::{Policy, RejectReason},
+    crdt::{ProfileId, TitleId},
+    playback::{Policy, RejectReason, TitleState},
 };
 
+use self::work::Work;
 use crate::{Handle, ReadError, Reservation, WriteError};
 
 /// The part of a node that stores what players and services send.
@@ -29,6 +34,7 @@ pub struct Ingest<'a> {
     policy: &'a Policy,
     /// `None` if profiles may have any number of titles.
     quota: Option<Quota>,
+    meter: Option<&'a Arc<dyn WorkMeter>>,
 }
 
 /// Why something was not stored.
@@ -48,14 +54,20 @@ pub enum IngestError {
 impl Handle {
     /// Stores what players and services send, by these rules. Without a quota, profiles have any number of titles.
     pub const fn ingest<'a>(&'a self, policy: &'a Policy, quota: Option<Quota>) -> Ingest<'a> {
-        Ingest { node: self, policy, quota }
+        Ingest { node: self, policy, quota, meter: None }
     }
 }
 
-impl Ingest<'_> {
+impl<'a> Ingest<'a> {
+    /// Reports to a meter what the writes make the node read.
+    #[must_use]
+    pub const fn with_meter(self, meter: &'a Arc<dyn WorkMeter>) -> Self {
+        Self { meter: Some(meter), ..self }
+    }
+
     /// Reserves room in the driver's queue for about so many writes.
     ///
-    /// Call it before parsing, so that an overloaded node rejects a request cheaply.
+    /// Call it before reading any title, so that an overloaded node rejects a request cheaply.
     ///
     /// # Errors
     /// [`WriteError::Full`].
@@ -69,5 +81,12 @@ impl Ingest<'_> {
     /// See [`WriteError`].
     pub async fn promote(&self, profile: &ProfileId) -> Result<(), WriteError> {
         self.node.promote_profile(profile).await
+    }
+
+    /// Reads the title that an item writes, and charges its viewer if that title is large.
+    fn read_title(&self, title: &TitleId) -> Result<TitleState, ReadError> {
+        let state = self.node.profiles().title(title)?;
+        Work::new(self.meter, &title.profile).add(state.registers.len());
+        Ok(state)
     }
 }

@@ -1,31 +1,49 @@
 //! Keeps profiles within their quota of titles.
+//!
+//! To count and erase the titles of a large profile takes long. That runs in a task of its own, one at a time for each
+//! profile. So a client cannot cancel it by hanging up, and a gateway's batch need not wait for its end.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
 use playmark_core::{
     admission::{Fit, Quota, Room},
-    crdt::{ProfileId, Stamp},
-    playback::{ProfileState, RejectReason, TitleState, Write},
+    crdt::{ContentId, ProfileId, Stamp, TitleId},
+    playback::{ProfileState, RejectReason, TitleState, Write, slot::TOMBSTONE},
 };
 use playmark_util::fairness::next_slice;
+use tokio::time::{Instant, timeout_at};
 
-use super::IngestError;
-use crate::{DurabilityLevel, Handle, ReadError};
+use super::{Ingest, IngestError, WorkMeter, work::Work};
+use crate::{DurabilityLevel, Handle, ReadError, WriteError};
 
 /// Titles that are counted in one slice: about 0.1 ms of work.
 const SLICE_TITLE_IDS: usize = 64;
 
-/// The room in the profiles of one request. It counts the titles of each at most once.
+/// Maximum time for which a request waits for the quota. Its titles then pass, and the task ends without it.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// The room in the profiles of one request.
 #[derive(Debug)]
 pub(super) struct TitleQuota<'a> {
-    node: &'a Handle,
-    quota: Option<Quota>,
+    ingest: Ingest<'a>,
     rooms: BTreeMap<ProfileId, Room>,
+    /// When the request stops waiting. `None` before its first wait.
+    deadline: Option<Instant>,
+}
+
+/// The task that makes room for one new title.
+struct Eviction {
+    node: Handle,
+    meter: Option<Arc<dyn WorkMeter>>,
+    quota: Quota,
+    title: TitleId,
+    stamp: Stamp,
+    needs_count: bool,
 }
 
 impl<'a> TitleQuota<'a> {
-    pub(super) const fn new(node: &'a Handle, quota: Option<Quota>) -> Self {
-        Self { node, quota, rooms: BTreeMap::new() }
+    pub(super) const fn new(ingest: Ingest<'a>) -> Self {
+        Self { ingest, rooms: BTreeMap::new(), deadline: None }
     }
 
     /// Makes room for writes to a title with this state. If the title is new and its profile is full, this erases
@@ -38,31 +56,91 @@ impl<'a> TitleQuota<'a> {
         writes: &[Write],
         state: &TitleState,
     ) -> Result<(), IngestError> {
-        let (Some(quota), Some(Write { key, stamp, .. })) = (self.quota, writes.last()) else {
+        let Ingest { node, quota, meter, .. } = self.ingest;
+        let (Some(quota), Some(&Write { ref key, stamp, .. })) = (quota, writes.last()) else {
             return Ok(());
         };
-        if !state.registers.is_empty() || key.title.is_profile_entry() {
+        // An erased title is new again, because its tombstone does not count.
+        let is_new = state.registers.iter().all(|(slot, _)| *slot == TOMBSTONE);
+        if !is_new || key.title.is_profile_entry() {
             return Ok(());
         }
         let profile = &key.title.profile;
         let room = self.rooms.entry(profile.clone()).or_insert_with(|| Room::new(quota));
-        if room.needs_count(rand::random()) {
-            room.set_count(count_titles(self.node, profile, quota.titles_max()).await?);
-        }
-        if room.add(&key.title.content, *stamp) == Fit::Fits {
+        let needs_count = room.needs_count(&key.title.content, rand::random());
+        if !needs_count && room.add(&key.title.content, stamp) == Fit::Fits {
             return Ok(());
         }
-        let stored = read_latest_stamps(self.node, profile).await?;
-        let Some(tombstone) = room.erase_oldest(profile, stored) else { return Ok(()) };
-        let is_kept = quota.check_kept(*stamp, tombstone.stamp);
-        self.node.write(vec![tombstone], DurabilityLevel::Process).await?;
-        Ok(is_kept?)
+
+        let title = key.title.clone();
+        let eviction =
+            Eviction { node: node.clone(), meter: meter.cloned(), quota, title, stamp, needs_count };
+        let evicting = async {
+            let lock = node.shared.context.quota_locks.lock(profile.clone()).await;
+            let mut lent = mem::replace(room, Room::new(quota));
+            let task = tokio::spawn(async move {
+                let result = eviction.run(&mut lent).await;
+                drop(lock);
+                (lent, result)
+            });
+            let (returned, result) = task.await.map_err(|_| WriteError::ShuttingDown)?;
+            *room = returned;
+            result
+        };
+        let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + WAIT_MAX);
+        // In a box, because few requests come here, and all would have its size.
+        Box::pin(timeout_at(deadline, evicting)).await.unwrap_or(Ok(()))
     }
 
     /// Returns why the tombstone of a profile covers old data.
     pub(super) async fn explain_tombstone(&self, profile: &ProfileId) -> Result<RejectReason, ReadError> {
-        let Some(quota) = self.quota else { return Ok(RejectReason::ProfileErased) };
-        Ok(quota.explain_tombstone(count_titles(self.node, profile, quota.titles_max()).await?))
+        let Ingest { node, quota, meter, .. } = self.ingest;
+        let Some(quota) = quota else { return Ok(RejectReason::ProfileErased) };
+        let _lock = node.shared.context.quota_locks.lock(profile.clone()).await;
+        let titles = count_titles(node, profile, quota.titles_max()).await?;
+        Work::new(meter, profile).add(titles);
+        Ok(quota.explain_tombstone(titles))
+    }
+}
+
+impl Eviction {
+    /// Erases the oldest titles if the profile is full. Without a count, `room` has the title already, and is full.
+    async fn run(&self, room: &mut Room) -> Result<(), IngestError> {
+        let TitleId { profile, content } = &self.title;
+        if self.needs_count {
+            let titles = count_titles(&self.node, profile, self.quota.titles_max()).await?;
+            Work::new(self.meter.as_ref(), profile).add(titles);
+            room.set_count(titles);
+            if room.add(content, self.stamp) == Fit::Fits {
+                return Ok(());
+            }
+        }
+        let stored = self.read_latest_stamps().await?;
+        let Some(tombstone) = room.erase_oldest(profile, stored) else { return Ok(()) };
+        let is_kept = self.quota.check_kept(self.stamp, tombstone.stamp);
+        self.node.write(vec![tombstone], DurabilityLevel::Process).await?;
+        Ok(is_kept?)
+    }
+
+    /// Reads the latest stamp of each stored title.
+    ///
+    /// Stamps need little memory. So this takes no permit of large reads, of which the viewer may hold one already.
+    async fn read_latest_stamps(&self) -> Result<BTreeMap<ContentId, Stamp>, ReadError> {
+        let profile = &self.title.profile;
+        let everything = ProfileState::default();
+        let mut work = Work::new(self.meter.as_ref(), profile);
+        let mut stamps = BTreeMap::new();
+        let mut after = None;
+        loop {
+            next_slice().await;
+            let titles = self.node.profiles().titles_with_state(profile, after.as_ref(), &everything)?;
+            let Some((last, _)) = titles.last() else { return Ok(stamps) };
+            after = Some(last.content.clone());
+            for (title, state) in titles {
+                work.add(state.registers.len());
+                stamps.extend(state.resume().latest.map(|latest| (title.content, latest)));
+            }
+        }
     }
 }
 
@@ -79,17 +157,4 @@ async fn count_titles(node: &Handle, profile: &ProfileId, limit: usize) -> Resul
         after = titles.into_iter().next_back().map(|title| title.content);
         next_slice().await;
     }
-}
-
-/// Reads the latest stamp of each stored title.
-async fn read_latest_stamps(node: &Handle, profile: &ProfileId) -> Result<Vec<Stamp>, ReadError> {
-    let everything = ProfileState::default();
-    let mut scan = node.profiles().scan(profile, &everything);
-    let mut stamps = Vec::new();
-    while let Some(titles) = scan.next().await? {
-        for (_, state) in titles {
-            stamps.extend(state.resume().latest);
-        }
-    }
-    Ok(stamps)
 }

@@ -6,9 +6,9 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use playmark_core::{
     cells::{CellDescriptor, CellState},
-    crdt::{Origin, Region, WallTime},
+    crdt::{Origin, ProfileId, Region, WallTime},
 };
-use playmark_util::clock::Clock;
+use playmark_util::{clock::Clock, keyed_mutex::KeyedMutex};
 
 use crate::{
     Counters,
@@ -33,6 +33,8 @@ pub(crate) struct NodeContext {
     /// `None` without a directory for backups.
     pub(crate) erasures: Option<Arc<ErasureLog>>,
     pub(crate) large_reads: LargeReads,
+    /// Locked while the quota counts or erases the titles of a profile.
+    pub(crate) quota_locks: KeyedMutex<ProfileId>,
     pub(crate) arrivals: Arrivals,
     /// Free disk space below which the node refuses writes.
     pub(crate) reserve_bytes: u64,

@@ -21,7 +21,7 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use playmark_core::{membership::Members, store::StoreError};
 use playmark_transport::Transport;
-use playmark_util::{backoff::Backoff, clock::Clock, progress::report_while};
+use playmark_util::{backoff::Backoff, clock::Clock, keyed_mutex::KeyedMutex, progress::report_while};
 use tokio::{
     sync::oneshot,
     task::{JoinHandle, JoinSet, spawn_blocking},
@@ -82,6 +82,7 @@ impl Node {
                 .as_ref()
                 .map(|dir| Arc::new(ErasureLog::new(dir, options.name.name(), options.name.cluster()))),
             large_reads: LargeReads::new(options.large_reads_bytes),
+            quota_locks: KeyedMutex::default(),
             arrivals: Arrivals::default(),
             reserve_bytes: options.reserve_bytes,
             purges: PurgeSchedule::default(),

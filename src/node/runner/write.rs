@@ -22,7 +22,7 @@ use crate::{
     COMMIT_WRITES_MAX, DurabilityLevel, Handle, WRITE_TIMEOUT, WriteError, WriteOutcome, WriteResponse,
 };
 
-/// Room in the driver's queue for a request that is still being parsed and checked. The default holds none.
+/// Room in the driver's queue for a request that is still being checked. The default holds none.
 ///
 /// Without it, an overloaded node would work on many large requests, and then reject them all.
 #[derive(Debug, Default)]

@@ -20,6 +20,9 @@ MEDIUM_TITLES = 60_000
 LARGE_PROFILE = "p" * 128
 BODY_BYTES_MAX = 64 * 1024
 
+# With a viewer's write limit, the large profile would take a quarter of an hour longer to fill.
+os.environ["PLAYMARK_LIMITS__SUBJECT_REQUESTS_PER_S"] = "0"
+
 
 class Node:
     """A node in the cgroup. A thread samples its memory without files, which the kernel cannot reclaim."""
@@ -65,7 +68,7 @@ class Node:
                 connection.request(method, path, body)
                 response = connection.getresponse()
                 text = response.read()
-                if response.status != 503:
+                if response.status not in (429, 503):
                     assert response.status < 300, text
                     return text
             except ConnectionError:

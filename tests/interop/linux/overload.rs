@@ -34,7 +34,8 @@ struct BatchResult {
 
 #[tokio::test]
 async fn overloaded_node_rejects_heartbeats_and_keeps_its_memory_bounded() {
-    let (_home, node) = Node::start_in_temp_dir().await;
+    // One profile stands for all viewers, so its write limit is off.
+    let (_home, node) = Node::start_with_config("limits.subject_requests_per_s = 0").await;
     let faults = FaultInjection::start(&node, "fdatasync", FSYNC_DELAY).await;
     let idle_kb = node.peak_memory_kb();
     let overloaded = send(&node, OVERLOAD_FACTOR * QUEUED_REQUESTS_MAX).await;

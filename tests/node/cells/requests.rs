@@ -46,6 +46,22 @@ async fn mixed_batch_is_stored_in_the_cell_of_each_profile() {
 }
 
 #[tokio::test]
+async fn viewer_over_the_write_limit_does_not_fail_a_mixed_batch() {
+    let service = Service::start_with_config(TWO_CELLS, "limits.subject_requests_per_s = 1").await;
+    let node = service.cell("a");
+    let [ada, eve] = ["a", "b"].map(|cell| heartbeat(&service.cell(cell).profile(), 99_000));
+    assert_eq!(node.post_heartbeat(&json!(vec![&eve; 500])).await.status(), StatusCode::OK);
+    let response = node.post_heartbeat(&json!([ada, eve])).await;
+    assert_eq!(response.status(), StatusCode::OK);
+    let body: Value = response.json().await.expect("it is JSON");
+    assert_eq!(body["results"][0]["result"], "stored");
+    assert_eq!(body["results"][1]["problem"]["status"], 429);
+
+    assert_eq!(node.post_heartbeat(&json!(vec![&ada; 500])).await.status(), StatusCode::OK);
+    expect_problem(node.post_heartbeat(&json!([ada, eve])).await, 429, "too-many-requests", "both").await;
+}
+
+#[tokio::test]
 async fn mixed_lines_keep_their_errors_tokens_and_headers() {
     let service = Service::start(TWO_CELLS).await;
     let node = service.cell("a");

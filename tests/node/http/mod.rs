@@ -41,5 +41,6 @@ mod title_ids;
 mod tls;
 mod token_renewal;
 mod tokens;
+mod viewer_limits;
 mod viewer_rules;
 mod wire;

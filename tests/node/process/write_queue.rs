@@ -16,7 +16,9 @@ const QUEUED_BATCHES_MAX: usize = INBOX_WRITES_MAX / BATCH_WRITES;
 /// A node without peers, so writes that wait for replication wait until they time out.
 async fn start_without_peers() -> (Authority, Node) {
     let authority = Authority::create().await;
-    let node = authority.prepare_node("eu", &[]).await.start().await;
+    // One profile stands for all viewers, so its write limit is off.
+    let node =
+        authority.prepare_node("eu", &[]).await.with_lines("limits.subject_requests_per_s = 0").start().await;
     (authority, node)
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use axum::{
     body::Bytes,
-    http::{HeaderMap, HeaderName, HeaderValue, header},
+    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
     response::Response,
 };
 use playmark_core::{
@@ -26,6 +26,7 @@ use crate::{
     server::{
         body,
         cells::Outgoing,
+        handler::Handler,
         ignored::{IGNORED, add_ignored_header},
     },
 };
@@ -62,6 +63,8 @@ pub(super) async fn route(delivery: &Delivery<'_>, request: Outgoing) -> Result<
     let mut without_profile = Vec::new();
     let mut results = vec![None; texts.len()];
     let mut parsed = 0;
+    let Handler { app, auth, .. } = delivery.routing.handler;
+    let parsing = app.guard.limits.locks.parse_list(auth, texts.len()).await?;
     let mut slice = Slice::for_list(texts.len());
     for (index, text) in texts.into_iter().enumerate() {
         slice.renew_if_over().await;
@@ -80,6 +83,7 @@ pub(super) async fn route(delivery: &Delivery<'_>, request: Outgoing) -> Result<
             None => without_profile.push(item),
         }
     }
+    drop(parsing);
     match parts.as_mut_slice() {
         [] => return Ok(delivery.routing.call_local(&request).await),
         [Part { destination, .. }] => return Ok(delivery.deliver(*destination, request).await),
@@ -90,7 +94,10 @@ pub(super) async fn route(delivery: &Delivery<'_>, request: Outgoing) -> Result<
     }
     parse_durability(&request.path.clone().into())?;
     let requests = parts.iter().map(|part| (part.destination, to_request(&request, &part.items))).collect();
-    let responses = delivery.deliver_all(requests).await;
+    let mut responses = delivery.deliver_all(requests).await;
+    if responses.iter().all(|response| response.status() == StatusCode::TOO_MANY_REQUESTS) {
+        return Ok(responses.swap_remove(0));
+    }
     join(parts, responses, results).await
 }
 
@@ -126,6 +133,13 @@ async fn join(
             Ok((head, Results { results })) if results.len() == items.len() => {
                 headers.add(&head);
                 results
+            }
+            // A viewer's excess is no failure of the request, which also has the heartbeats of others.
+            Err(refused)
+                if refused.status() == StatusCode::TOO_MANY_REQUESTS
+                    && let Ok(problem) = serde_json::from_slice(refused.body()) =>
+            {
+                vec![encode(&ItemResult::refused(problem)); items.len()]
             }
             failed => {
                 has_failed = true;

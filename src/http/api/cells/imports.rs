@@ -15,6 +15,7 @@ use crate::{
     server::{
         body::{self, MediaType},
         cells::Outgoing,
+        handler::Handler,
     },
 };
 
@@ -30,6 +31,8 @@ pub(super) async fn route(delivery: &Delivery<'_>, request: Outgoing) -> Result<
     }
     let mut parts = Vec::new();
     let mut total = ImportResult::default();
+    let Handler { app, auth, .. } = delivery.routing.handler;
+    let parsing = app.guard.limits.locks.parse_list(auth, rows.len()).await?;
     let mut slice = Slice::for_list(rows.len());
     for (line, text) in rows {
         slice.renew_if_over().await;
@@ -38,6 +41,7 @@ pub(super) async fn route(delivery: &Delivery<'_>, request: Outgoing) -> Result<
             Err(error) => total.reject(line, &error.into()),
         }
     }
+    drop(parsing);
     match parts.as_slice() {
         [] => return Ok(delivery.routing.call_local(&request).await),
         [Part { destination, .. }] => return Ok(delivery.deliver(*destination, request).await),

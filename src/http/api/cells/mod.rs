@@ -136,7 +136,7 @@ impl Routing<'_> {
         let body = if self.to_cell() == ToCell::ByName {
             self.read_step(body).await?
         } else {
-            body::read_bytes(self.handler.app, body).await?
+            body::read_bytes(self.handler.app, self.handler.auth, body).await?
         };
         let path = head.uri.path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/"));
         Ok(Outgoing { method: head.method, path, headers, body })

@@ -6,17 +6,24 @@ mod results;
 mod senders;
 
 pub(super) use parse::{
-    Form, ForwardedSeqs, HeartbeatTexts, Heartbeats, SEQ, estimate_count, parse_heartbeats, split_heartbeats,
+    Form, ForwardedSeqs, HeartbeatTexts, Heartbeats, SEQ, parse_heartbeats, split_heartbeats,
 };
 pub(super) use results::{HeartbeatResults, ItemResult, ItemStatus, Refusal};
 
 use axum::http::HeaderName;
 use playmark_core::playback::{Heartbeat, fill_defaults};
-use playmark_node::{DurabilityLevel, HeartbeatIngest, IngestError, PendingHeartbeat, Reservation};
+use playmark_node::{DurabilityLevel, HeartbeatIngest, IngestError, PendingHeartbeat};
 use playmark_util::fairness::Slice;
 
 use self::senders::{Identity, Senders};
-use crate::{auth::RequestAuth, problems::Problem, server::App};
+use crate::{
+    auth::RequestAuth,
+    problems::Problem,
+    server::{
+        App,
+        limits::{AdmittedItems, Burst},
+    },
+};
 
 pub(super) const HEARTBEAT_INTERVAL: HeaderName = HeaderName::from_static("playmark-heartbeat-interval-ms");
 
@@ -35,30 +42,78 @@ struct Item<'a> {
     pending: PendingHeartbeat,
 }
 
+/// A valid heartbeat whose sender may report.
+pub(super) struct Identified<'a> {
+    heartbeat: &'a Heartbeat,
+    identity: Identity,
+}
+
+/// Completes the heartbeats of a request, and verifies their senders.
+pub(super) async fn identify<'a>(
+    app: &'a App,
+    auth: &'a RequestAuth,
+    heartbeats: &'a mut [Result<Heartbeat, Problem>],
+) -> Vec<Result<Identified<'a>, Problem>> {
+    fill_defaults(heartbeats.iter_mut().flatten());
+    let mut senders = Senders::new(app, auth);
+    let mut identified = Vec::with_capacity(heartbeats.len());
+    let mut slice = Slice::for_list(heartbeats.len());
+    for parsed in &*heartbeats {
+        slice.renew_if_over().await;
+        identified.push(match parsed {
+            Ok(heartbeat) => senders.identify(heartbeat).map(|identity| Identified { heartbeat, identity }),
+            Err(problem) => Err(problem.clone()),
+        });
+    }
+    identified
+}
+
+/// Refuses the heartbeats of viewers who are over their write limit. Those of other viewers continue.
+///
+/// # Errors
+/// The limit has left no heartbeat. A player's request thus gets the status 429 as a whole.
+pub(super) fn apply_limit<'a>(
+    app: &'a App,
+    auth: &'a RequestAuth,
+    heartbeats: &mut [Result<Identified<'_>, Problem>],
+) -> Result<AdmittedItems<'a>, Problem> {
+    let mut admitted = app.guard.limits.writes.begin(auth);
+    let mut refusal = None;
+    let now = app.node.now().wall;
+    for item in &mut *heartbeats {
+        let Ok(Identified { identity, .. }) = item else { continue };
+        // An expired token still delivers old samples. But a sold device must not lock out the profile's owner.
+        let has_expired = identity.claims().is_some_and(|claims| now > claims.authorised_until());
+        let burst = if has_expired { Burst::Most } else { Burst::Whole };
+        if let Err(problem) = admitted.add(&identity.sender().title().profile, 1, burst) {
+            refusal.get_or_insert_with(|| problem.clone());
+            *item = Err(problem);
+        }
+    }
+    match refusal {
+        Some(problem) if heartbeats.iter().all(Result::is_err) => Err(problem),
+        Some(_) | None => Ok(admitted),
+    }
+}
+
 /// Hands heartbeats to the node, which writes the valid ones together. An invalid one is refused alone.
 ///
 /// # Errors
 /// The node has failed. That fails the whole request, because some clients only check the status.
 pub(super) async fn submit(
     app: &App,
-    auth: &RequestAuth,
-    mut heartbeats: Vec<Result<Heartbeat, Problem>>,
+    heartbeats: Vec<Result<Identified<'_>, Problem>>,
     durability: DurabilityLevel,
-    reservation: Reservation,
 ) -> Result<Submitted, Problem> {
-    fill_defaults(heartbeats.iter_mut().flatten());
+    // Only for those that have passed all checks, so that refused ones take no room from other viewers.
+    let reservation = app.ingest().reserve(heartbeats.iter().flatten().count())?;
     let mut ingest = app.ingest().heartbeats(durability);
-    let mut senders = Senders::new(app, auth);
     let mut items = Vec::with_capacity(heartbeats.len());
     let mut slice = Slice::for_list(heartbeats.len());
-    for parsed in &heartbeats {
+    for identified in heartbeats {
         // Players that send one heartbeat share the thread with gateways that send hundreds.
         slice.renew_if_over().await;
-        let identified = match parsed {
-            Ok(heartbeat) => senders.identify(heartbeat).map(|identity| (heartbeat, identity)),
-            Err(problem) => Err(problem.clone()),
-        };
-        let (heartbeat, identity) = match identified {
+        let Identified { heartbeat, identity } = match identified {
             Ok(identified) => identified,
             Err(problem) => {
                 items.push(Err(problem.into()));

@@ -13,14 +13,6 @@ use crate::{
 /// In the part of a request that a node has split by cells: the default `seq` of each heartbeat.
 pub(in crate::api) const SEQ: HeaderName = HeaderName::from_static("playmark-seq");
 
-/// Size of a small heartbeat: profile, title, position and event, with their names.
-const HEARTBEAT_BYTES_MIN: usize = 60;
-
-/// Estimates from its size how many heartbeats a body has. Usual ones are larger, so it is mostly too high.
-pub(in crate::api) fn estimate_count(bytes: &[u8]) -> usize {
-    (bytes.len() / HEARTBEAT_BYTES_MIN).clamp(1, HEARTBEATS_MAX)
-}
-
 /// The parsed heartbeats of a request.
 pub(in crate::api) struct Heartbeats {
     pub(in crate::api) items: Vec<Result<Heartbeat, Problem>>,
@@ -42,6 +34,15 @@ pub(in crate::api) enum HeartbeatTexts<'a> {
     Object(Heartbeat),
     /// At most [`HEARTBEATS_MAX`].
     List(Vec<&'a [u8]>),
+}
+
+impl HeartbeatTexts<'_> {
+    pub(in crate::api) fn count(&self) -> usize {
+        match self {
+            Self::Object(_) => 1,
+            Self::List(texts) => texts.len(),
+        }
+    }
 }
 
 /// The numbers that heartbeats had in their client's request, from the header [`SEQ`].
@@ -68,13 +69,12 @@ impl ForwardedSeqs {
 
 /// Parses heartbeats: an object, a list, or one object per line.
 pub(in crate::api) async fn parse_heartbeats(
-    media_type: Option<MediaType>,
-    bytes: &[u8],
+    texts: HeartbeatTexts<'_>,
     mut seqs: ForwardedSeqs,
-) -> Result<Heartbeats, Problem> {
-    let texts = match split_heartbeats(media_type, bytes)? {
+) -> Heartbeats {
+    let texts = match texts {
         HeartbeatTexts::Object(heartbeat) => {
-            return Ok(Heartbeats { items: vec![Ok(heartbeat)], form: Form::Object });
+            return Heartbeats { items: vec![Ok(heartbeat)], form: Form::Object };
         }
         HeartbeatTexts::List(texts) => texts,
     };
@@ -90,7 +90,7 @@ pub(in crate::api) async fn parse_heartbeats(
         }
         items.push(parsed);
     }
-    Ok(Heartbeats { items, form: Form::List })
+    Heartbeats { items, form: Form::List }
 }
 
 /// Finds the heartbeats of a body.

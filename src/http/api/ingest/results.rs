@@ -106,7 +106,7 @@ impl RenewedToken {
 
 impl From<Refusal> for ItemResult {
     fn from(Refusal { problem, renewed }: Refusal) -> Self {
-        let mut result = Self { problem: Some(problem.document()), ..Self::new(ItemStatus::Refused, None) };
+        let mut result = Self::refused(problem.document());
         result.set_token(renewed);
         result
     }
@@ -121,6 +121,10 @@ impl From<Problem> for ItemResult {
 impl ItemResult {
     pub(in crate::api) fn new(result: ItemStatus, dot: Option<Dot>) -> Self {
         Self { result, dot, token: None, anchor_ms: None, resume: None, ignored: None, problem: None }
+    }
+
+    pub(in crate::api) fn refused(problem: Map<String, Value>) -> Self {
+        Self { problem: Some(problem), ..Self::new(ItemStatus::Refused, None) }
     }
 
     pub(super) fn of_heartbeat(

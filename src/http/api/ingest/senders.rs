@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use playmark_core::{
     crdt::TitleId,
-    playback::{Claims, Heartbeat, Sender, SessionId},
+    playback::{Claims, Heartbeat, RejectReason, Sender, SessionId},
 };
 
 use crate::{
@@ -37,7 +37,12 @@ impl<'a> Senders<'a> {
     /// Returns the sender of a heartbeat, unless its token or the request's credential does not allow it.
     pub(super) fn identify(&mut self, heartbeat: &'a Heartbeat) -> Result<Identity, Problem> {
         if let Some(token) = &heartbeat.token {
-            return Ok(Identity::Token(self.verify(token)?));
+            let claims = self.verify(token)?;
+            // Here already, so that a reader cannot use up the profile's write limit.
+            if !claims.rights.write {
+                return Err(RejectReason::TokenReadOnly.into());
+            }
+            return Ok(Identity::Token(claims));
         }
         let (title, session) = heartbeat.title_and_session()?;
         self.auth.require_profile(&[Scope::Play], &title.profile)?;

@@ -13,6 +13,7 @@ use crate::{
         title_event::{ChangedData, SentEvents, TitleSnapshot, titles_to_scan},
         views::ResumeView,
     },
+    auth::RequestAuth,
     problems::Problem,
     server::{App, metrics::requested_wait},
 };
@@ -57,7 +58,12 @@ pub(super) struct MissedChanges {
 }
 
 impl MissedChanges {
-    pub(super) async fn read(app: &App, profile: &ProfileId, since: Since) -> Result<Self, Problem> {
+    pub(super) async fn read(
+        app: &App,
+        auth: &RequestAuth,
+        profile: &ProfileId,
+        since: Since,
+    ) -> Result<Self, Problem> {
         let (received, mut sent_events, stale) = match since {
             Since::Beginning => (Some(VersionVector::default()), SentEvents::default(), false),
             Since::Now => {
@@ -73,6 +79,7 @@ impl MissedChanges {
                 }
             }
         };
+        let _reading = app.guard.limits.locks.read(auth, profile).await?;
         // Taken before the reads. Concurrent writes may be sent twice, but never lost.
         let up_to = app.node.changes().vector();
         let found = match &received {

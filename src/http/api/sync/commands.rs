@@ -6,7 +6,7 @@ use playmark_core::{
         CommandKind, Heartbeat, InvalidRequest, OfflineCommand, RawHeartbeat, Watched, bookmark_event, fields,
     },
 };
-use playmark_node::{CommandReceipt, DurabilityLevel, IngestError, Reservation};
+use playmark_node::{CommandReceipt, DurabilityLevel, IngestError};
 use playmark_util::fairness::Slice;
 
 use crate::{
@@ -90,10 +90,10 @@ pub(super) struct Uploader<'a> {
 impl Uploader<'_> {
     pub(super) async fn accept_heartbeats(
         &mut self,
-        heartbeats: Vec<Result<Heartbeat, Problem>>,
+        mut heartbeats: Vec<Result<Heartbeat, Problem>>,
     ) -> Result<Vec<ItemResult>, Problem> {
-        let Submitted { results, durability } =
-            ingest::submit(self.app, self.auth, heartbeats, self.durability, Reservation::default()).await?;
+        let identified = ingest::identify(self.app, self.auth, &mut heartbeats).await;
+        let Submitted { results, durability } = ingest::submit(self.app, identified, self.durability).await?;
         self.record(durability);
         Ok(results.into_iter().map(|result| result.unwrap_or_else(ItemResult::from)).collect())
     }

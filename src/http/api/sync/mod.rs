@@ -106,21 +106,21 @@ pub(crate) async fn sync(
     let durability = durability.max(DURABILITY_MIN);
     let Profile(profile) = request.profile;
     let since = request.cursor.as_deref().map(Since::parse).transpose()?;
-    let sessions =
-        parse_items("sessions", request.sessions, SYNC_SESSIONS_MAX, |item| parse_session(item, &ignored))?;
-    let commands = parse_items("commands", request.commands, SYNC_COMMANDS_MAX, |item| {
-        parse_command(&profile, item, &ignored)
-    })?;
-    let heartbeats =
-        parse_items("heartbeats", request.heartbeats, HEARTBEATS_MAX, |item| parse_sample(&profile, item))?;
-    // Check all permissions before anything is written.
+    // Check all permissions before any item is parsed.
     auth.require_profile(&[Scope::Play], &profile)?;
-    if commands.is_some() {
+    if request.commands.is_some() {
         auth.require_profile(&[Scope::Write], &profile)?;
     }
     if since.is_some() {
         auth.require_profile(&[Scope::Read, Scope::Events], &profile)?;
     }
+    let items = count_items("sessions", request.sessions.as_deref(), SYNC_SESSIONS_MAX)?
+        + count_items("commands", request.commands.as_deref(), SYNC_COMMANDS_MAX)?
+        + count_items("heartbeats", request.heartbeats.as_deref(), HEARTBEATS_MAX)?;
+    let _admitted = app.guard.limits.writes.admit(&auth, &profile, items)?;
+    let sessions = parse_items(request.sessions, |item| parse_session(item, &ignored));
+    let commands = parse_items(request.commands, |item| parse_command(&profile, item, &ignored));
+    let heartbeats = parse_items(request.heartbeats, |item| parse_sample(&profile, item));
 
     app.ingest().promote(&profile).await?;
     check_open(&app, &profile)?;
@@ -139,7 +139,7 @@ pub(crate) async fn sync(
     }
     // Last, so that it includes the writes of this request.
     if let Some(since) = since {
-        result.missed = Some(MissedChanges::read(&app, &profile, since).await?);
+        result.missed = Some(MissedChanges::read(&app, &auth, &profile, since).await?);
     }
     // If there was nothing to write, an earlier request stored and acknowledged the data.
     let achieved = if uploader.has_written { uploader.durability } else { DURABILITY_MIN };
@@ -181,16 +181,19 @@ fn derive_token(
     })
 }
 
+/// Returns the length of a list, unless it is too long.
+fn count_items(name: &str, items: Option<&[Box<RawValue>]>, max: usize) -> Result<usize, Problem> {
+    let count = items.unwrap_or_default().len();
+    check_count(name, count, max)?;
+    Ok(count)
+}
+
 /// Parses the items of a list. Invalid items keep their errors.
 fn parse_items<T>(
-    name: &str,
     items: Option<Vec<Box<RawValue>>>,
-    max: usize,
     parse: impl Fn(&[u8]) -> Result<T, InvalidRequest>,
-) -> Result<Option<Vec<Result<T, Problem>>>, Problem> {
-    let Some(items) = items else { return Ok(None) };
-    check_count(name, items.len(), max)?;
-    Ok(Some(items.iter().map(|item| parse(item.get().as_bytes()).map_err(Problem::from)).collect()))
+) -> Option<Vec<Result<T, Problem>>> {
+    Some(items?.iter().map(|item| parse(item.get().as_bytes()).map_err(Problem::from)).collect())
 }
 
 fn parse_session(item: &[u8], ignored: &IgnoredNames) -> Result<OfflineSession, InvalidRequest> {

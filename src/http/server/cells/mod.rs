@@ -127,8 +127,7 @@ impl Cells {
             let detail = format!(
                 "{VIEWER_FORWARDS_MAX} requests of this viewer wait for another cell; send fewer at a time"
             );
-            let problem = Problem::TOO_MANY_REQUESTS.because(detail).with("policy", "forwards");
-            problem.with_header(axum::http::header::RETRY_AFTER, 1.into())
+            Problem::too_many("forwards", Duration::ZERO, detail)
         })
     }
 

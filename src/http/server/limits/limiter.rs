@@ -1,133 +1,244 @@
-//! A rate limit with a separate state per key.
+//! A rate limit with a separate state per key: the generic cell rate algorithm (GCRA), with debt.
+//!
+//! A key may start a request while any of its burst is left, and then pays the full cost, however high. So the largest
+//! request passes as soon as the smallest would, and work can be charged after it is done. We rejected the crate
+//! governor, which can do neither.
 
 use std::{
+    collections::HashMap,
     hash::{BuildHasher, Hash, RandomState},
     num::NonZeroU32,
     time::Duration,
 };
 
-use axum::http::{HeaderName, HeaderValue, header};
-use governor::{
-    Quota, RateLimiter,
-    clock::{Clock, MonotonicClock, Reference},
-    middleware::NoOpMiddleware,
-    state::keyed::HashMapStateStore,
-};
+use axum::http::{HeaderName, HeaderValue};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
-use crate::problems::Problem;
+use crate::problems::{Problem, whole_seconds};
 
-/// Maximum burst, in seconds of quota. Covers a page load, or a phone that reconnects.
-const BURST: u32 = 6;
+/// Maximum burst, as time at the full rate. Covers a page load, or a phone that reconnects.
+const BURST: Duration = Duration::from_secs(6);
 
-/// Interval at which idle keys are removed. A key is idle after a burst at most, and takes 100 bytes.
+/// Units in flight from which a key must wait: two full batches. A whole burst would fill the driver's queue.
+const IN_FLIGHT_MAX: usize = 1_024;
+
+/// Interval at which idle keys are removed. A key takes about 50 bytes.
 const SHRINK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Number of shards, so that threads seldom need the same lock.
 const SHARDS: u8 = 128;
 
-/// A limit of requests per second.
+/// A limit of units per second.
 #[derive(Debug)]
-pub(super) struct Limiter<K: Clone + Eq + Hash, C: Clock = MonotonicClock> {
+pub(super) struct Limiter {
     policy: &'static str,
+    /// What it counts, in the plural.
+    units: &'static str,
     quota: NonZeroU32,
     hasher: RandomState,
-    shards: Vec<Shard<K, C>>,
+    shards: Vec<Shard>,
+}
+
+/// The hash of an address, a subject or a profile. Its seed is secret, so no client can aim at another's key.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(super) struct Key(u64);
+
+/// How much of its key's burst a request may use.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Burst {
+    Whole,
+    /// Three quarters, so that such requests cannot lock out the others.
+    Most,
 }
 
 /// The states of some keys. Aligned, so that two shards never share a cache line.
 #[derive(Debug)]
 #[repr(align(128))]
-struct Shard<K: Clone + Eq + Hash, C: Clock> {
-    rate: RateLimiter<K, HashMapStateStore<K>, C, NoOpMiddleware<C::Instant>>,
-    last_shrink: Mutex<C::Instant>,
+struct Shard(Mutex<States>);
+
+#[derive(Debug)]
+struct States {
+    by_key: HashMap<Key, State>,
+    shrunk_at: Instant,
 }
 
-impl<K: Clone + Eq + Hash, C: Clock + Clone> Limiter<K, C> {
-    /// Creates a limit of `quota` requests per second, or `None` if `quota` is 0.
-    pub(super) fn new(policy: &'static str, quota: u32, clock: &C) -> Option<Self> {
+#[derive(Debug)]
+struct State {
+    /// When the key will have its whole burst again.
+    repaid_at: Instant,
+    in_flight: usize,
+}
+
+impl Limiter {
+    /// Creates a limit of `quota` units per second, or `None` if `quota` is 0.
+    pub(super) fn new(policy: &'static str, quota: u32, units: &'static str) -> Option<Self> {
         let quota = NonZeroU32::new(quota)?;
-        let burst = quota.saturating_mul(NonZeroU32::new(BURST)?);
-        let allowed = Quota::per_second(quota).allow_burst(burst);
         let mut shards = Vec::new();
         for _ in 0..SHARDS {
-            let rate = RateLimiter::new(allowed, HashMapStateStore::default(), clock.clone());
-            shards.push(Shard { rate, last_shrink: Mutex::new(clock.now()) });
+            shards.push(Shard(Mutex::new(States { by_key: HashMap::new(), shrunk_at: Instant::now() })));
         }
-        Some(Self { policy, quota, hasher: RandomState::new(), shards })
+        Some(Self { policy, units, quota, hasher: RandomState::new(), shards })
     }
 
-    /// Counts a request for the key.
-    pub(super) fn check(&self, key: &K) -> Result<(), Problem> {
-        let shard = self.shard(key);
-        let now = shard.rate.clock().now();
-        shard.shrink(now);
-        shard.rate.check_key(key).map_err(|until| self.exceeded(until.wait_time_from(now)))
+    pub(super) fn key(&self, of: &impl Hash) -> Key {
+        Key(self.hasher.hash_one(of))
     }
 
-    fn shard(&self, key: &K) -> &Shard<K, C> {
-        let [byte, ..] = self.hasher.hash_one(key).to_le_bytes();
-        &self.shards[usize::from(byte % SHARDS)]
+    /// Counts one unit, unless its key is over the limit.
+    pub(super) fn admit(&self, of: &impl Hash) -> Result<(), Problem> {
+        let key = self.key(of);
+        self.check(key, Burst::Whole)?;
+        self.charge(key, 1);
+        Ok(())
+    }
+
+    /// Checks that the key may start a request.
+    pub(super) fn check(&self, key: Key, burst: Burst) -> Result<(), Problem> {
+        let (repaid_at, in_flight) = match self.shard(key).lock().by_key.get(&key) {
+            Some(state) => (state.repaid_at, state.in_flight),
+            None => return Ok(()),
+        };
+        let burst = match burst {
+            Burst::Whole => BURST,
+            Burst::Most => BURST * 3 / 4,
+        };
+        let wait = (repaid_at + self.cost(1)).saturating_duration_since(Instant::now() + burst);
+        if !wait.is_zero() {
+            return Err(self.exceeded(wait));
+        }
+        if in_flight >= IN_FLIGHT_MAX {
+            let detail =
+                format!("{in_flight} {} of this viewer are in progress; send fewer at a time", self.units);
+            return Err(Problem::too_many(self.policy, Duration::ZERO, detail));
+        }
+        Ok(())
+    }
+
+    /// Counts units, also beyond the burst.
+    pub(super) fn charge(&self, key: Key, units: usize) {
+        self.update(key, |state| state.repaid_at += self.cost(units));
+    }
+
+    /// Counts units, which are in flight until [`Self::end`].
+    pub(super) fn begin(&self, key: Key, units: usize) {
+        self.update(key, |state| {
+            state.repaid_at += self.cost(units);
+            state.in_flight += units;
+        });
+    }
+
+    pub(super) fn end(&self, key: Key, units: usize) {
+        if let Some(state) = self.shard(key).lock().by_key.get_mut(&key) {
+            state.in_flight -= units;
+        }
+    }
+
+    fn cost(&self, units: usize) -> Duration {
+        Duration::from_secs(units as u64) / self.quota.get()
+    }
+
+    fn update(&self, key: Key, change: impl FnOnce(&mut State)) {
+        let now = Instant::now();
+        let mut states = self.shard(key).lock();
+        if now >= states.shrunk_at + SHRINK_INTERVAL {
+            states.shrunk_at = now;
+            states.by_key.retain(|_, state| state.repaid_at > now || state.in_flight > 0);
+        }
+        let state = states.by_key.entry(key).or_insert(State { repaid_at: now, in_flight: 0 });
+        // Idle time earns no more than one burst.
+        state.repaid_at = state.repaid_at.max(now);
+        change(state);
+    }
+
+    fn shard(&self, Key(hash): Key) -> &Mutex<States> {
+        let [byte, ..] = hash.to_le_bytes();
+        &self.shards[usize::from(byte % SHARDS)].0
     }
 
     /// Creates the error, with the rate limit headers (draft-ietf-httpapi-ratelimit-headers).
     fn exceeded(&self, wait: Duration) -> Problem {
-        let policy = self.policy;
-        let quota = self.quota;
-        let wait_s = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
-        let [limit, remaining] = [format!("q={quota};w=1"), format!("r=0;t={wait_s}")]
+        let Self { policy, units, quota, .. } = self;
+        let [limit, remaining] = [format!("q={quota};w=1"), format!("r=0;t={}", whole_seconds(wait))]
             .map(|text| HeaderValue::try_from(format!("\"{policy}\";{text}")).expect("all of it is ASCII"));
-        Problem::TOO_MANY_REQUESTS
-            .because(format!("more than {quota} requests in 1s (\"{policy}\"); wait {wait:?}"))
-            .with("policy", policy)
-            .with_header(header::RETRY_AFTER, wait_s.into())
-            .with_header(HeaderName::from_static("ratelimit-policy"), limit)
-            .with_header(HeaderName::from_static("ratelimit"), remaining)
-    }
-}
-
-impl<K: Clone + Eq + Hash, C: Clock> Shard<K, C> {
-    fn shrink(&self, now: C::Instant) {
-        let mut last_shrink = self.last_shrink.lock();
-        if Duration::from(now.duration_since(*last_shrink)) >= SHRINK_INTERVAL {
-            *last_shrink = now;
-            drop(last_shrink);
-            self.rate.retain_recent();
-        }
+        Problem::too_many(
+            policy,
+            wait,
+            format!("more than {quota} {units} in 1s (\"{policy}\"); wait {wait:?}"),
+        )
+        .with_header(HeaderName::from_static("ratelimit-policy"), limit)
+        .with_header(HeaderName::from_static("ratelimit"), remaining)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use governor::clock::FakeRelativeClock;
+    use tokio::time::advance;
 
     use super::*;
 
-    fn count_allowed(limiter: &Limiter<u16, FakeRelativeClock>, key: u16) -> usize {
-        (0..1_000).take_while(|_| limiter.check(&key).is_ok()).count()
+    fn count_allowed(limiter: &Limiter, client: u16) -> usize {
+        (0..1_000).take_while(|_| limiter.admit(&client).is_ok()).count()
     }
 
-    #[test]
-    fn each_key_has_its_own_quota_that_refills() {
-        let clock = FakeRelativeClock::default();
-        let limiter = Limiter::new("test", 10, &clock).expect("a rate");
+    #[tokio::test(start_paused = true)]
+    async fn each_key_has_its_own_quota_that_refills() {
+        let limiter = Limiter::new("test", 10, "requests").expect("a rate");
         assert_eq!(count_allowed(&limiter, 1), 60, "the full burst");
-        let is_neighbour = |key: &u16| std::ptr::eq(limiter.shard(key), limiter.shard(&1));
+        let shard = limiter.shard(limiter.key(&1_u16));
+        let is_neighbour = |client: &u16| std::ptr::eq(limiter.shard(limiter.key(client)), shard);
         let neighbour = (2..=u16::MAX).find(is_neighbour).expect("there are more keys than shards");
         assert_eq!(count_allowed(&limiter, neighbour), 60, "each key has its own quota");
-        let exceeded = limiter.check(&1).expect_err("the quota is used up");
+        let exceeded = limiter.admit(&1_u16).expect_err("the quota is used up");
         assert_eq!(exceeded.to_string(), "more than 10 requests in 1s (\"test\"); wait 100ms");
-        clock.advance(Duration::from_millis(99));
+        advance(Duration::from_millis(99)).await;
         assert_eq!(count_allowed(&limiter, 1), 0);
-        clock.advance(Duration::from_millis(901));
+        advance(Duration::from_millis(901)).await;
         assert_eq!(count_allowed(&limiter, 1), 10);
-        clock.advance(Duration::from_hours(1));
+        advance(Duration::from_hours(1)).await;
         assert_eq!(count_allowed(&limiter, 1), 60, "the burst has a limit");
-        assert_eq!(limiter.shard(&1).rate.len(), 1, "idle keys are removed");
+        assert_eq!(shard.lock().by_key.len(), 1, "idle keys are removed");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn request_beyond_the_burst_is_repaid_by_the_time_to_retry() {
+        let limiter = Limiter::new("test", 10, "items").expect("a rate");
+        let key = limiter.key(&"eve");
+        limiter.charge(key, 512);
+        assert_eq!(
+            limiter.check(key, Burst::Whole).expect_err("it is in debt").document()["retry_after_s"],
+            46
+        );
+        advance(Duration::from_secs(45)).await;
+        assert!(limiter.check(key, Burst::Whole).is_err());
+        advance(Duration::from_secs(1)).await;
+        assert!(limiter.check(key, Burst::Whole).is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn units_in_flight_count_until_they_end() {
+        let limiter = Limiter::new("test", 1_000, "items").expect("a rate");
+        let key = limiter.key(&"eve");
+        limiter.begin(key, IN_FLIGHT_MAX);
+        advance(Duration::from_hours(1)).await;
+        limiter.charge(key, 1);
+        assert!(limiter.check(key, Burst::Whole).is_err());
+        limiter.end(key, 1);
+        assert!(limiter.check(key, Burst::Whole).is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn requests_with_most_of_the_burst_leave_room_for_others() {
+        let limiter = Limiter::new("test", 1_000, "items").expect("a rate");
+        let key = limiter.key(&"ada");
+        while limiter.check(key, Burst::Most).is_ok() {
+            limiter.charge(key, 512);
+        }
+        assert!(limiter.check(key, Burst::Whole).is_ok());
     }
 
     #[test]
     fn a_quota_of_zero_disables_the_limit() {
-        assert!(Limiter::<u8, _>::new("test", 0, &FakeRelativeClock::default()).is_none());
+        assert!(Limiter::new("test", 0, "requests").is_none());
     }
 }

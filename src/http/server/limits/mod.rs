@@ -1,21 +1,26 @@
-//! Rate limits per address, account and key.
+//! Rate limits per address, account, profile and key.
 //!
 //! They stop players that send heartbeats in a loop, and scripts that guess keys. They do not stop a gateway that forwards 100,000 players. The node counts:
 //!
 //! - requests per address, except from this machine (trusted proxies name their clients)
 //! - requests per token subject and per static key
+//! - written items per viewer
 //!
 //! The titles of a profile and the event streams of a viewer are bounded too. All limits apply on admission and never
 //! in a merge, so replicas converge even if their limits differ.
 //!
-//! governor implements the rates (generic cell rate algorithm), with a burst of 6 seconds. Nodes do
-//! not share counters, because limits need not be exact.
+//! Rates allow a burst of 6 seconds. Nodes do not share counters, because limits need not be exact.
 
 mod limiter;
+mod locks;
+mod writes;
 
-use governor::clock::MonotonicClock;
+pub(crate) use limiter::Burst;
+pub(crate) use writes::AdmittedItems;
 
-use self::limiter::Limiter;
+use std::sync::Arc;
+
+use self::{limiter::Limiter, locks::ClientLocks, writes::WriteLimit};
 use crate::{
     auth::{Principal, Subject},
     listener::client_network::ClientNetwork,
@@ -27,7 +32,8 @@ use crate::{
 pub struct LimitOptions {
     /// Requests per second from one address: high for shared addresses, low against guessed keys.
     pub address_requests_per_s: u32,
-    /// Requests per second for one token subject, that is for all devices of an account.
+    /// Requests per second for one token subject, that is for all devices of an account. A viewer may write ten
+    /// times as many items.
     pub subject_requests_per_s: u32,
     /// Requests per second for one static key, that is for all players behind a gateway.
     pub key_requests_per_s: u32,
@@ -53,9 +59,11 @@ impl Default for LimitOptions {
 /// The active limits. The default has none.
 #[derive(Debug, Default)]
 pub(crate) struct Limits {
-    addresses: Option<Limiter<ClientNetwork>>,
-    subjects: Option<Limiter<Subject>>,
-    keys: Option<Limiter<Subject>>,
+    addresses: Option<Limiter>,
+    subjects: Option<Limiter>,
+    keys: Option<Limiter>,
+    pub(crate) writes: Arc<WriteLimit>,
+    pub(crate) locks: ClientLocks,
     pub(crate) titles_per_profile: u32,
     pub(crate) streams_per_viewer: u32,
 }
@@ -63,9 +71,11 @@ pub(crate) struct Limits {
 impl Limits {
     pub(super) fn new(options: LimitOptions) -> Self {
         Self {
-            addresses: Limiter::new("address", options.address_requests_per_s, &MonotonicClock),
-            subjects: Limiter::new("subject", options.subject_requests_per_s, &MonotonicClock),
-            keys: Limiter::new("key", options.key_requests_per_s, &MonotonicClock),
+            addresses: Limiter::new("address", options.address_requests_per_s, "requests"),
+            subjects: Limiter::new("subject", options.subject_requests_per_s, "requests"),
+            keys: Limiter::new("key", options.key_requests_per_s, "requests"),
+            writes: Arc::new(WriteLimit::new(options.subject_requests_per_s)),
+            locks: ClientLocks::default(),
             titles_per_profile: options.titles_per_profile,
             streams_per_viewer: options.streams_per_viewer,
         }
@@ -74,7 +84,7 @@ impl Limits {
     /// Counts a request for its client address.
     pub(super) fn check_address(&self, client: Option<ClientNetwork>) -> Result<(), Problem> {
         match (&self.addresses, client) {
-            (Some(limiter), Some(client)) => limiter.check(&client),
+            (Some(limiter), Some(client)) => limiter.admit(&client),
             _ => Ok(()),
         }
     }
@@ -87,7 +97,7 @@ impl Limits {
             Subject::Key(_) => &self.keys,
         };
         match limiter {
-            Some(limiter) => limiter.check(subject),
+            Some(limiter) => limiter.admit(subject),
             None => Ok(()),
         }
     }

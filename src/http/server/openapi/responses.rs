@@ -27,6 +27,8 @@ pub(crate) struct ProblemDocument {
     scopes: Option<Vec<String>>,
     /// The exceeded rate limit.
     policy: Option<String>,
+    /// Seconds to wait before a retry, as in `Retry-After`.
+    retry_after_s: Option<u64>,
     /// Why the node is not ready.
     readiness: Option<String>,
     /// The cells whose changes a consumer must follow.

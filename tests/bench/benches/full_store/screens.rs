@@ -20,6 +20,9 @@ const LENGTH_MS: u64 = 2_700_000;
 
 const ROUNDS: usize = 200;
 
+/// Lets one viewer play all titles at once.
+const NO_WRITE_LIMIT: &str = "limits.subject_requests_per_s = 0";
+
 const ROW: &str = "continue-watching?group=series";
 
 /// What a screen shows, and its request.
@@ -31,12 +34,12 @@ const SCREENS: [(&str, &str); 3] = [
 
 pub(crate) async fn measure(binary: Option<&Path>) -> Result<()> {
     let reference_home = TempDir::new()?;
-    let mut serve = ServeCommand::new(reference_home.path());
+    let mut serve = ServeCommand::with_config(reference_home.path(), NO_WRITE_LIMIT);
     if let Some(binary) = binary {
         serve = serve.with_binary(binary.to_owned());
     }
     let reference = serve.start_for_players().await;
-    let (_home, node) = Node::start_in_temp_dir().await;
+    let (_home, node) = Node::start_with_config(NO_WRITE_LIMIT).await;
     let mut reference_connection = fill(&reference).await?;
     let mut connection = fill(&node).await?;
     let request = |path| Request::get(format!("/v1/profiles/ada/{path}"));
