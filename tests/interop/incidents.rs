@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, fs, path::Path, time::UNIX_EPOCH};
 
 use harness::{
     Authority, HttpClient, Issuer, JwksServer, ThreeRegions, ada_claims, copy_directory, days_ms,
-    established_links, wait_until, with_timeout,
+    established_links, session_heartbeat, title_json, wait_until, with_timeout,
 };
 use reqwest::StatusCode;
 use serde_json::{Value, json};
@@ -172,20 +172,67 @@ async fn isolated_region_blames_no_peer() {
 async fn node_that_rejects_all_access_tokens_is_critical_but_ready() {
     let authority = Authority::create().await;
     let issuer = Issuer::new();
-    let serve = authority.prepare_node("eu", &[]).await.with_setting("auth.audience", "playmark/");
-    let node = serve.with_setting("auth.jwt_secret_file", issuer.secret_file(authority.dir())).start().await;
+    let serve = authority.prepare_node("eu", &[]).await;
+    let serve = serve.with_setting("auth.jwt_secret_file", issuer.secret_file(authority.dir()));
+    let node = serve.clone().with_setting("auth.audience", "playmark").start_for_players().await;
     let mut claims = ada_claims();
-    let ada = node.with_bearer(&issuer.sign("HS256", "", &claims));
+    let access_token = issuer.sign("HS256", "", &claims);
+    let session = node.with_bearer(&access_token).open_session("film").await;
+    node.stop().await;
+
+    let node = serve.with_setting("auth.audience", "playmark/").start().await;
+    let ada = node.with_bearer(&access_token);
     claims["aud"] = json!("playmark/");
     claims["scope"] = json!("admin");
     let token = issuer.sign("HS256", "", &claims);
     node.wait_until_ready().await;
     // Only the failures after the first status of a ready node count.
     node.with_bearer(&token).status().await;
-    for _ in 0..200 {
-        assert_eq!(ada.get_resume_point("film").await.status(), StatusCode::UNAUTHORIZED);
+    // As with the SDK, most requests are heartbeats, which have only a session token.
+    for seq in 0..1_000 {
+        assert!(
+            node.post_heartbeat(&session_heartbeat(&session, seq, 99_000, "playing"))
+                .await
+                .status()
+                .is_success()
+        );
+        if seq % 5 == 0 {
+            let response = ada.post_json("/v1/sessions", &title_json("ada", "film")).await;
+            assert_eq!(response.status(), StatusCode::UNAUTHORIZED);
+        }
     }
     expect_verdicts("A wrong setting rejects all access tokens", &node, Some(&token)).await;
+    let metrics = node.with_bearer(&token).get_text("/metrics").await;
+    assert!(metrics.contains("playmark_requests_failing{handler=\"/v1/sessions\"} 1\n"), "{metrics}");
+}
+
+#[tokio::test]
+async fn client_with_bad_credentials_pages_nobody_while_a_viewer_plays() {
+    let home = TempDir::new().expect("a directory can be made");
+    let issuer = Issuer::new();
+    let node = issuer.serve(home.path()).start().await;
+    let mut claims = ada_claims();
+    claims["scope"] = json!("play admin");
+    let ada = node.with_bearer(&issuer.sign("HS256", "", &claims));
+    node.wait_until_ready().await;
+    ada.status().await;
+    for number in 0..200 {
+        let stranger = node.with_bearer(&format!("guess-{number}"));
+        stranger.post_json("/v1/sessions", &title_json("ada", "film")).await;
+        stranger.post_heartbeat(&json!({"token": "pm1.forged", "position_ms": 1})).await;
+        stranger.get("/v1/profiles/ada/export").await;
+        stranger.get_with_header("/v1/profiles/ada/history", "playmark-forwarded", "forged").await;
+    }
+    // This app gets its session token with the resume point.
+    node.store_heartbeat(&session_heartbeat(
+        &ada.get_json("/v1/profiles/ada/resume-points/film").await,
+        1,
+        99_000,
+        "playing",
+    ))
+    .await;
+    let status = ada.status_view().await;
+    assert!(status.members[0].health.alarms.iter().all(|alarm| !alarm.is_critical), "{:?}", status.members);
 }
 
 #[tokio::test]

@@ -122,23 +122,14 @@ groups:
           summary: "Players cannot connect to {{ $labels.instance }}. {{ if gt $value 0.0 }}The certificate of its load balancer has expired.{{ else }}Its load balancer fails the probe.{{ end }}"
           runbook: docs/operations/runbooks.md#playmarkunreachable
       - alert: PlaymarkRequestsFail
-        # Server errors, or more rejections than successes. The minimum rates ignore a single broken player at night.
-        # One failed cell would fail the forwarded requests of every node, so those do not count.
+        # The node decides, because only it can tell one bad client from many viewers. The range bridges short gaps.
         expr: >-
-          (
-            sum by (instance) (rate(playmark_request_duration_seconds_count{kind!="forwarded",status="5xx"}[2m])) > 0.1
-            > 0.01 * sum by (instance) (rate(playmark_request_duration_seconds_count{kind!="forwarded"}[2m]))
-            or (
-              sum by (instance) (rate(playmark_requests_total{handler=~"/v1/.*",code=~"4..",code!="404"}[2m])) > 2
-              unless sum by (instance) (rate(playmark_request_duration_seconds_count{status="2xx"}[2m]))
-              >= sum by (instance) (rate(playmark_requests_total{handler=~"/v1/.*",code=~"4..",code!="404"}[2m]))
-            )
-          )
+          count by (instance) (max_over_time(playmark_requests_failing[1m]) == 1)
           unless on (instance) (max_over_time(playmark:node_fault[2m]) or playmark_ready == 0)
         for: 3m
         labels: { severity: critical }
         annotations:
-          summary: 'Players get errors from {{ $labels.instance }}, {{ $value | printf "%.1f" }} each second.{{ range printf "topk(1, sum by (code, reason) (rate(playmark_requests_total{instance=%q,code=~\"[45]..\",code!=\"404\",handler=~\"/v1/.*\"}[2m])))" $labels.instance | query }} Most are {{ .Labels.code }} {{ .Labels.reason }}.{{ end }}'
+          summary: 'Players get errors from {{ $labels.instance }}{{ range $index, $failing := printf "max_over_time(playmark_requests_failing{instance=%q}[1m]) == 1" $labels.instance | query | sortByLabel "handler" }} {{ if $index }}and{{ else }}for{{ end }} {{ $failing.Labels.handler }}{{ end }}.{{ range printf "topk(1, sum by (code, reason) (rate(playmark_requests_total{instance=%q,code=~\"[45]..\",code!=\"404\",handler=~\"/v1/.*\"}[2m])))" $labels.instance | query }} Most are {{ .Labels.code }} {{ .Labels.reason }}.{{ end }}'
           runbook: docs/operations/runbooks.md#playmarkrequestsfail
 
       # The nodes that one of the alerts above covers or soon will, and the regions that have no others.

@@ -244,7 +244,7 @@ fn certificate_alarms(status: &StatusView) -> Vec<Alarm> {
 /// The alarm of a node that is ready, but fails requests.
 fn request_alarm(metrics: &RequestMetrics) -> Option<Alarm> {
     let remedy = "`reason` of playmark_requests_total names the error.";
-    if let Some(text) = metrics.failures.check(&metrics.latency, &metrics.responses) {
+    if let Some(text) = metrics.failures.check(metrics.responses.successes()) {
         return Some(Alarm::critical(&text, remedy));
     }
     let share = metrics.history.error_share();

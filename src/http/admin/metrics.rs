@@ -51,6 +51,8 @@ struct Source<'a> {
     status: StatusView,
     /// Handler, status, reason and count.
     responses: Vec<(String, String, &'static str, u64)>,
+    /// Each handler, and whether it fails its viewers.
+    verdicts: Vec<(String, bool)>,
     /// `None` while the store is closed.
     backlog: Option<Backlog>,
     process: collector::Metrics,
@@ -107,6 +109,8 @@ metrics! {
         |s| s.responses.iter().map(|(handler, code, reason, count)| {
             (vec![handler.as_str(), code, reason], to_f64(*count))
         }).collect();
+    "playmark_requests_failing" gauge "handler" "1 if the endpoint has failed its viewers in the last minute, and not only one client"
+        |s| s.verdicts.iter().map(|(handler, is_failing)| (vec![handler.as_str()], flag(*is_failing))).collect();
     "playmark_heartbeats_total" counter "" "acknowledged heartbeats"
         |s| count(s.status.heartbeats_total);
     "playmark_deferral_window_seconds" gauge ""
@@ -238,8 +242,10 @@ pub(crate) async fn get_metrics(State(app): State<App>) -> Result<Response, Prob
     let responses = app.metrics.responses.counts();
     let status = collect_status(&app).await?;
     let cells = CellFacts::collect(&app, &status);
+    let verdicts = app.metrics.failures.verdicts();
     let backlog = app.node.operator().storage_backlog();
-    let source = Source { app: &app, status, responses, backlog, process: collector::collect(), cells };
+    let source =
+        Source { app: &app, status, responses, verdicts, backlog, process: collector::collect(), cells };
     let mut text = String::new();
     for metric in METRICS {
         metric.write(&source, &mut text);

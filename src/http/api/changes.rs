@@ -101,7 +101,7 @@ fn check_cell(app: &App, cell: Option<&str>) -> Result<(), Problem> {
         CellState::Serving => Ok(()),
         CellState::Retired => Err(Problem::CELL_RETIRED.with("cells", descriptor.successors.clone())),
         // It may list a title whose erasure the consumer has already received from the old cell.
-        CellState::Filling => Err(Problem::UNAVAILABLE.because(format!(
+        CellState::Filling => Err(Problem::UNAVAILABLE.expected().because(format!(
             "the cell {own} does not have all its data until `playmark reshard` is done; retry later"
         ))),
     }

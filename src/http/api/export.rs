@@ -241,9 +241,9 @@ async fn wait_for_cursor(app: &App, cursor: Option<&str>) -> Result<(), Problem>
     let Some(text) = cursor.filter(|text| !matches!(*text, "" | "now")) else { return Ok(()) };
     match requested_wait::exclude(app.node.changes().locate(&parse_cursor(text)?)).await {
         CursorStatus::Covered(_) => Ok(()),
-        CursorStatus::Ahead(_) => {
-            Err(Problem::UNAVAILABLE.because("this node lacks changes that the cursor covers; retry later"))
-        }
+        CursorStatus::Ahead(_) => Err(Problem::UNAVAILABLE
+            .expected()
+            .because("this node lacks changes that the cursor covers; retry later")),
         CursorStatus::Expired => Err(Problem::CURSOR_EXPIRED),
     }
 }

@@ -152,7 +152,7 @@ impl TokenVerifier {
             let detail = format!(
                 "the node is fetching the keys of {setting}; send the same request again, to any node"
             );
-            return Err(Problem::UNAVAILABLE.because(detail));
+            return Err(Problem::UNAVAILABLE.expected().because(detail));
         }
         Err(invalid_credential(&format!("{setting} has no key for its headers `kid` and `alg`")))
     }

@@ -33,7 +33,12 @@ pub struct Problem {
     detail: Cow<'static, str>,
     fields: Vec<(&'static str, Value)>,
     headers: Vec<(HeaderName, HeaderValue)>,
+    is_expected: bool,
 }
+
+/// An extension of a response whose error is [expected](Problem::expected).
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Expected;
 
 /// The name of the error type, for the metrics. It is an extension of the response, because axum returns nothing else
 /// from a handler or an extractor.
@@ -58,7 +63,13 @@ pub(crate) struct Type {
 
 impl Problem {
     const fn from_type(kind: &'static Type) -> Self {
-        Self { kind, detail: Cow::Borrowed(kind.detail), fields: Vec::new(), headers: Vec::new() }
+        Self {
+            kind,
+            detail: Cow::Borrowed(kind.detail),
+            fields: Vec::new(),
+            headers: Vec::new(),
+            is_expected: false,
+        }
     }
 
     /// An invalid field, path segment or query parameter. `fix` says what to send instead.
@@ -82,6 +93,11 @@ impl Problem {
     /// Sets the detail.
     pub(crate) fn because(self, detail: impl Into<Cow<'static, str>>) -> Self {
         Self { detail: detail.into(), ..self }
+    }
+
+    /// Marks a server error that a healthy node returns too, or that any client can provoke. It pages nobody.
+    pub(crate) fn expected(self) -> Self {
+        Self { is_expected: true, ..self }
     }
 
     /// Adds a field that programs can use. The table must list it.
@@ -121,6 +137,9 @@ impl IntoResponse for Problem {
         let status = StatusCode::from_u16(self.kind.status).expect("the table has only valid statuses");
         let mut response = (status, Json(self.document())).into_response();
         response.extensions_mut().insert(Reason(self.kind.name));
+        if self.is_expected {
+            response.extensions_mut().insert(Expected);
+        }
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
         if status == StatusCode::SERVICE_UNAVAILABLE {

@@ -17,7 +17,7 @@ use tracing::Instrument;
 
 use crate::{
     auth::{Access, Principal, RequestAuth},
-    problems::{Problem, Reason},
+    problems::{Expected, Problem, Reason},
     server::{
         app::App,
         budget,
@@ -76,7 +76,7 @@ fn authenticate(app: &App, exchange: &Exchange<'_>, request: &Request) -> Result
     let guard = &app.guard;
     if let Caller::Unproven(network, problem) = caller {
         guard.limits.check_address(*network)?;
-        return Err(Problem::clone(problem));
+        return Err(Problem::clone(problem).expected());
     }
     if *access != Access::HealthCheck {
         guard
@@ -144,13 +144,23 @@ pub(crate) async fn finish(app: &App, exchange: Exchange<'_>, mut response: Resp
         // The client connects to another node. hyper removes this header from HTTP/2 responses.
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
+    let status = response.status();
+    let is_forwarded = is_forwarded.into_inner();
+    // Not the errors of forwarded requests, or one failed cell would count against every node.
+    let is_own_failure = status.is_client_error() || status.is_server_error() && !is_forwarded;
+    if let Some(pattern) = pattern
+        && is_own_failure
+        && purpose != Purpose::Operate
+        && response.extensions().get::<Expected>().is_none()
+    {
+        app.metrics.failures.record(pattern, status, viewer);
+    }
     caller.add_proof(&mut response);
     adapt_to_method(&logged.method, &mut response);
-    let status = response.status();
     let latency = started.elapsed().saturating_sub(requested_wait::of(&response));
     let reason = response.extensions().get().map_or("", |Reason(reason)| reason);
     app.metrics.responses.record(pattern, status, reason);
-    if is_forwarded.into_inner() {
+    if is_forwarded {
         app.metrics.latency.record_forwarded(purpose, status, latency);
     } else {
         app.metrics.latency.record(purpose, status, latency);

@@ -53,7 +53,7 @@ tests:
       - { series: 'playmark_request_duration_seconds_count{instance="a-0",kind="forwarded",status="5xx"}', values: 0+101x20 }
       - { series: 'up{job="playmark",instance="b-0"}', values: 1x20 }
       - { series: 'playmark_request_duration_seconds_count{instance="b-0",kind="write",status="2xx"}', values: 0+900x20 }
-      - { series: 'playmark_request_duration_seconds_count{instance="b-0",kind="write",status="5xx"}', values: 0+100x20 }
+      - { series: 'playmark_requests_failing{instance="b-0",handler="/v1/heartbeats"}', values: 0 1x19 }
     promql_expr_test:
       - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
         eval_time: 3m

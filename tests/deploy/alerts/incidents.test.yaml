@@ -104,7 +104,7 @@ tests:
       - { series: 'playmark_ready{instance="eu-1"}', values: 1x10 0x5 stale _ 0x1 1x18 }
       - { series: 'playmark_driver_stalled_seconds{instance="eu-1"}', values: 0x10 30+60x5 stale _ 0x20 }
       - { series: 'playmark_heartbeats_total{instance="eu-1"}', values: 0+6000x10 60000x5 stale _ 0x1 6000+6000x18 }
-      - { series: 'playmark_request_duration_seconds_count{instance="eu-1",kind="write",status="5xx"}', values: 0x10 600+600x5 stale }
+      - { series: 'playmark_requests_failing{instance="eu-1",handler="/v1/heartbeats"}', values: 0x10 1x5 stale }
       - { series: 'probe_success{job="playmark-probe",instance="eu-1"}', values: 1x10 0x9 1x18 }
       - { series: 'probe_http_status_code{job="playmark-probe",instance="eu-1"}', values: 200x10 503x9 200x18 }
     promql_expr_test:
@@ -130,21 +130,22 @@ tests:
     input_series:
       - { series: 'up{job="playmark",instance="eu-1"}', values: 1x20 }
       - { series: 'playmark_ready{instance="eu-1"}', values: 1x5 0x15 }
-      - { series: 'playmark_request_duration_seconds_count{instance="eu-1",kind="write",status="5xx"}', values: 0x4 600+600x15 }
+      - { series: 'playmark_requests_failing{instance="eu-1",handler="/v1/heartbeats"}', values: 0x4 1x15 }
     promql_expr_test:
       - expr: count without (alertstate, severity) (max_over_time(ALERTS{alertstate="firing"}[2h]))
         eval_time: 15m
         exp_samples:
           - { labels: '{alertname="PlaymarkNodeUnavailable",instance="eu-1"}', value: 1 }
 
-  - name: A wrong setting rejects all access tokens.
+  - name: A wrong setting rejects all access tokens. Heartbeats have session tokens, and still succeed.
     interval: 1m
     input_series:
       - { series: 'playmark_build_info{instance="eu-1",node_region="eu",node_cluster="tv"}', values: 1x40 }
       - { series: 'up{job="playmark",instance="eu-1"}', values: 1x40 }
-      - { series: 'playmark_heartbeats_total{instance="eu-1"}', values: 0+6000x10 60000x30 }
-      - { series: 'playmark_request_duration_seconds_count{instance="eu-1",kind="write",status="2xx"}', values: 0+6000x10 60000x30 }
-      - { series: 'playmark_requests_total{instance="eu-1",handler="/v1/heartbeats",code="401",reason="unauthenticated"}', values: 0x10 6000+6000x30 }
+      - { series: 'playmark_heartbeats_total{instance="eu-1"}', values: 0+1800x40 }
+      - { series: 'playmark_requests_failing{instance="eu-1",handler="/v1/heartbeats"}', values: 0x40 }
+      - { series: 'playmark_requests_failing{instance="eu-1",handler="/v1/sessions"}', values: 0x10 1x30 }
+      - { series: 'playmark_requests_total{instance="eu-1",handler="/v1/sessions",code="401",reason="unauthenticated"}', values: 0x10 240+240x30 }
     promql_expr_test:
       - expr: count without (alertstate, severity) (max_over_time(ALERTS{alertstate="firing"}[2h]))
         eval_time: 20m
@@ -156,7 +157,7 @@ tests:
         exp_alerts:
           - exp_labels: { instance: eu-1, severity: critical }
             exp_annotations:
-              summary: "Players get errors from eu-1, 100.0 each second. Most are 401 unauthenticated."
+              summary: "Players get errors from eu-1 for /v1/sessions. Most are 401 unauthenticated."
               runbook: docs/operations/runbooks.md#playmarkrequestsfail
 
   - name: The same mistake was made at night, and the node has never accepted a request.
@@ -164,7 +165,7 @@ tests:
     input_series:
       - { series: 'playmark_build_info{instance="eu-1",node_region="eu",node_cluster="tv"}', values: 1x40 }
       - { series: 'up{job="playmark",instance="eu-1"}', values: 1x40 }
-      - { series: 'playmark_requests_total{instance="eu-1",handler="/v1/heartbeats",code="401",reason="unauthenticated"}', values: 0x10 180+180x30 }
+      - { series: 'playmark_requests_failing{instance="eu-1",handler="/v1/sessions"}', values: _x10 1x30 }
     promql_expr_test:
       - expr: count without (alertstate, severity) (max_over_time(ALERTS{alertstate="firing"}[2h]))
         eval_time: 20m
@@ -226,7 +227,8 @@ tests:
       - { series: 'up{job="playmark",instance="eu-1"}', values: 1x40 }
       - { series: 'playmark_heartbeats_total{instance="eu-1"}', values: 0x40 }
       - { series: 'playmark_request_duration_seconds_count{instance="eu-1",kind="write",status="2xx"}', values: 0+2x40 }
-      - { series: 'playmark_requests_total{instance="eu-1",handler="/v1/heartbeats",code="401",reason="unauthenticated"}', values: 0+60x40 }
+      - { series: 'playmark_requests_failing{instance="eu-1",handler="/v1/sessions"}', values: 0x40 }
+      - { series: 'playmark_requests_total{instance="eu-1",handler="/v1/sessions",code="401",reason="unauthenticated"}', values: 0+6000x40 }
       - { series: 'playmark_request_duration_seconds_count{instance="eu-1",kind="write",status="5xx"}', values: 0+1x40 }
       - { series: 'playmark_requests_total{instance="eu-1",handler="",code="404",reason="not-found"}', values: 0+6000x40 }
     promql_expr_test:

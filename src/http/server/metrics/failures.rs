@@ -1,19 +1,27 @@
-//! Decides whether the node fails its players' requests, by the rule of the alert `PlaymarkRequestsFail`.
+//! Decides which endpoints fail their viewers, for the status and for the alert `PlaymarkRequestsFail`.
 //!
-//! The rule looks back one minute instead of several, because an upgrade waits for it. It decides only the
-//! status, and never `/readyz`: any client can cause failures.
+//! Each endpoint is judged alone, because heartbeats outnumber all other requests, and need no access token. One client
+//! can cause any number of errors, so the rules count clients. An endpoint fails if, within the last minute:
+//!
+//! 1. over 1 % of its requests got a server error, or
+//! 2. it has rejected many clients, and more clients than it has served requests, or
+//! 3. playback needs it, many requests have failed, and nobody else succeeds. Behind a gateway, all viewers are
+//!    one client, so only this rule notices that they are rejected.
+//!
+//! The verdict never affects `/readyz`, so clients cannot take a node out of its load balancer.
 
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::{BTreeMap, HashMap, VecDeque},
+    time::Duration,
+};
 
+use axum::http::StatusCode;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::{
-    latency::{RequestLatency, Responses},
-    requests::ResponseCounts,
-};
+use crate::server::permits::Viewer;
 
-/// The period that counts.
+/// The period that counts. An upgrade waits for it.
 const WINDOW: Duration = Duration::from_mins(1);
 
 /// Minimum interval between two samples. It bounds their number.
@@ -22,114 +30,268 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Server errors in the window that are no failure yet: 0.1 a second, as from one broken player at night.
 const ERRORS_MAX: u64 = 6;
 
-/// Rejections in the window that are no failure yet: 2 a second.
-const REJECTIONS_MAX: u64 = 120;
+/// Rejected clients in the window that are no failure yet, such as a few TVs with expired tokens.
+const REJECTED_CLIENTS_MAX: u64 = 9;
 
-/// Samples of the counters, oldest first.
+/// Failed requests in the window that do not count for rule 3: 2 a second.
+const FAILURES_MAX: u64 = 120;
+
+/// Time for which one success shows that an endpoint works. At night, minutes can pass between two starts.
+const SUCCESS_LIFETIME: Duration = Duration::from_mins(5);
+
+/// Maximum number of clients that an endpoint remembers. Beyond it, each failed request counts as a client.
+const CLIENTS_MAX: usize = 4_096;
+
+/// What playback needs: a start, and heartbeats. Each app uses at least one endpoint of each group.
+const PLAYBACK: [&[&str]; 2] =
+    [&["/v1/sessions", "/v1/profiles/{profile}/resume-points/{*content}"], &["/v1/heartbeats"]];
+
+/// The recent responses of each endpoint, by its pattern. `None` while the node is not ready.
 #[derive(Debug, Default)]
-pub(crate) struct RecentFailures(Mutex<VecDeque<(Instant, Outcomes)>>);
+pub(crate) struct RecentFailures(Mutex<Option<BTreeMap<String, EndpointHealth>>>);
+
+#[derive(Debug)]
+struct EndpointHealth {
+    total: Outcomes,
+    /// Earlier values of `total` within the window, oldest first.
+    samples: VecDeque<(Instant, Outcomes)>,
+    succeeded_at: Option<Instant>,
+    /// The clients that got a 4xx status.
+    rejected: Clients,
+    /// The accounts that got a 5xx status. A viewer can provoke that, with a profile whose list times out.
+    failed_accounts: Clients,
+    is_failing: bool,
+}
 
 /// Numbers of responses.
 #[derive(Clone, Copy, Default, Debug)]
 struct Outcomes {
-    /// All that the node has not forwarded. A failed cell would otherwise count against every node.
-    own: u64,
-    /// Those of them with a 5xx status.
-    errors: u64,
-    /// All with a 2xx status.
     successes: u64,
-    /// All of the API with a 4xx status, except 404.
-    rejections: u64,
+    /// All with a 4xx or 5xx status.
+    failures: u64,
+    /// Those with a 5xx status whose client is no single account.
+    errors: u64,
 }
+
+/// When each client was last seen. All services, and all clients without an address, count as one.
+#[derive(Default, Debug)]
+struct Clients(HashMap<Option<Viewer>, Instant>);
 
 impl RecentFailures {
-    /// Says how the node fails its players, in words that follow its name. Returns `None` if it does not.
-    ///
-    /// It also takes a sample, so call it every few seconds.
-    pub(crate) fn check(&self, latency: &RequestLatency, responses: &ResponseCounts) -> Option<String> {
-        self.observe(Instant::now(), Outcomes::count(latency, responses))
-    }
-
-    /// Forgets the past. The failures of a node that is not ready have a known cause, and end with it.
-    pub(crate) fn reset(&self) {
-        self.0.lock().clear();
-    }
-
-    fn observe(&self, now: Instant, total: Outcomes) -> Option<String> {
-        let mut samples = self.0.lock();
-        samples.retain(|(at, _)| now - *at <= WINDOW);
-        if samples.back().is_none_or(|(at, _)| now - *at >= SAMPLE_INTERVAL) {
-            samples.push_back((now, total));
+    /// Records a response with a 4xx or 5xx status.
+    pub(in crate::server) fn record(&self, pattern: &str, status: StatusCode, client: Option<Viewer>) {
+        // Anybody can get 401 from an endpoint that no app uses. If credentials really fail, so does playback.
+        let is_stranger = status == StatusCode::UNAUTHORIZED && !PLAYBACK.concat().contains(&pattern);
+        if is_stranger || status == StatusCode::NOT_FOUND {
+            return;
         }
-        let (_, oldest) = samples.front()?;
-        let Outcomes { own, errors, successes, rejections } = total.since(oldest);
-        if errors > ERRORS_MAX && errors * 100 > own {
-            Some(format!("fails requests: {errors} of {own} in the last minute got a 5xx status"))
-        } else if rejections > REJECTIONS_MAX && rejections > successes {
-            let all = rejections + successes;
-            Some(format!("rejects most requests: {rejections} of {all} in the last minute got a 4xx status"))
+        let Some(endpoints) = &mut *self.0.lock() else { return };
+        let endpoint = endpoints.entry(pattern.to_owned()).or_insert_with(|| EndpointHealth::new(0));
+        endpoint.total.failures += 1;
+        if status.is_client_error() {
+            endpoint.rejected.insert(client);
+        } else if let Some(Viewer::Subject(_)) = client {
+            endpoint.failed_accounts.insert(client);
         } else {
-            None
+            endpoint.total.errors += 1;
+        }
+    }
+
+    /// Says how the node fails its viewers, in words that follow its name. Returns `None` if it does not.
+    ///
+    /// `successes` are those of each endpoint since the node started. This takes a sample, so call it every few seconds.
+    pub(crate) fn check(&self, successes: BTreeMap<String, u64>) -> Option<String> {
+        let mut endpoints = self.0.lock();
+        let Some(endpoints) = &mut *endpoints else {
+            // What succeeded before the node was last ready proves nothing.
+            *endpoints = Some(
+                successes.into_iter().map(|(pattern, count)| (pattern, EndpointHealth::new(count))).collect(),
+            );
+            return None;
+        };
+        for (pattern, count) in successes {
+            let endpoint = endpoints.entry(pattern).or_insert_with(|| EndpointHealth::new(0));
+            if count > endpoint.total.successes {
+                endpoint.total.successes = count;
+                endpoint.succeeded_at = Some(Instant::now());
+            }
+        }
+        let has_succeeded = |pattern: &str, within| {
+            endpoints.get(pattern).and_then(|it| it.succeeded_at).is_some_and(|at| at.elapsed() <= within)
+        };
+        let is_anybody_playing = PLAYBACK.concat().iter().any(|pattern| has_succeeded(pattern, WINDOW));
+        let mut unproven = Vec::new();
+        for group in PLAYBACK {
+            if !is_anybody_playing || !group.iter().any(|pattern| has_succeeded(pattern, SUCCESS_LIFETIME)) {
+                unproven.extend_from_slice(group);
+            }
+        }
+
+        let mut verdict = None;
+        for (pattern, endpoint) in endpoints {
+            let Outcomes { successes, failures, errors } = endpoint.sample();
+            let all = successes + failures;
+            let errors = errors + endpoint.failed_accounts.count().unwrap_or(failures);
+            let rejected = endpoint.rejected.count().unwrap_or(failures);
+            let has_errors = errors > ERRORS_MAX && errors * 100 > successes + errors;
+            let rejects_most = rejected > REJECTED_CLIENTS_MAX && rejected > successes;
+            let rejects_all = failures > FAILURES_MAX && unproven.contains(&pattern.as_str());
+            endpoint.is_failing = has_errors || rejects_most || rejects_all;
+            if endpoint.is_failing {
+                let verb = if has_errors { "fails" } else { "rejects most" };
+                verdict =
+                    Some(format!("{verb} requests to {pattern}: {failures} of {all} in the last minute"));
+            }
+        }
+        verdict
+    }
+
+    /// Whether each endpoint was failing at the last check.
+    pub(crate) fn verdicts(&self) -> Vec<(String, bool)> {
+        self.0
+            .lock()
+            .iter()
+            .flatten()
+            .map(|(pattern, endpoint)| (pattern.clone(), endpoint.is_failing))
+            .collect()
+    }
+
+    /// Counts nothing until the next check. The failures of a node that is not ready have a known cause.
+    pub(crate) fn reset(&self) {
+        *self.0.lock() = None;
+    }
+}
+
+impl EndpointHealth {
+    fn new(earlier_successes: u64) -> Self {
+        let total = Outcomes { successes: earlier_successes, ..Outcomes::default() };
+        Self {
+            total,
+            samples: [(Instant::now(), total)].into(),
+            succeeded_at: None,
+            rejected: Clients::default(),
+            failed_accounts: Clients::default(),
+            is_failing: false,
+        }
+    }
+
+    /// Takes a sample, and returns the outcomes within the window.
+    fn sample(&mut self) -> Outcomes {
+        self.samples.retain(|(at, _)| at.elapsed() <= WINDOW);
+        if self.samples.back().is_none_or(|(at, _)| at.elapsed() >= SAMPLE_INTERVAL) {
+            self.samples.push_back((Instant::now(), self.total));
+        }
+        let (_, oldest) = self.samples.front().expect("an empty list has just got a sample");
+        Outcomes {
+            successes: self.total.successes - oldest.successes,
+            failures: self.total.failures - oldest.failures,
+            errors: self.total.errors - oldest.errors,
         }
     }
 }
 
-impl Outcomes {
-    /// Counts all responses since the node started.
-    fn count(latency: &RequestLatency, responses: &ResponseCounts) -> Self {
-        let Responses { own: own @ [own_successes, .., errors], forwarded: [forwarded_successes, ..] } =
-            latency.responses();
-        let mut rejections = 0;
-        for (handler, status, _, count) in responses.counts() {
-            if handler.starts_with("/v1/") && status.starts_with('4') && status != "404" {
-                rejections += count;
-            }
+impl Clients {
+    fn insert(&mut self, client: Option<Viewer>) {
+        if self.0.len() < CLIENTS_MAX {
+            self.0.insert(client, Instant::now());
         }
-        Self { own: own.iter().sum(), errors, successes: own_successes + forwarded_successes, rejections }
     }
 
-    fn since(&self, earlier: &Self) -> Self {
-        // Another thread may have counted later, and taken its sample first.
-        Self {
-            own: self.own.saturating_sub(earlier.own),
-            errors: self.errors.saturating_sub(earlier.errors),
-            successes: self.successes.saturating_sub(earlier.successes),
-            rejections: self.rejections.saturating_sub(earlier.rejections),
-        }
+    /// Number of clients within the window. `None` if they are too many to remember.
+    fn count(&mut self) -> Option<u64> {
+        // Before the old ones go, because a full list has missed the clients that would replace them.
+        let was_full = self.0.len() == CLIENTS_MAX;
+        let now = Instant::now();
+        self.0.retain(|_, seen_at| now - *seen_at <= WINDOW);
+        (!was_full).then_some(self.0.len() as u64)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use std::net::Ipv4Addr;
 
-    #[test]
-    fn requests_fail_from_the_rates_of_the_alert() {
-        for (successes, errors, rejections, is_failing) in [
-            (0, 6, 0, false),
-            (0, 7, 0, true),
-            (990, 10, 0, false),
-            (989, 11, 0, true),
-            (0, 0, 120, false),
-            (0, 0, 121, true),
-            (500, 0, 500, false),
-            (499, 0, 500, true),
+    use tokio::time::advance;
+
+    use super::*;
+    use crate::{auth::Subject, listener::client_network::ClientNetwork};
+
+    const SESSIONS: &str = "/v1/sessions";
+    const HEARTBEATS: &str = "/v1/heartbeats";
+    const HISTORY: &str = "/v1/profiles/{profile}/history";
+
+    #[tokio::test(start_paused = true)]
+    async fn endpoint_fails_by_its_own_requests_and_by_many_clients() {
+        let addresses: fn(u32) -> _ =
+            |n| Some(Viewer::Address(ClientNetwork::from_ip(Ipv4Addr::from(n).into())));
+        let accounts: fn(u32) -> _ = |n| Some(Viewer::Subject(Subject::Token(n.to_string().into())));
+        let one_account: fn(u32) -> _ = |_| Some(Viewer::Subject(Subject::Token("eve".into())));
+        let gateway: fn(u32) -> _ = |_| None;
+        for (pattern, successes, status, count, client, is_failing) in [
+            (SESSIONS, 0, 503, 6, gateway, false),
+            (SESSIONS, 0, 503, 7, gateway, true),
+            (HISTORY, 990, 503, 10, accounts, false),
+            (HISTORY, 989, 503, 11, accounts, true),
+            (HISTORY, 0, 503, 9_000, one_account, false),
+            (SESSIONS, 0, 401, 9, addresses, false),
+            (SESSIONS, 0, 401, 10, addresses, true),
+            (SESSIONS, 500, 401, 500, addresses, false),
+            (SESSIONS, 499, 401, 500, addresses, true),
+            (SESSIONS, 8_000, 401, 9_000, addresses, true),
+            (HISTORY, 0, 403, 10, accounts, true),
+            (HISTORY, 0, 403, 9_000, one_account, false),
+            (HISTORY, 0, 401, 9_000, addresses, false),
+            (HISTORY, 0, 404, 9_000, addresses, false),
+            (SESSIONS, 0, 401, 120, gateway, false),
+            (SESSIONS, 0, 401, 121, gateway, true),
+            (SESSIONS, 1, 401, 9_000, gateway, false),
+            (SESSIONS, 1, 429, 9_000, one_account, false),
         ] {
-            let total = Outcomes { own: successes + errors + rejections, errors, successes, rejections };
             let failures = RecentFailures::default();
-            let start = Instant::now();
-            failures.observe(start, Outcomes::default());
-            assert_eq!(failures.observe(start + WINDOW, total).is_some(), is_failing, "{total:?}");
-            assert_eq!(failures.observe(start + WINDOW + SAMPLE_INTERVAL, total), None, "{total:?}");
+            check(&failures, &[]);
+            for number in 0..count {
+                failures.record(pattern, StatusCode::from_u16(status).expect("a status"), client(number));
+            }
+            let served = [(HEARTBEATS, 1_000_000), (pattern, successes)];
+            assert_eq!(
+                check(&failures, &served),
+                is_failing,
+                "{pattern}: {successes} and {count} × {status}"
+            );
+            advance(WINDOW + SAMPLE_INTERVAL).await;
+            assert!(!check(&failures, &served), "{pattern}: {count} × {status} have left the window");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn rejected_gateway_is_noticed_once_no_start_has_succeeded_for_a_while() {
+        let failures = RecentFailures::default();
+        check(&failures, &[]);
+        check(&failures, &[(SESSIONS, 1)]);
+        for minute in 1..=6 {
+            advance(WINDOW).await;
+            (0..200).for_each(|_| failures.record(SESSIONS, StatusCode::UNAUTHORIZED, None));
+            assert_eq!(check(&failures, &[(SESSIONS, 1), (HEARTBEATS, minute)]), minute == 6, "{minute}");
         }
     }
 
     #[test]
-    fn failures_before_a_reset_do_not_count() {
+    fn failures_of_a_node_that_is_not_ready_do_not_count() {
         let failures = RecentFailures::default();
-        let now = Instant::now();
-        failures.observe(now, Outcomes::default());
+        let fail = || (0..100).for_each(|_| failures.record(SESSIONS, StatusCode::SERVICE_UNAVAILABLE, None));
+        check(&failures, &[]);
+        fail();
         failures.reset();
-        assert_eq!(failures.observe(now, Outcomes { own: 100, errors: 100, ..Outcomes::default() }), None);
+        fail();
+        assert!(!check(&failures, &[(SESSIONS, 1_000_000)]));
+        assert!(!check(&failures, &[(SESSIONS, 1_000_000)]));
+        fail();
+        assert!(check(&failures, &[(SESSIONS, 1_000_000)]), "earlier successes hide nothing");
+    }
+
+    fn check(failures: &RecentFailures, successes: &[(&str, u64)]) -> bool {
+        failures
+            .check(successes.iter().map(|&(pattern, count)| (pattern.to_owned(), count)).collect())
+            .is_some()
     }
 }

@@ -32,12 +32,6 @@ pub(super) struct RequestCounts {
     pub(super) errors: u64,
 }
 
-/// Numbers of responses for each of [`CLASSES`].
-pub(super) struct Responses {
-    pub(super) own: [u64; CLASSES.len()],
-    pub(super) forwarded: [u64; CLASSES.len()],
-}
-
 impl RequestLatency {
     /// Counts a response, if the request was a player's.
     pub(in crate::server) fn record(&self, purpose: Purpose, status: StatusCode, duration: Duration) {
@@ -76,15 +70,6 @@ impl RequestLatency {
             }
         }
         counts
-    }
-
-    /// Number of responses since the start.
-    pub(super) fn responses(&self) -> Responses {
-        let count = |histogram: &Histogram| histogram.counts().iter().sum::<u64>();
-        Responses {
-            own: std::array::from_fn(|class| count(&self.reads[class]) + count(&self.writes[class])),
-            forwarded: self.forwarded.each_ref().map(count),
-        }
     }
 
     /// Writes the histograms that have data, in the text format of Prometheus.

@@ -29,6 +29,17 @@ impl ResponseCounts {
         }
     }
 
+    /// Number of responses without an error, by the pattern of the route.
+    pub(crate) fn successes(&self) -> BTreeMap<String, u64> {
+        let mut successes = BTreeMap::new();
+        for (pattern, status, _, count) in self.counts() {
+            if status.starts_with(['2', '3']) {
+                *successes.entry(pattern).or_default() += count;
+            }
+        }
+        successes
+    }
+
     /// Returns handler, status, reason and count.
     pub(crate) fn counts(&self) -> Vec<(String, String, &'static str, u64)> {
         let mut totals = BTreeMap::<_, u64>::new();
