@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use playmark_core::crdt::Region;
+use playmark_core::crdt::{Region, ReplicaId};
 
-use crate::peers::Peers;
+use crate::peers::{Entry, Peers};
 
 /// Whether the writes of a region can reach this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -18,19 +18,26 @@ pub enum Contact {
 }
 
 impl Peers {
+    /// The replicas to which this node or one of its peers has a link.
+    pub(super) fn reachable(&self) -> BTreeSet<ReplicaId> {
+        let mut reachable = BTreeSet::new();
+        for current in self.entries.borrow().values().filter_map(Entry::current_link) {
+            reachable.insert(current.hello.replica);
+            reachable.extend(&current.update.links);
+        }
+        reachable
+    }
+
     /// Returns the contact with each region that has other members.
     ///
     /// The node's own region counts as linked while the node has any link. It is then not the one that
     /// is isolated.
     pub(super) fn contacts(&self) -> BTreeMap<Region, Contact> {
-        let mut linked = BTreeSet::new();
+        let linked = self.reachable();
         // When the last link to each region ended, and how.
         let mut last_ends = BTreeMap::new();
         for (name, entry) in &*self.entries.borrow() {
-            if let Some(current) = entry.current_link() {
-                linked.insert(current.hello.replica);
-                linked.extend(&current.update.links);
-            } else if entry.status.replica.is_some() {
+            if entry.current_link().is_none() && entry.status.replica.is_some() {
                 let end = (entry.status.since, entry.has_shut_down);
                 let last = last_ends.entry(name.region().clone()).or_insert(end);
                 *last = end.max(*last);

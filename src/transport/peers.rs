@@ -42,6 +42,8 @@ pub struct PeerStatus {
     pub replica: Option<(ReplicaId, Origin)>,
     /// State of the link.
     pub state: PeerState,
+    /// Whether this node has no link to it, but another peer has one, and so relays its writes.
+    pub is_relayed: bool,
     /// When the last link came up or went down.
     pub since: Instant,
     /// Estimated round-trip time, if a link is up.
@@ -388,7 +390,16 @@ impl Peers {
 
     /// Status of every peer that is configured, has a link, or had one recently.
     pub(super) fn status(&self) -> Vec<PeerStatus> {
-        self.entries.borrow().values().map(Entry::status).collect()
+        let reachable = self.reachable();
+        let mut peers: Vec<_> = self.entries.borrow().values().map(Entry::status).collect();
+        let members = self.members.borrow();
+        for peer in peers.iter_mut().filter(|peer| peer.state != PeerState::Up) {
+            // By the list of members, because this node may never have had a link to it.
+            peer.is_relayed = members.iter().any(|(replica, member)| {
+                member.has_name(peer.name.name(), peer.name.region()) && reachable.contains(&replica)
+            });
+        }
+        peers
     }
 
     pub(super) fn modify<T>(&self, change: impl FnOnce(&mut Entries) -> T) -> T {
@@ -409,6 +420,7 @@ impl Entry {
             address: None,
             replica: None,
             state: PeerState::Down,
+            is_relayed: false,
             since: Instant::now(),
             rtt: None,
             bytes_sent: 0,

@@ -205,6 +205,8 @@ async fn lag_grows_while_a_region_is_isolated() {
     wait_until(async || lag_to_ap(&cluster.eu).await > Duration::from_secs(1)).await;
     assert_eq!(cluster.eu.status_view().await.region_lag_ms["us"], 0);
     cluster.eu.wait_until_logged(&["region unreachable"]).await;
+    let status = cluster.eu.status_view().await;
+    assert!(status.members.iter().all(|it| it.name == "ap-1" || it.health.alarms.is_empty()), "{status:?}");
     cluster.ap.signal("CONT").await;
     wait_until(async || lag_to_ap(&cluster.eu).await.is_zero()).await;
     cluster.eu.wait_until_logged(&["region reachable again"]).await;

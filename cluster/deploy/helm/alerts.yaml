@@ -70,11 +70,12 @@ groups:
       - alert: PlaymarkRegionDisconnected
         # One alert for each region to which no working node of another region has a link. From outside, a partition
         # and a region that is down look the same. It reads links and not the lag, which begins at 0 after each restart.
-        # A node has a lag only for the other regions.
+        # A node has a lag only for the other regions. A relayed link counts, also if this Prometheus does not see the relay.
         expr: >-
           max by (node_cluster, peer_region) (
             (
-              playmark_peer_up and on (instance, peer_region) playmark_replication_lag_seconds
+              (playmark_peer_relayed == 1 or playmark_peer_up)
+              and on (instance, peer_region) playmark_replication_lag_seconds
               unless on (instance) playmark:node_fault
             )
             * on (instance) group_left (node_cluster) max by (instance, node_cluster) (playmark_build_info)

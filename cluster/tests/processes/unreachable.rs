@@ -6,7 +6,7 @@ use cluster::{
     local::{Directions, LocalCluster},
     topology::Topology,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::harness::{LOW_LATENCY, TIMEOUT, report_position, start_cluster, title, wait_until_replicated};
@@ -59,6 +59,33 @@ async fn relayed_region_and_dead_member_of_a_region_are_not_named() {
     wait_until_named(&cluster, "sa", &["ap", "eu", "us"]).await;
     wait_until_named(&cluster, "ap", &["sa"]).await;
     wait_until_named(&cluster, "us", &["sa"]).await;
+}
+
+#[tokio::test]
+async fn relayed_link_is_one_warning_and_no_lag() {
+    let cluster = start_cluster().await;
+    isolate(&cluster, "eu", &["us"]);
+    report_position(&cluster, "us", &title("film"), 600_000).await;
+    let deadline = Instant::now() + TIMEOUT;
+    for node in cluster.running() {
+        loop {
+            let url = cluster.admin_url(&node) + "/v1/admin/status";
+            let status: Value =
+                reqwest::get(url).await.expect("the node runs").json().await.expect("it is JSON");
+            let mut alarms = Vec::new();
+            for member in status["members"].as_array().expect("a list") {
+                for alarm in member["health"]["alarms"].as_array().expect("a list") {
+                    alarms.push(json!([member["name"], alarm["text"], alarm["is_critical"]]));
+                }
+            }
+            let warning = json!(["eu-1", "has no link to us-1: other nodes relay their writes", false]);
+            if alarms == [warning] && status["members"][0]["health"]["lag_ms"] == 0 {
+                break;
+            }
+            assert!(Instant::now() < deadline, "{node}: {}", status["members"]);
+            sleep(POLL_INTERVAL).await;
+        }
+    }
 }
 
 fn isolate(cluster: &LocalCluster, region: &str, others: &[&str]) {

@@ -144,7 +144,7 @@ pub(super) fn list_members(
         members.push(MemberView {
             name: peer.name.name().to_owned(),
             region: peer.name.region().to_string(),
-            health: peer_health(peer, &status.name),
+            health: peer_health(peer, status),
         });
     }
     members
@@ -152,7 +152,7 @@ pub(super) fn list_members(
 
 /// Points to the node's own side of the network if all peers are unreachable, or all in other regions.
 fn isolation_alarm(status: &StatusView) -> Option<Alarm> {
-    let mut linked = status.peers.iter().filter(|peer| peer.state == PeerState::Up.as_str()).peekable();
+    let mut linked = status.peers.iter().filter(|peer| peer.is_reachable()).peekable();
     let is_elsewhere = |peer: &PeerStatusView| peer.region != status.region;
     let text = if !status.peers.is_empty() && linked.peek().is_none() {
         "reaches no other node"
@@ -167,9 +167,16 @@ fn isolation_alarm(status: &StatusView) -> Option<Alarm> {
     ))
 }
 
-fn peer_health(peer: &PeerStatus, own_name: &str) -> HealthView {
+fn peer_health(peer: &PeerStatus, own: &StatusView) -> HealthView {
     if let Some(health) = peer.health.as_deref().and_then(|text| serde_json::from_str(text).ok()) {
         return health;
+    }
+    let own_name = &own.name;
+    if peer.is_relayed {
+        // The peer's own report of the link cannot arrive here.
+        let is_reported = reports_link(own, peer.name.name(), peer.name.region().as_str());
+        let alarms = if is_reported { Vec::new() } else { vec![relay_warning(own_name)] };
+        return HealthView { alarms, ..HealthView::default() };
     }
     let alarm = if peer.state == PeerState::Up {
         Alarm::warning(
@@ -185,6 +192,18 @@ fn peer_health(peer: &PeerStatus, own_name: &str) -> HealthView {
         )
     };
     HealthView { alarms: vec![alarm], ..HealthView::default() }
+}
+
+/// Whether a dead link to this peer is among the node's own alarms. Only one end reports it, so it shows once.
+fn reports_link(own: &StatusView, name: &str, region: &str) -> bool {
+    (own.name.as_str(), own.region.as_str()) < (name, region)
+}
+
+fn relay_warning(other_end: &str) -> Alarm {
+    Alarm::warning(
+        &format!("has no link to {other_end}: other nodes relay their writes"),
+        "Check UDP between the two. Neither sees the other's health, so run `playmark status` on a third node.",
+    )
 }
 
 fn own_health(app: &App, status: &StatusView, refusal: Option<&Refusal>) -> HealthView {
@@ -209,6 +228,11 @@ fn own_health(app: &App, status: &StatusView, refusal: Option<&Refusal>) -> Heal
     }
     health.alarms.extend(service_warnings(app, status, &health));
     health.alarms.extend(machine_warnings(status));
+    for peer in &status.peers {
+        if peer.is_relayed && reports_link(status, &peer.name, &peer.region) {
+            health.alarms.push(relay_warning(&peer.name));
+        }
+    }
     health.alarms.sort_by_key(|alarm| !alarm.is_critical);
     health.alarms.truncate(ALARMS_MAX);
     health
@@ -255,7 +279,15 @@ fn request_alarm(metrics: &RequestMetrics) -> Option<Alarm> {
 /// Warnings about what the node does for viewers.
 fn service_warnings(app: &App, status: &StatusView, health: &HealthView) -> Vec<Alarm> {
     let mut alarms = Vec::new();
-    if let Some(lag_ms) = health.lag_ms.filter(|lag_ms| *lag_ms > to_ms(LAG_WARNING)) {
+    let mut lag_ms = 0;
+    for origin in &status.vector {
+        // An unreachable member has its own alarm, which the other nodes need not repeat.
+        let owner = status.peers.iter().find(|peer| peer.origin.as_ref() == Some(&origin.origin));
+        if owner.is_none_or(PeerStatusView::is_reachable) {
+            lag_ms = lag_ms.max(origin.lag_ms);
+        }
+    }
+    if lag_ms > to_ms(LAG_WARNING) {
         let text = format!("is {} s behind another member", lag_ms / 1_000);
         alarms.push(Alarm::warning(&text, "Check its links."));
     }

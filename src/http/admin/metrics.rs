@@ -128,10 +128,12 @@ metrics! {
         "HTTP connections that the node closed, because they exceeded the limit of their address or the server, or stalled"
         |s| closed_connections(s.app.connections.counts());
     "playmark_replication_lag_seconds" gauge "peer_region"
-        "lag behind another region: behind its newest known write, or since the last link if there is none"
+        "lag behind another region: behind its newest known write, or since it became unreachable"
         |s| s.status.region_lag_ms.iter().map(|(region, ms)| (vec![region.as_str()], seconds(*ms))).collect();
     "playmark_peer_up" gauge "peer, peer_region" "1 if the link to the peer is up"
         |s| s.peers(|peer| Some(flag(peer.state == "up")));
+    "playmark_peer_relayed" gauge "peer, peer_region" "1 if the link to the peer is down, but another peer relays its writes"
+        |s| s.peers(|peer| Some(flag(peer.is_relayed)));
     "playmark_peer_rtt_seconds" gauge "peer, peer_region" "round-trip time of the link, if it is up"
         |s| s.peers(|peer| peer.rtt_ms.map(seconds));
     "playmark_peer_sent_bytes_total" counter "peer, peer_region" "UDP payload sent to the peer"

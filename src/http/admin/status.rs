@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use playmark_core::{crdt::WallTime, playback::to_ms};
-use playmark_node::{InboxLevel, NodeStatus, OriginView, PeerStatus, PurgeStatus, Readiness};
+use playmark_node::{InboxLevel, NodeStatus, OriginView, PeerState, PeerStatus, PurgeStatus, Readiness};
 use playmark_util::{VERSION, file_watch};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::Xxh3;
@@ -177,7 +177,7 @@ pub struct OriginStatus {
     pub version: u64,
     /// The time of this version.
     pub wall_ms: u64,
-    /// Lag behind the newest write that any peer has announced, or the time since the last link to its region.
+    /// Lag behind the newest write that any peer has announced, or the time since its region became unreachable.
     pub lag_ms: u64,
     /// Whether it belongs to this node.
     pub is_local: bool,
@@ -207,6 +207,9 @@ pub struct PeerStatusView {
     pub origin: Option<String>,
     /// `up`, `down` or `dialing`.
     pub state: String,
+    /// Whether the link is down, but another peer has one, and relays the writes.
+    #[serde(default)]
+    pub is_relayed: bool,
     /// Round-trip time, if the link is up.
     pub rtt_ms: Option<u64>,
     /// When the state last changed.
@@ -217,6 +220,13 @@ pub struct PeerStatusView {
     pub bytes_received: u64,
     /// The last error.
     pub last_error: Option<String>,
+}
+
+impl PeerStatusView {
+    /// Whether its writes reach this node, directly or through another peer.
+    pub(super) fn is_reachable(&self) -> bool {
+        self.state == PeerState::Up.as_str() || self.is_relayed
+    }
 }
 
 /// The write queue.
@@ -337,6 +347,7 @@ fn peer_view(peer: &PeerStatus, now: WallTime) -> PeerStatusView {
         replica: peer.replica.map(|(replica, _)| replica.to_string()),
         origin: peer.replica.map(|(_, origin)| origin.to_string()),
         state: peer.state.as_str().to_owned(),
+        is_relayed: peer.is_relayed,
         rtt_ms: peer.rtt.map(to_ms),
         since_ms: now.minus_ms(to_ms(peer.since.elapsed())).as_ms(),
         bytes_sent: peer.bytes_sent,

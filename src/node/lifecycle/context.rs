@@ -1,6 +1,6 @@
 //! What outlives the incarnations of a node.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -45,6 +45,8 @@ pub(crate) struct NodeContext {
     pub(crate) descriptor: PublishedDescriptor,
     pub(crate) members_file: MembersFile,
     pub(crate) deferrals: Deferrals,
+    /// When the outage of each region began, including those that reads no longer name.
+    pub(crate) outages: ArcSwap<BTreeMap<Region, WallTime>>,
     pub(crate) unreachable: ArcSwap<Vec<UnreachableRegion>>,
 }
 

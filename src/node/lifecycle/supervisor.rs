@@ -91,6 +91,7 @@ impl Node {
             descriptor: PublishedDescriptor::default(),
             members_file: members::MembersFile::new(options.members.clone()),
             deferrals: Deferrals::new(&options.store, options.deferral),
+            outages: ArcSwap::default(),
             unreachable: ArcSwap::default(),
         });
         let running = match RunningIncarnation::start(&options, &context, None) {

@@ -83,6 +83,7 @@ pub(crate) async fn watch_regions(node: Handle, context: Arc<NodeContext>, file:
         if let Some(contacts) = node.read_links(Transport::contacts) {
             outages.update(&contacts, node.now());
             // Before the query, which takes long if the driver stalls.
+            context.outages.store(Arc::new(outages.start_times()));
             context.unreachable.store(Arc::new(outages.named(node.now().wall)));
         }
         if outages.needs_peer_vectors(node.now().mono)

@@ -9,7 +9,7 @@ use playmark_core::{
     store::CachedStore,
 };
 use playmark_rocks::{Backlog, RocksStore};
-use playmark_transport::{PeerState, PeerStatus, Transport};
+use playmark_transport::{PeerStatus, Transport};
 
 use crate::{LastFailure, Operator, PurgeStatus, Stall, WriteError};
 
@@ -35,8 +35,8 @@ pub struct OriginView {
     pub origin: Origin,
     /// The version up to which this node holds its writes.
     pub version: Version,
-    /// Time between that version and the newest one that a peer has reported, or since the last link to the
-    /// region if that is longer.
+    /// Time between that version and the newest one that a peer has reported, or since its region became
+    /// unreachable if that is longer.
     pub lag: Duration,
     /// The peer that sends its writes to this node.
     pub source: Option<ReplicaId>,
@@ -64,8 +64,33 @@ impl Operator<'_> {
         }
         let join_errors = self.node.read_links(Transport::join_errors).unwrap_or_default();
         let peers = self.node.peers();
-        let region_lags = measure_lags(self.node.name().region(), &peers, &mut origins);
+        let region_lags = self.measure_lags(&peers, &mut origins);
         Ok(NodeStatus { origins, region_lags, peers, join_errors, gc })
+    }
+
+    /// Returns the lag behind each other region, and raises that of its origins accordingly.
+    ///
+    /// The replica measures how far it is behind the writes that its peers announce. An unreachable region announces
+    /// nothing, so its lag is the duration of the outage that reads report. A relayed region has no outage.
+    fn measure_lags(self, peers: &[PeerStatus], origins: &mut [OriginView]) -> BTreeMap<Region, Duration> {
+        let outages = self.node.shared.context.outages.load();
+        let now = self.node.now().wall;
+        let mut lags = BTreeMap::new();
+        for peer in peers {
+            let region = peer.name.region();
+            if region == self.node.name().region() {
+                continue;
+            }
+            let outage = Duration::from_millis(outages.get(region).map_or(0, |since| now.ms_since(*since)));
+            let lag = lags.entry(region.clone()).or_insert(outage);
+            if let Some((_, current)) = peer.replica
+                && let Some(origin) = origins.iter_mut().find(|origin| origin.origin == current)
+            {
+                origin.lag = origin.lag.max(outage);
+                *lag = origin.lag.max(*lag);
+            }
+        }
+        lags
     }
 
     /// Tells the peers about this node's health. They find the text in [`PeerStatus::health`].
@@ -139,33 +164,4 @@ fn read_status(replica: &Replica<CachedStore<RocksStore>>) -> (Vec<OriginView>, 
     }
     let gc = replica.gc();
     (origins, if gc.time == WallTime::default() { None } else { Some(gc) })
-}
-
-/// Returns the lag behind each other region, and raises that of its origins accordingly.
-///
-/// The replica measures how far it is behind the writes that its peers announce. Without a link to a region,
-/// it receives no announcements, so the lag is then the time since the last link.
-fn measure_lags(
-    own: &Region,
-    peers: &[PeerStatus],
-    origins: &mut [OriginView],
-) -> BTreeMap<Region, Duration> {
-    let mut lags = BTreeMap::new();
-    for peer in peers {
-        if peer.name.region() == own {
-            continue;
-        }
-        let silence = if peer.state == PeerState::Up { Duration::ZERO } else { peer.since.elapsed() };
-        let lag = lags.entry(peer.name.region().clone()).or_insert(silence);
-        *lag = silence.min(*lag);
-    }
-    for origin in origins {
-        let owner =
-            peers.iter().find(|peer| peer.replica.is_some_and(|(_, current)| current == origin.origin));
-        if let Some(lag) = owner.and_then(|owner| lags.get_mut(owner.name.region())) {
-            origin.lag = origin.lag.max(*lag);
-            *lag = origin.lag;
-        }
-    }
-    lags
 }

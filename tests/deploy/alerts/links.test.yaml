@@ -192,3 +192,16 @@ tests:
             exp_annotations:
               summary: "Players of eu-1 depend on other nodes. Its disk fails."
               runbook: docs/operations/runbooks.md#playmarknodeunavailable
+
+  - name: One link is dead, and `ap` relays its writes. This Prometheus scrapes only `us`.
+    interval: 1m
+    input_series:
+      - { series: 'playmark_build_info{instance="us-1",node_region="us",node_cluster="tv"}', values: 1x40 }
+      - { series: 'up{job="playmark",instance="us-1"}', values: 1x40 }
+      - { series: 'playmark_peer_up{instance="us-1",peer="eu-1",peer_region="eu"}', values: 1x10 0x30 }
+      - { series: 'playmark_peer_relayed{instance="us-1",peer="eu-1",peer_region="eu"}', values: 0x10 1x30 }
+      - { series: 'playmark_replication_lag_seconds{instance="us-1",peer_region="eu"}', values: 0x40 }
+    promql_expr_test:
+      - expr: count without (alertstate, severity) (max_over_time(ALERTS{alertstate="firing"}[2h]))
+        eval_time: 35m
+        exp_samples: []
