@@ -1,6 +1,6 @@
 //! Hands the writes of requests to the driver, in commits of a bounded size.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, mem, sync::Arc};
 
 use playmark_core::{
     crdt::{TitleId, VALUE_BYTES_MAX, WallTime, WriteResult},
@@ -112,16 +112,23 @@ impl Handle {
         durability: DurabilityLevel,
     ) -> Result<DurabilityLevel, WriteError> {
         let count = items.iter().map(|item| item.count).sum();
-        if count > COMMIT_WRITES_MAX {
+        let written = if count > COMMIT_WRITES_MAX {
             // To order hundreds of items takes a slice of its own.
             next_slice().await;
             group_by_title(&mut items);
-        }
-        let mut writes = Vec::with_capacity(count);
-        for item in &mut items {
-            writes.append(&mut item.writes);
-        }
-        let written = self.write(writes, durability).await?;
+            for item in &items {
+                self.check_profiles(&item.writes)?;
+                check_values(&item.writes)?;
+            }
+            let batches = pack(items.iter_mut().map(|item| mem::take(&mut item.writes)));
+            Box::pin(self.write_in_batches(batches, durability)).await?
+        } else {
+            let mut writes = Vec::with_capacity(count);
+            for item in &mut items {
+                writes.append(&mut item.writes);
+            }
+            self.write(writes, durability).await?
+        };
         // The driver answers in the order of the writes.
         let mut outcomes = written.outcomes.as_slice();
         for item in items {
@@ -141,9 +148,7 @@ impl Handle {
         writes: Vec<Write>,
         durability: DurabilityLevel,
     ) -> Result<WriteResponse, WriteError> {
-        if writes.iter().any(|write| !self.shared.context.descriptor.has_profile(&write.key.title.profile)) {
-            return Err(WriteError::ForeignProfile);
-        }
+        self.check_profiles(&writes)?;
         self.write_unchecked(writes, durability).await
     }
 
@@ -156,15 +161,15 @@ impl Handle {
         if writes.is_empty() {
             return Ok(WriteResponse { outcomes: Vec::new(), durability: DurabilityLevel::Process });
         }
-        if let Some(long) = writes.iter().find(|write| write.value.len() > VALUE_BYTES_MAX) {
-            return Err(WriteError::ValueTooLong { bytes: long.value.len() });
-        }
-        let permits = self.acquire_permits(writes.len())?;
+        check_values(&writes)?;
         if writes.len() <= COMMIT_WRITES_MAX {
+            let permits = self.acquire_permits(writes.len())?;
             self.send_to_driver(Commit { writes, durability, ..Commit::default() }, permits).await
         } else {
+            let titles = writes.chunk_by(|one, other| one.key.title == other.key.title);
+            let batches = pack(titles.map(<[Write]>::to_vec));
             // In a box, because few requests come here, and all would have its size.
-            Box::pin(self.write_in_batches(writes, permits, durability)).await
+            Box::pin(self.write_in_batches(batches, durability)).await
         }
     }
 
@@ -184,6 +189,11 @@ impl Handle {
         .await
     }
 
+    fn check_profiles(&self, writes: &[Write]) -> Result<(), WriteError> {
+        let is_own = |write: &Write| self.shared.context.descriptor.has_profile(&write.key.title.profile);
+        if writes.iter().all(is_own) { Ok(()) } else { Err(WriteError::ForeignProfile) }
+    }
+
     /// Takes a permit of the queue for each write. Large requests leave a part of them to players.
     fn acquire_permits(&self, writes: usize) -> Result<OwnedSemaphorePermit, WriteError> {
         let permits = &self.shared.write_permits;
@@ -201,28 +211,22 @@ impl Handle {
     /// Writes in several commits. Other requests run in between.
     async fn write_in_batches(
         &self,
-        writes: Vec<Write>,
-        mut permits: OwnedSemaphorePermit,
+        mut batches: Vec<Vec<Write>>,
         durability: DurabilityLevel,
     ) -> Result<WriteResponse, WriteError> {
+        let mut permits = self.acquire_permits(batches.iter().map(Vec::len).sum())?;
         // Not the origin, which the first write after a start can change.
         let incarnation = self.counters().incarnations.total();
-        let mut rest = writes.into_iter().peekable();
+        let last = batches.pop().unwrap_or_default();
         let mut earlier = Vec::new();
-        let written = loop {
-            let mut writes = Vec::with_capacity(COMMIT_WRITES_MAX);
-            while let Some(write) = rest.next_if(|write| fits(&writes, write)) {
-                writes.push(write);
-            }
-            if rest.peek().is_none() {
-                let commit = self.send_to_driver(Commit { writes, earlier, durability }, permits);
-                // The wait for a sync or a peer takes long, and must not hold up the other long requests.
-                break if durability.requires_sync() { commit.await? } else { run_as_slice(commit).await? };
-            }
+        for writes in batches {
             let own_permits = permits.split(writes.len()).expect("there is a permit for each write");
             let commit = self.send_to_driver(Commit { writes, earlier, ..Commit::default() }, own_permits);
             earlier = run_as_slice(commit).await?.outcomes;
-        };
+        }
+        let commit = self.send_to_driver(Commit { writes: last, earlier, durability }, permits);
+        // The wait for a sync or a peer takes long, and must not hold up the other long requests.
+        let written = if durability.requires_sync() { commit.await? } else { run_as_slice(commit).await? };
         // If the store failed in between, it may have lost the first commits, which the last sync
         // does not cover.
         if self.counters().incarnations.total() != incarnation {
@@ -274,10 +278,27 @@ impl Handle {
     }
 }
 
-/// Whether a commit with the writes of `batch` may contain the next one of the same request.
-fn fits(batch: &[Write], write: &Write) -> bool {
-    let is_same_title = batch.last().is_some_and(|last| last.key.title == write.key.title);
-    batch.len() < COMMIT_WRITES_MAX || is_same_title
+fn check_values(writes: &[Write]) -> Result<(), WriteError> {
+    let long = writes.iter().find(|write| write.value.len() > VALUE_BYTES_MAX);
+    long.map_or(Ok(()), |long| Err(WriteError::ValueTooLong { bytes: long.value.len() }))
+}
+
+/// Packs groups of writes into commits of about [`COMMIT_WRITES_MAX`], in their order. No group is split.
+fn pack(groups: impl Iterator<Item = Vec<Write>>) -> Vec<Vec<Write>> {
+    let mut batches: Vec<Vec<Write>> = Vec::new();
+    for group in groups {
+        match batches.last_mut() {
+            Some(batch) if fits(batch, &group) => batch.extend(group),
+            Some(_) | None => batches.push(group),
+        }
+    }
+    batches
+}
+
+/// Whether a commit may take the next group. A full one still takes writes to its keys, which the driver coalesces.
+fn fits(batch: &[Write], group: &[Write]) -> bool {
+    let is_coalesced = |write: &Write| batch.iter().rev().any(|earlier| earlier.key == write.key);
+    batch.len() < COMMIT_WRITES_MAX || group.iter().all(is_coalesced)
 }
 
 /// Makes the items of each title neighbours, so that they share a commit, and only the latest is written. Titles stay
@@ -294,9 +315,30 @@ fn group_by_title(items: &mut [&mut ItemWrites]) {
 
 #[cfg(test)]
 mod tests {
-    use playmark_core::{crdt::Stamp, playback::slot::TOMBSTONE};
+    use playmark_core::{
+        crdt::Stamp,
+        playback::{
+            SessionId,
+            slot::{self, TOMBSTONE},
+        },
+    };
 
     use super::*;
+
+    #[test]
+    fn items_of_a_title_share_a_commit_only_while_they_coalesce() {
+        let title = TitleId::parse("ada", "film").expect("ids");
+        let item = |number| {
+            let session = SessionId::from_random(number);
+            let slots = [slot::state(session), slot::completed(session), slot::session(session)];
+            slots
+                .map(|slot| Write { key: title.key(slot), stamp: Stamp::default(), value: [].into() })
+                .to_vec()
+        };
+        let sizes = |batches: Vec<Vec<Write>>| batches.iter().map(Vec::len).collect::<Vec<_>>();
+        assert_eq!(sizes(pack((0..30).map(|_| item(0)))), [90]);
+        assert_eq!(sizes(pack((0..30).map(item))), [33, 33, 24], "no item is split");
+    }
 
     #[test]
     fn writes_are_grouped_by_title_in_order_of_first_occurrence() {

@@ -9,7 +9,7 @@ use reqwest::StatusCode;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-/// Each heartbeat of a batch takes two permits: its write and its completion.
+/// Each heartbeat of a batch takes two permits: its position and the player's state.
 const BATCH_WRITES: usize = 2 * HEARTBEATS_MAX;
 const QUEUED_BATCHES_MAX: usize = INBOX_WRITES_MAX / BATCH_WRITES;
 
@@ -22,12 +22,14 @@ async fn start_without_peers() -> (Authority, Node) {
     (authority, node)
 }
 
-/// A batch with the maximum number of heartbeats, for one title.
+/// A batch with the maximum number of heartbeats, for one title. They coalesce, so they share one commit, which
+/// keeps all their permits.
 fn batch(content: &str) -> String {
     let mut heartbeats = Vec::new();
     for number in 1..=HEARTBEATS_MAX {
         heartbeats.push(json!({
-            "profile": "ada", "content": content, "event": "ended", "position_ms": 90_000 + number * 5_000,
+            "profile": "ada", "content": content, "event": "paused", "position_ms": 90_000 + number * 5_000,
+            "state": "en",
         }));
     }
     json!(heartbeats).to_string()
