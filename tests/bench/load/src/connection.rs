@@ -51,7 +51,8 @@ impl Request {
         Self { method: "POST", content_type: Some(content_type), body, ..Self::get(path) }
     }
 
-    pub(crate) fn delete(path: String) -> Self {
+    /// A `DELETE` request.
+    pub fn delete(path: String) -> Self {
         Self { method: "DELETE", ..Self::get(path) }
     }
 

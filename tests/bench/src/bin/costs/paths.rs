@@ -4,10 +4,10 @@ use std::{collections::VecDeque, hint::black_box};
 
 use bench::fixtures::{self, NOW, TURN, claims, replica, title, title_with_eight_sessions, write, writes};
 use playmark_core::{
-    crdt::{ReplicaId, TitleId},
+    crdt::{ReplicaId, Stamp, TitleId},
     playback::{
-        Grouping, Heartbeat, PageBuilder, ProfileState, RowEntry, TitleFilter, TitleState, Write,
-        continue_watching, resume,
+        Deletion, DeletionScope, Grouping, Heartbeat, PageBuilder, ProfileState, RowEntry, Series,
+        TitleFilter, TitleState, Tombstone, Write, continue_watching, resume, slot::DELETIONS_MAX,
     },
     replica::{Message, Replica, wire},
     store::{CachedStore, CommitMode, MemoryStore, Read, Store, TITLE_CACHE_BYTES},
@@ -26,7 +26,7 @@ pub(crate) struct Path {
     pub(crate) run: fn(&mut Meter),
 }
 
-pub(crate) const PATHS: [Path; 8] = [
+pub(crate) const PATHS: [Path; 9] = [
     Path {
         name: "request",
         description: "the SDK's request with one heartbeat, from the socket to the response, with a commit of its own",
@@ -47,6 +47,11 @@ pub(crate) const PATHS: [Path; 8] = [
         name: "resume",
         description: "a resume point out of a title with eight sessions",
         run: resume_point,
+    },
+    Path {
+        name: "worst-resume",
+        description: "a resume point out of a title with 256 seeks to its end, in a profile with 128 erased series",
+        run: worst_resume_point,
     },
     Path {
         name: "row",
@@ -167,6 +172,31 @@ fn resume_point(meter: &mut Meter) {
     while meter.next().is_some() {
         meter.count(&mut || {
             let registers = replica.store().title(black_box(&title())).expect("memory can be read");
+            black_box(resume(&registers, None));
+        });
+    }
+}
+
+fn worst_resume_point(meter: &mut Meter) {
+    let mut replica = replica(1);
+    let seek =
+        br#"{"event":"seeked","position_ms":900000,"duration_ms":900000,"elapsed_ms":0,"series":"kept"}"#;
+    let seek = Heartbeat::from_json(seek).expect("it is one");
+    for session in 0..=u8::MAX {
+        write(&mut replica, &writes(&claims(title(), session), &seek));
+    }
+    let tombstone = Tombstone::at(Stamp { time: NOW.wall.plus_ms(1), ..Stamp::default() });
+    for number in 0..DELETIONS_MAX {
+        let scope = DeletionScope::Series(Series::parse(&format!("erased {number}")).expect("a key"));
+        write(&mut replica, &[Deletion { scope, tombstone }.to_write(&title().profile)]);
+    }
+    commit(&mut replica);
+    let read = |title| replica.store().title(black_box(&title)).expect("memory can be read");
+    while meter.next().is_some() {
+        meter.count(&mut || {
+            let profile = ProfileState::new(&read(title().profile.profile_entry()));
+            let registers = profile.without_erased(read(title()).into());
+            assert!(registers.len() > 256, "no erasure covers the title");
             black_box(resume(&registers, None));
         });
     }

@@ -15,6 +15,11 @@
 //! clients on the other. The bad clients have a process with idle priority, so that they do not delay
 //! the viewer. That alone is not enough: on shared cores, Linux lets them run for up to 2 ms while the
 //! node has work.
+//!
+//! Two longer cases follow those kinds: [`busy machine`](busy_machine) and [`worst viewer`](worst_viewer).
+
+mod busy_machine;
+mod worst_viewer;
 
 use std::{
     env,
@@ -23,7 +28,7 @@ use std::{
     num::NonZero,
     ops::Range,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::{Child, Command, Stdio},
     sync::Arc,
     thread,
     time::Duration,
@@ -34,6 +39,7 @@ use bench::ratios::median_and_range;
 use clap::{Parser, value_parser};
 use harness::{Node, ServeCommand, binary};
 use load::{Audience, Balancer, Connection, Endpoint, Habits, Latencies, Meter, Player, Request};
+use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::{io::AsyncWriteExt, net::TcpStream, task::JoinSet, time::sleep};
 
@@ -50,6 +56,12 @@ struct Flags {
     /// Makes this process the bad clients of the node with this address.
     #[arg(long, hide = true)]
     misbehave: Option<SocketAddr>,
+    /// Number of the worst viewer's titles that have all the ends that a title keeps.
+    #[arg(long, default_value_t = 9_000)]
+    full_titles: usize,
+    /// The access token with which the bad clients are the worst viewer.
+    #[arg(long, hide = true)]
+    token: Option<String>,
     /// `cargo bench` adds it.
     #[arg(long, hide = true)]
     bench: bool,
@@ -69,6 +81,9 @@ const WARM_UP: Duration = Duration::from_millis(500);
 
 /// Titles of the profile that bad clients export and list.
 const TITLES: usize = 10_000;
+
+/// A day in 2014, for imported rows.
+const PAST_MS: u64 = 1_400_000_000_000;
 
 /// A kind of bad client.
 struct Kind {
@@ -140,6 +155,39 @@ fn heartbeats(titles: Range<usize>) -> Request {
     post(titles.map(heartbeat_line).collect::<Vec<_>>().join("\n"))
 }
 
+fn import(rows: impl Iterator<Item = Value>) -> Request {
+    let lines: Vec<_> = rows.map(|row| row.to_string()).collect();
+    Request::post("/v1/import", "application/x-ndjson", lines.join("\n"))
+}
+
+/// Gives a profile so many begun films.
+async fn import_films(connection: &mut Connection, profile: &str, count: usize) -> Result<()> {
+    let film = |number| json!({"profile": profile, "content": format!("film/{number}"), "position_ms": 99_000, "time_ms": PAST_MS});
+    for first in (0..count).step_by(400) {
+        connection.send(&import((first..count.min(first + 400)).map(film))).await?;
+    }
+    Ok(())
+}
+
+/// A process that is killed when this is dropped.
+struct Neighbour(Child);
+
+impl Neighbour {
+    /// Starts this program as the bad clients of a node.
+    fn bad_clients(node: &Node, arguments: &[&str]) -> Result<Self> {
+        let mut clients = Command::new("chrt");
+        clients.args(["--idle", "0"]).arg(env::current_exe()?).args(arguments);
+        Ok(Self(clients.args(["--misbehave", &node.address.to_string()]).spawn()?))
+    }
+}
+
+impl Drop for Neighbour {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
 /// Runs the bad clients of a kind, until the process is killed.
 async fn misbehave(kind: &'static Kind, address: SocketAddr) {
     let mut clients = JoinSet::new();
@@ -190,15 +238,9 @@ async fn round(node: &Node) -> Result<Duration> {
 
 /// A round with bad clients.
 async fn round_with_bad_clients(node: &Node, kind: &Kind) -> Result<Duration> {
-    let this = env::current_exe().expect("it runs");
-    let mut clients = Command::new("chrt");
-    clients.args(["--idle", "0"]).arg(this).args([kind.name, "--misbehave", &node.address.to_string()]);
-    let mut clients = clients.spawn().expect("chrt, of util-linux, starts them");
+    let _clients = Neighbour::bad_clients(node, &[kind.name])?;
     sleep(WARM_UP).await;
-    let p99 = round(node).await;
-    clients.kill().expect("they run");
-    clients.wait().expect("they have ended");
-    p99
+    round(node).await
 }
 
 /// Moves this process to some cores. Processes that it starts later also use only these.
@@ -219,35 +261,48 @@ async fn start_node(binary: &Path, cores: usize) -> Result<(TempDir, Node)> {
         .run_under(&["sh", "-c", r#"ulimit -n 1024; exec "$0" "$@""#]);
     let node = serve.start_for_players().await;
     use_cores(cores / 2..cores);
-    let mut setup = Connection::new(Endpoint::http(node.address));
-    for first in (0..TITLES).step_by(400) {
-        setup.send(&heartbeats(first..(first + 400).min(TITLES))).await?;
-    }
+    import_films(&mut Connection::new(Endpoint::http(node.address)), "greedy", TITLES).await?;
     round(&node).await?;
     Ok((home, node))
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    let Flags { words, against, pairs, misbehave: victim, .. } = Flags::parse();
+    let Flags { words, against, pairs, misbehave: victim, full_titles, token, .. } = Flags::parse();
     if let Some(address) = victim {
+        if let Some(token) = token {
+            worst_viewer::attack(&words[0], address, &token).await;
+            return Ok(());
+        }
         let kind = KINDS.iter().find(|kind| words == [kind.name]).expect("a kind");
         misbehave(kind, address).await;
         return Ok(());
     }
     let cores = thread::available_parallelism().map_or(1, NonZero::get);
     assert!(cores > 1, "the node and its clients need a core each");
+    let is_chosen = |name: &str| words.is_empty() || words.iter().any(|word| name.contains(word));
+    let kinds: Vec<_> = KINDS.iter().filter(|kind| is_chosen(kind.name)).collect();
+    if !kinds.is_empty() {
+        compare_kinds(&kinds, against.as_deref(), pairs, cores).await?;
+    }
+    if is_chosen("busy machine") {
+        busy_machine::run(against.as_deref(), pairs, cores).await?;
+    }
+    if is_chosen("worst viewer") {
+        worst_viewer::run(full_titles, cores).await?;
+    }
+    Ok(())
+}
+
+async fn compare_kinds(kinds: &[&Kind], against: Option<&Path>, pairs: u32, cores: usize) -> Result<()> {
     let (_home, node) = start_node(Path::new(binary()), cores).await?;
     let other = match against {
-        Some(binary) => Some(start_node(&binary, cores).await?),
+        Some(binary) => Some(start_node(binary, cores).await?),
         None => None,
     };
     let columns = if other.is_some() { "the other build, this one" } else { "alone, with bad clients" };
     println!("p99 of a viewer's heartbeats: {columns}; median of the ratios (minimum to maximum)");
-    for kind in &KINDS {
-        if !words.is_empty() && !words.iter().any(|word| kind.name.contains(word)) {
-            continue;
-        }
+    for kind in kinds {
         let mut references = Vec::new();
         let mut measured = Vec::new();
         let mut ratios = Vec::new();
