@@ -31,6 +31,10 @@ async fn page_with_a_rejected_credential_keeps_its_samples() {
     let point = reader.wait_for_resume_point("film", |point| point["event"] == "paused").await;
     assert_eq!(point["position_ms"], browser.position_ms().await, "{point}");
 
+    // The backoff may have made that a long pause. Samples after one wait for an answer again.
+    browser.evaluate("void video.play()").await;
+    reader.wait_for_resume_point("film", |point| point["event"] == "playing").await;
+
     // The stored samples need only their session token.
     site.set_mode(ProxyMode::DropRequests);
     let position_ms = browser.play_for(1_500).await;
