@@ -1,6 +1,6 @@
-//! The HTTP server in the test's process: its connection limit, and shutdown of the node.
+//! The HTTP server in the test's process: its connection limit, a full write queue, and shutdown of the node.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{iter, net::SocketAddr, time::Duration};
 
 use harness::{
     HttpClient, anonymous_heartbeat, expect_problem, resume_point_path, session_heartbeat,
@@ -8,15 +8,16 @@ use harness::{
 };
 use playmark_core::{
     deferral::Window,
-    playback::{Policy, TokenKeys},
+    playback::{HEARTBEATS_MAX, Policy, TokenKeys},
 };
 use playmark_http::{
     listener::{self, Connections},
     routes,
     server::{self, AppState, Listener, RequestGuard},
 };
-use playmark_node::Handle;
+use playmark_node::{Handle, INBOX_WRITES_MAX, Reservation};
 use playmark_util::clock::Clock;
+use serde_json::Value;
 use tempfile::TempDir;
 use tokio::{
     io::AsyncWriteExt,
@@ -70,6 +71,11 @@ impl InProcessNode {
         HttpClient::new(self.address)
     }
 
+    /// Takes room in the write queue as a large request does, until the result is dropped. `None` if there is none.
+    fn occupy_queue(&self, writes: usize) -> Option<Reservation> {
+        self.handle.ingest(&Policy::default(), None).reserve(writes).ok()
+    }
+
     /// Closes the store. RocksDB aborts a process that exits while another thread does that.
     async fn stop(self) {
         drop(self.stop);
@@ -113,6 +119,48 @@ async fn wait_for_peers_to_sync_includes_deferred_heartbeats() {
     fixture.handle.operator().wait_until_synced_by(&[]).await.expect("the store is sound");
     // Unlike a request for the profile, the feed promotes nothing.
     assert!(client.get_text("/v1/changes").await.contains("601000"));
+    fixture.stop().await;
+}
+
+#[tokio::test]
+async fn batches_are_rejected_as_a_whole_if_the_write_queue_is_full() {
+    let fixture = InProcessNode::start(64).await;
+    let client = fixture.client();
+    let count = HEARTBEATS_MAX as u64;
+    // Each heartbeat has two writes: its position and its end.
+    let batch: Value =
+        (1..=count).map(|number| anonymous_heartbeat("film", number * 90_000, "ended")).collect();
+    let rejected_writes = async || client.status_view().await.writes_rejected_total;
+    let mut others: Vec<_> = iter::from_fn(|| fixture.occupy_queue(HEARTBEATS_MAX)).collect();
+    for room in ["no room", "room for half of its writes"] {
+        let before = rejected_writes().await;
+        expect_problem(client.post_heartbeat(&batch).await, 503, "unavailable", room).await;
+        assert_eq!(client.position("film").await, None, "{room}");
+        assert!(rejected_writes().await >= before + count, "{room}");
+        let single = client.post_heartbeat(&anonymous_heartbeat(room, 61_000, "playing")).await;
+        assert_eq!(single.status(), 204, "batches leave room for players");
+        others.pop();
+    }
+    drop(others);
+    assert_eq!(client.post_heartbeat(&batch).await.status(), 200);
+    assert_eq!(client.position("film").await, Some(count * 90_000));
+    wait_until(async || client.status_view().await.write_queue.len == 0).await;
+    fixture.stop().await;
+}
+
+#[tokio::test]
+async fn heartbeat_interval_grows_as_the_write_queue_fills() {
+    let fixture = InProcessNode::start(64).await;
+    let client = fixture.client();
+    let interval_ms = async || {
+        let response = client.post_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
+        let header = response.headers()["playmark-heartbeat-interval-ms"].to_str().expect("a text");
+        header.parse::<u64>().expect("a number")
+    };
+    let half = fixture.occupy_queue(INBOX_WRITES_MAX / 2).expect("the queue is empty");
+    assert!(interval_ms().await >= 4_000);
+    drop(half);
+    wait_until(async || interval_ms().await == 1_000).await;
     fixture.stop().await;
 }
 
