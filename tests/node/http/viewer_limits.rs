@@ -196,8 +196,9 @@ async fn long_reads_of_one_viewer_do_not_queue_before_those_of_another() {
     rows.next().await;
     let other = async { assert_eq!(service.get("/v1/profiles/ada/continue-watching").await.status(), 200) };
     let earlier: Vec<_> = rows.take_until(other).collect().await;
-    let served = earlier.iter().filter(|response| response.status() == 200).count();
-    assert!(served < ROWS / 2, "the other viewer has waited for {served} rows");
+    // On a busy machine, rows may time out in the queue that all viewers share. Those count too.
+    let queued = earlier.iter().filter(|response| response.status() != 429).count();
+    assert!(queued < ROWS / 2, "the other viewer has waited for {queued} rows");
 }
 
 #[tokio::test]
