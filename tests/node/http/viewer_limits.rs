@@ -20,7 +20,7 @@ const LOW_RATE: &str = "limits.subject_requests_per_s = 1";
 /// A node with an account that has the profiles `eve` and `kids`, and with a service.
 struct Accounts {
     _home: TempDir,
-    /// Its own requests have no credential.
+    /// Requests that are sent through this field have no credential.
     node: Node,
     eve_key: String,
     eve: HttpClient,

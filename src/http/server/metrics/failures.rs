@@ -69,7 +69,7 @@ struct Outcomes {
     successes: u64,
     /// All with a 4xx or 5xx status.
     failures: u64,
-    /// Those with a 5xx status whose client is no single account.
+    /// Requests with a 5xx status whose client is no single account.
     errors: u64,
 }
 
