@@ -50,6 +50,10 @@ pub enum Bug {
     CorruptRegisterMerged,
     /// An acknowledgement reports committed writes as synced.
     UnsyncedReportedAsSynced,
+    /// A finished sync answers clients whose writes were committed after it began.
+    LateCommitAcknowledged,
+    /// A finished sync tells peers about writes that were committed after it began.
+    LateCommitReportedAsSynced,
     /// A relay re-encodes values and drops fields that it does not know.
     UnknownFieldsDropped,
     /// A feed that is busy with one origin counts as stalled for another.

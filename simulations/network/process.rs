@@ -100,8 +100,8 @@ impl Process {
     fn turn(&mut self, now: Now) {
         let requests = mem::take(&mut self.requests);
         self.driver.turn(requests, now, &mut self.host).expect("memory can be written");
-        if let Some(up_to) = self.driver.start_sync(now.mono) {
-            self.driver.mark_synced(&up_to);
+        if self.driver.start_sync(now.mono) {
+            self.driver.mark_synced();
         }
         self.driver.send(TURN_TRANSMITS_MAX, now, &mut self.host).expect("memory can be read");
     }

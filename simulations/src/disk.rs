@@ -58,12 +58,20 @@ pub(crate) struct DiskImage {
     store: MemoryStore,
     /// The version vector at the last sync.
     synced: VersionVector,
+    /// `None` if no concurrent sync is running, or a later sync has overtaken it.
+    running_sync: Option<RunningSync>,
     /// Sum of the hashes of all registers. It does not depend on their order.
     sum: u64,
     next_failure: Option<FailedCommit>,
-    next_sync_fails: bool,
     commits: Vec<Commit>,
     horizon: WallTime,
+}
+
+/// What a concurrent sync covers: the state at its start.
+#[derive(Clone, Debug)]
+struct RunningSync {
+    batches: usize,
+    vector: VersionVector,
 }
 
 /// A commit that was applied, even if the store reported a failure.
@@ -129,15 +137,25 @@ impl Disk {
         self.0.borrow_mut().next_failure = Some(failure);
     }
 
-    pub(crate) fn fail_next_sync(&self) {
-        self.0.borrow_mut().next_sync_fails = true;
+    /// Cancels an injected failure that has not happened yet.
+    pub(crate) fn clear_failures(&self) {
+        self.0.borrow_mut().next_failure = None;
     }
 
-    /// Cancels injected failures that have not happened yet.
-    pub(crate) fn clear_failures(&self) {
+    /// Starts a concurrent sync. Nothing becomes durable until [`Self::finish_sync`].
+    pub(crate) fn start_sync(&self) {
         let image = &mut *self.0.borrow_mut();
-        image.next_failure = None;
-        image.next_sync_fails = false;
+        image.running_sync = Some(RunningSync { batches: image.store.unsynced(), vector: image.vector() });
+    }
+
+    /// Makes the commits from before [`Self::start_sync`] durable, and no later ones.
+    pub(crate) fn finish_sync(&self) {
+        let image = &mut *self.0.borrow_mut();
+        if let Some(RunningSync { batches, vector }) = image.running_sync.take() {
+            image.store.sync_oldest(batches);
+            image.tables.sync_oldest(batches);
+            image.synced = vector;
+        }
     }
 
     /// Cuts the power: keeps the first `keep` unsynced batches, and returns how many were lost.
@@ -145,7 +163,7 @@ impl Disk {
         let image = &mut *self.0.borrow_mut();
         let lost = image.store.lose_unsynced(keep);
         image.tables.lose_unsynced(image.tables.unsynced() - lost);
-        image.synced = image.vector();
+        image.record_full_sync();
         image.horizon = image.read_horizon();
         image.sum =
             image.store.registers().fold(0, |sum, (key, register)| sum.wrapping_add(hash(key, register)));
@@ -210,14 +228,9 @@ impl DiskImage {
     /// Applies a commit of the cache. Its record has what the node changed, and the rest is what it flushes.
     fn commit(&mut self, written: &Batch, journal: &JournalEdit, mode: CommitMode) -> Result<(), StoreError> {
         let failure = self.next_failure.take();
-        let sync_fails = std::mem::take(&mut self.next_sync_fails) && mode == CommitMode::Synced;
-        for store in [&mut self.store, &mut self.tables] {
-            if let Some(failure) = failure {
-                store.fail_next_commit(failure);
-            }
-            if sync_fails {
-                store.fail_next_sync();
-            }
+        if let Some(failure) = failure {
+            self.store.fail_next_commit(failure);
+            self.tables.fail_next_commit(failure);
         }
         let _ = self.tables.commit_with_journal(written, journal, mode);
         let mut batch = match &journal.append {
@@ -235,7 +248,7 @@ impl DiskImage {
         }
         let result = self.store.commit(&batch, mode);
         if result.is_ok() && mode == CommitMode::Synced {
-            self.synced = self.vector();
+            self.record_full_sync();
         }
         if failure != Some(FailedCommit::NotStored) {
             self.update_sum(&changes);
@@ -249,6 +262,11 @@ impl DiskImage {
             });
         }
         result
+    }
+
+    fn record_full_sync(&mut self) {
+        self.synced = self.vector();
+        self.running_sync = None;
     }
 
     fn update_sum(&mut self, changes: &[Change]) {
@@ -323,13 +341,9 @@ impl Store for Disk {
 
     fn sync(&mut self) -> Result<(), StoreError> {
         let image = &mut *self.0.borrow_mut();
-        if std::mem::take(&mut image.next_sync_fails) {
-            image.store.fail_next_sync();
-            image.tables.fail_next_sync();
-        }
-        let _ = image.tables.sync();
+        image.tables.sync()?;
         image.store.sync()?;
-        image.synced = image.vector();
+        image.record_full_sync();
         Ok(())
     }
 }

@@ -30,7 +30,7 @@ pub mod transcript;
 mod writers;
 
 /// Version of the scenarios. Increase it with every change to what a seed means.
-pub const VERSION: u32 = 12;
+pub const VERSION: u32 = 13;
 
 pub use invariants::{CheckMode, Violation};
 pub use params::RunKind;

@@ -22,7 +22,7 @@ use tokio::sync::{Notify, Semaphore, watch};
 use crate::{
     Counters, ExitReason, HealthFlags, INBOX_QUERIES_MAX, INBOX_WRITES_MAX, UnreachableRegion,
     lifecycle::{context::NodeContext, incarnation::Incarnation},
-    runner::{Command, Queued},
+    runner::Command,
 };
 
 /// Timeout of a write: far longer than a slow sync. After it, the outcome is unknown.
@@ -112,16 +112,12 @@ impl Handle {
         self.shared.incarnation.load()
     }
 
-    /// Enqueues a command for an incarnation.
-    pub(super) fn enqueue<'a>(
-        &self,
-        incarnation: &'a Incarnation,
-        command: Command,
-    ) -> Result<Queued<'a>, WriteError> {
-        if let Some(active) = &incarnation.active
-            && let Ok(queued) = active.inbox.enqueue(command)
+    /// Sends a command to the driver. The command's permit guarantees room in the inbox.
+    pub(super) fn enqueue(&self, command: Command) -> Result<(), WriteError> {
+        if let Some(active) = &self.incarnation().active
+            && active.inbox.try_send(command).is_ok()
         {
-            return Ok(queued);
+            return Ok(());
         }
         Err(if self.is_shutting_down() { WriteError::ShuttingDown } else { WriteError::Restarting })
     }

@@ -8,10 +8,9 @@
 //! everything else puts commands into its bounded inbox. One **turn** takes all queued commands,
 //! stages them, commits them once (group commit), answers, and then sends.
 //!
-//! The driver's own thread runs most turns. A thread that brings a write can run an inline turn if
-//! the driver is idle (see `runner`). Writes that need a sync are answered after it, and
-//! other writes continue during the sync. Reads bypass the driver and use the store's committed
-//! state.
+//! The driver has its own thread, and a second thread syncs the store (see `runner`). Writes that
+//! need a sync are answered after it, while other writes and replication continue. Reads bypass the
+//! driver and use the store's committed state.
 //!
 //! Rejected alternatives:
 //!

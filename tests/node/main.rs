@@ -1,7 +1,6 @@
 //! Integration tests with RocksDB, QUIC, sockets and processes, in one binary.
 //!
 //! They need only what the build needs. Those with other programs are in `tests/interop` and `tests/clients`.
-//! `model.rs` is a target of its own, because it replaces the locks.
 
 // Some helpers serve only the tests that need Linux.
 #![cfg_attr(

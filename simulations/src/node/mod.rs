@@ -104,6 +104,8 @@ pub(crate) struct Incarnation {
     pub(crate) inbox: VecDeque<Input>,
     /// `None` if its run has no window.
     pub(crate) deferral: Option<Deferral>,
+    /// When the running sync finishes. `None` between syncs.
+    sync_ends_at: Option<Monotonic>,
     /// The purge that is running.
     pub(crate) purge: Option<IndexPurge>,
     /// The current connection to each peer.
@@ -166,7 +168,6 @@ pub(crate) enum Input {
 
 /// Random faults and limits of a turn.
 #[derive(Clone, Copy, Default, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent faults")]
 pub(crate) struct TurnFaults {
     pub(crate) crash: Option<CrashPoint>,
     pub(crate) commit_failure: Option<FailedCommit>,
@@ -175,8 +176,8 @@ pub(crate) struct TurnFaults {
     pub(crate) transmits_max: usize,
     /// How long before it is due a sync runs.
     pub(crate) syncs_early: Duration,
-    /// Whether writes that need no sync are committed while the turn syncs.
-    pub(crate) has_late_writes: bool,
+    /// Duration of a sync that starts in this turn. Other turns run meanwhile.
+    pub(crate) sync_duration: Duration,
     pub(crate) window: Window,
     /// Whether the log of deferred heartbeats cannot be written.
     pub(crate) log_fails: bool,
@@ -297,6 +298,7 @@ impl Node {
             driver: Driver::new(replica, ClockCheck::default(), sync_interval),
             inbox: VecDeque::new(),
             deferral: self.open_deferral(now.mono),
+            sync_ends_at: None,
             purge: None,
             connections: BTreeMap::new(),
             next_turn: None,
@@ -372,6 +374,7 @@ impl Node {
             disk: &self.disk,
             log: &mut self.log,
             deferral: incarnation.deferral.as_mut(),
+            sync_ends_at: &mut incarnation.sync_ends_at,
             rtt: self.rtt,
             acknowledgements: &mut self.acknowledgements,
             origins: &mut self.origins,
@@ -528,6 +531,9 @@ impl Incarnation {
         let mut due = self.driver.next_due();
         if let Some(deferral) = &self.deferral {
             due = due.min(deferral.next_sweep);
+        }
+        if let Some(sync_ends_at) = self.sync_ends_at {
+            due = due.min(sync_ends_at);
         }
         if self.inbox.is_empty() { self.sim_time_at(due).max(at) } else { at }
     }

@@ -8,7 +8,7 @@ use std::{
 use playmark_core::{
     admission::{Decision, Handling},
     cells::CellDescriptor,
-    crdt::{Now, Origin, ReplicaId, Version, VersionVector, WriteResult},
+    crdt::{Monotonic, Now, Origin, ReplicaId, Version, VersionVector, WriteResult},
     driver::{Driver, DriverPhase, DurabilityLevel, Host, PeerEvent, WriteRequest, WriteResponse},
     playback,
     replica::{
@@ -52,6 +52,7 @@ pub(super) struct TurnHost<'a> {
     pub(super) disk: &'a Disk,
     pub(super) log: &'a mut DeferralLog,
     pub(super) deferral: Option<&'a mut Deferral>,
+    pub(super) sync_ends_at: &'a mut Option<Monotonic>,
     pub(super) rtt: Duration,
     pub(super) acknowledgements: &'a mut Acknowledgements,
     /// See [`Node`](super::Node). The last one is the current one.
@@ -127,7 +128,10 @@ impl TurnHost<'_> {
             self.finish_promotions();
         }
         inbox.extend(std::mem::take(&mut self.state.next_inputs));
-        self.check(|host| fork::check_clock(last_turn, host.now, host.state.was_clock_fork_found));
+        // A failed sync ends the process before the driver reads the clock.
+        if result.is_ok() {
+            self.check(|host| fork::check_clock(last_turn, host.now, host.state.was_clock_fork_found));
+        }
         self.check(|host| no_false_alarm::check(driver.replica(), host.ledger));
         self.check(|_| bounded::check(driver.replica()));
         let TurnState { violation, mut outcome, has_crashed, .. } = self.state;
@@ -136,32 +140,34 @@ impl TurnHost<'_> {
         Ok(outcome)
     }
 
-    /// The steps in the order of the real node, which also commits writes while it syncs.
+    /// The steps in the order of the real node.
     fn run_steps(
         &mut self,
-        Requests { mut writes, sessions }: Requests,
+        Requests { writes, sessions }: Requests,
         driver: &mut Driver<NodeStore, Reply>,
     ) -> Result<(), StoreError> {
-        let mut late = Vec::new();
-        if self.faults.has_late_writes {
-            late = writes.extract_if(.., |request| !request.durability.requires_sync()).collect();
-        }
+        self.finish_sync_if_due(driver)?;
         driver.turn(writes, self.now, self)?;
         self.open_sessions(sessions);
-        let up_to = driver.start_sync(self.now.mono.plus(self.faults.syncs_early));
-        if up_to.is_some() && !self.state.has_crashed {
-            if self.faults.sync_fails {
-                self.disk.fail_next_sync();
-            }
-            self.disk.clone().sync()?;
-        }
-        if !late.is_empty() {
-            driver.write(late, self.now, self)?;
-        }
-        if let Some(up_to) = up_to {
-            driver.mark_synced(&up_to);
+        if !self.state.has_crashed && driver.start_sync(self.now.mono.plus(self.faults.syncs_early)) {
+            self.disk.start_sync();
+            *self.sync_ends_at = Some(self.now.mono.plus(self.faults.sync_duration));
+            // Without faults, a sync takes no time.
+            self.finish_sync_if_due(driver)?;
         }
         driver.send(self.faults.transmits_max, self.now, self)
+    }
+
+    fn finish_sync_if_due(&mut self, driver: &mut Driver<NodeStore, Reply>) -> Result<(), StoreError> {
+        if self.sync_ends_at.take_if(|ends_at| *ends_at <= self.now.mono).is_none() {
+            return Ok(());
+        }
+        if self.faults.sync_fails {
+            return Err(StoreError::Io("injected sync failure".into()));
+        }
+        self.disk.finish_sync();
+        driver.mark_synced();
+        Ok(())
     }
 
     /// Checks something, unless the process has crashed or a check has failed already.

@@ -23,6 +23,9 @@ use crate::{
     time::SimTime,
 };
 
+/// Durations of a sync. Most are short, as on a healthy disk, but some span dozens of turns.
+const SYNC_DURATIONS_MS: [u64; 8] = [0, 1, 1, 2, 5, 20, 50, 400];
+
 impl Simulation {
     pub(super) fn boot(&mut self, index: usize) -> Result<(), Violation> {
         let is_isolated = self.phase == Phase::HealingCore && self.late_nodes.contains(&index);
@@ -174,7 +177,7 @@ impl Simulation {
             turn_faults.transmits_max = usize::MAX;
             return turn_faults;
         }
-        turn_faults.has_late_writes = rng.random_range(0..4) == 0;
+        turn_faults.sync_duration = Duration::from_millis(pick(rng, &SYNC_DURATIONS_MS));
         if failed_commits_per_10k > 0 && rng.random_range(0..10_000) < failed_commits_per_10k {
             match rng.random_range(0..3) {
                 0 => turn_faults.commit_failure = Some(FailedCommit::NotStored),

@@ -3,12 +3,15 @@
 //! A write must be committed before its client or another node learns of it. So every turn has this order:
 //!
 //! ```text
-//! handle peers and timers → stage writes → commit once → answer → sync → answer what waited → send
+//! handle peers and timers → stage writes → commit once → answer → answer what waited → send
 //! ```
 //!
 //! Peers come first, because one of them may know that this replica must not write under its origin.
 //!
-//! A node runs the driver on its threads, and the simulator in virtual time. Both implement [`Host`].
+//! The host syncs the store concurrently, so a sync can span many turns. A sync covers only the
+//! commits that precede its start, and only those count as synced when it finishes.
+//!
+//! A node runs the driver on one thread, and the simulator in virtual time. Both implement [`Host`].
 
 mod host;
 mod request;
@@ -31,23 +34,27 @@ use waiters::{Waiter, Waiters};
 
 /// Owns a replica, and runs its turns. `R` leads back to a client.
 ///
-/// A turn has three calls: [`Driver::turn`], then a sync if [`Driver::start_sync`] says so, then
-/// [`Driver::send`]. After an error, the outcome of the last writes is unknown: drop the driver, and open
-/// the store again.
+/// A turn consists of three calls: [`Driver::turn`], [`Driver::start_sync`] and [`Driver::send`].
+/// Call [`Driver::mark_synced`] when a sync finishes. After an error or a failed sync, the outcome
+/// of the last writes is unknown: drop the driver, and reopen the store.
 #[derive(Clone, Debug)]
 pub struct Driver<S, R> {
     replica: Replica<S>,
     clock_check: ClockCheck,
     waiters: Waiters<R>,
     sync_interval: Duration,
+    /// When the next sync should start. `None` if nothing needs one.
     sync_due: Option<Monotonic>,
-    has_unsent: bool,
+    /// The vector that the running sync covers. `None` between syncs.
+    syncing: Option<VersionVector>,
+    /// When a turn reached its limit of messages. `None` if nothing is left to send.
+    unsent_since: Option<Monotonic>,
     /// The key of the cell's descriptor, for which it looks in each commit.
     descriptor_key: Key,
 }
 
 impl<S: Store, R> Driver<S, R> {
-    /// Creates the driver of a replica. A commit stays unsynced for at most `sync_interval`.
+    /// Creates the driver of a replica. A sync is due `sync_interval` after a commit.
     pub fn new(replica: Replica<S>, clock_check: ClockCheck, sync_interval: Duration) -> Self {
         let waiters = Waiters::new();
         Self {
@@ -56,7 +63,8 @@ impl<S: Store, R> Driver<S, R> {
             waiters,
             sync_interval,
             sync_due: None,
-            has_unsent: false,
+            syncing: None,
+            unsent_since: None,
             descriptor_key: CellDescriptor::key(),
         }
     }
@@ -76,11 +84,6 @@ impl<S: Store, R> Driver<S, R> {
         &self.clock_check
     }
 
-    /// See [`Replica::init_cluster`].
-    pub fn init_cluster(&mut self) {
-        self.replica.init_cluster();
-    }
-
     /// The first part of a turn: commits the writes of clients and peers, and answers those that need no
     /// sync.
     ///
@@ -92,40 +95,50 @@ impl<S: Store, R> Driver<S, R> {
         now: Now,
         host: &mut impl Host<Reply = R>,
     ) -> Result<(), StoreError> {
-        self.start_turn(now, host);
+        host.enter(DriverPhase::Staging);
+        if let Some(fork) = self.replica.check_clock(now) {
+            self.start_origin(&fork, now, host);
+        }
         while let Some(event) = host.next_event() {
             self.handle_event(event, now, host)?;
             self.commit_if_full(now, host)?;
         }
         self.replica.handle_timeout(now);
-        self.commit(requests, now, host)
+
+        let writes: Vec<_> = requests.iter().flat_map(|request| &request.writes).collect();
+        if !writes.is_empty() {
+            self.replace_unconfirmed_origin(now, host);
+        }
+        let mut results = coalesce(&writes, |write| self.stage_write(write, now, host))?.into_iter();
+        self.commit(now, host)?;
+
+        host.enter(DriverPhase::Responding);
+        for request in requests {
+            self.answer(request, &mut results, now.mono, host)?;
+        }
+        Ok(())
     }
 
-    /// The same for writes alone. Peers and timers wait for the next turn.
+    /// Returns whether the host must start a sync: one is due by this time, and none is running.
+    #[must_use]
+    pub fn start_sync(&mut self, due_by: Monotonic) -> bool {
+        if self.next_sync().is_none_or(|due| due > due_by) {
+            return false;
+        }
+        self.sync_due = None;
+        self.syncing = Some(self.replica.vector().clone());
+        self.waiters.start_sync();
+        true
+    }
+
+    /// Records that the running sync has succeeded. [`Driver::send`] then tells clients and peers.
     ///
-    /// Between [`Driver::start_sync`] and [`Driver::mark_synced`], use it only for writes that need no
-    /// sync.
-    ///
-    /// # Errors
-    /// The store has failed.
-    pub fn write(
-        &mut self,
-        requests: Vec<WriteRequest<R>>,
-        now: Now,
-        host: &mut impl Host<Reply = R>,
-    ) -> Result<(), StoreError> {
-        self.start_turn(now, host);
-        self.commit(requests, now, host)
-    }
-
-    /// Returns the vector that a sync will cover, if one is due. Then call [`Driver::mark_synced`].
-    pub fn start_sync(&mut self, now: Monotonic) -> Option<VersionVector> {
-        self.sync_due.take_if(|due| *due <= now).map(|_| self.replica.vector().clone())
-    }
-
-    /// Records a sync. `up_to` is the result of [`Driver::start_sync`].
-    pub fn mark_synced(&mut self, up_to: &VersionVector) {
-        self.replica.mark_synced(up_to);
+    /// # Panics
+    /// Panics unless [`Driver::start_sync`] has started a sync.
+    pub fn mark_synced(&mut self) {
+        let covered = self.syncing.take().expect("a sync is running");
+        self.replica.mark_synced(&covered);
+        self.waiters.mark_synced();
     }
 
     /// The last part of a turn: answers the writes that waited for the sync or for a peer, then sends up
@@ -146,22 +159,19 @@ impl<S: Store, R> Driver<S, R> {
         host.enter(DriverPhase::Sending);
         for _ in 0..transmits_max {
             let Some(transmit) = self.replica.poll_transmit(now)? else {
-                self.has_unsent = false;
+                self.unsent_since = None;
                 return Ok(());
             };
             host.send(&transmit);
         }
         // The limit ended the loop, so the next turn is due at once.
-        self.has_unsent = true;
+        self.unsent_since = Some(now.mono);
         Ok(())
     }
 
     /// When the next turn is due, even if nothing happens.
     pub fn next_due(&self) -> Monotonic {
-        if self.has_unsent {
-            return Monotonic::default();
-        }
-        let due = [self.sync_due, self.waiters.deadline()];
+        let due = [self.unsent_since, self.next_sync(), self.waiters.deadline()];
         due.into_iter().flatten().fold(self.replica.poll_timeout(), Monotonic::min)
     }
 
@@ -177,9 +187,16 @@ impl<S: Store, R> Driver<S, R> {
         Ok(store)
     }
 
-    fn start_turn(&mut self, now: Now, host: &mut impl Host<Reply = R>) {
-        host.enter(DriverPhase::Staging);
-        if let Some(fork) = self.replica.check_clock(now) {
+    /// When the next sync can start. `None` while one is running.
+    fn next_sync(&self) -> Option<Monotonic> {
+        if self.syncing.is_some() { None } else { self.sync_due }
+    }
+
+    /// Switches to a new origin unless all members have confirmed the current one.
+    ///
+    /// Only a write forces this decision. Until then, silent members may still confirm the origin.
+    fn replace_unconfirmed_origin(&mut self, now: Now, host: &mut impl Host<Reply = R>) {
+        if let Some(fork) = self.replica.check_origin() {
             self.start_origin(&fork, now, host);
         }
     }
@@ -207,36 +224,21 @@ impl<S: Store, R> Driver<S, R> {
         }
     }
 
-    fn commit(
-        &mut self,
-        requests: Vec<WriteRequest<R>>,
-        now: Now,
-        host: &mut impl Host<Reply = R>,
-    ) -> Result<(), StoreError> {
-        let writes: Vec<_> = requests.iter().flat_map(|request| &request.writes).collect();
-        // Only a write needs a decision. Until then, the silent members may still confirm the origin.
-        if let Some(fork) = self.replica.check_origin()
-            && (!writes.is_empty() || self.replica.has_reissues())
-        {
-            self.start_origin(&fork, now, host);
+    /// Commits the staged changes, and schedules their sync.
+    fn commit(&mut self, now: Now, host: &mut impl Host<Reply = R>) -> Result<(), StoreError> {
+        if self.replica.has_reissues() {
+            self.replace_unconfirmed_origin(now, host);
         }
-        // Only the greatest write of each key is staged.
-        let mut results = coalesce(&writes, |write| self.stage_write(write, now, host))?.into_iter();
         host.enter(DriverPhase::Committing);
         let batch = self.replica.commit(CommitMode::Buffered, now)?;
         if batch.registers.get(&self.descriptor_key).is_some() {
             host.descriptor_committed(CellDescriptor::read(self.replica.store().reader())?);
         }
         host.committed(batch.vector, self.replica.readiness());
-        host.enter(DriverPhase::Responding);
-        // The first unsynced commit sets the time of the sync. Later ones do not move it.
-        if self.replica.synced() == self.replica.vector() {
-            self.sync_due = None;
-        } else {
+        let covered = self.syncing.as_ref().unwrap_or(self.replica.synced());
+        if covered != self.replica.vector() {
+            // The first commit that no sync covers sets the time. Later commits do not postpone it.
             self.sync_due.get_or_insert(now.mono.plus(self.sync_interval));
-        }
-        for request in requests {
-            self.answer(request, &mut results, now.mono, host)?;
         }
         Ok(())
     }
@@ -245,7 +247,7 @@ impl<S: Store, R> Driver<S, R> {
     /// number of messages and requests does not limit the batch.
     fn commit_if_full(&mut self, now: Now, host: &mut impl Host<Reply = R>) -> Result<(), StoreError> {
         if self.replica.is_stage_full() {
-            self.commit(Vec::new(), now, host)?;
+            self.commit(now, host)?;
             host.enter(DriverPhase::Staging);
         }
         Ok(())

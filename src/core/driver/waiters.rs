@@ -23,44 +23,57 @@ pub(super) struct Waiter<R> {
     pub(super) reply: R,
 }
 
-/// The waiting requests, the oldest first.
+/// The waiting requests. Each moves through three queues, which are ordered oldest first.
 ///
-/// Between a commit and its sync, there can be more than [`WAITERS_MAX`] by the requests of a turn.
+/// The host's write queue limits the requests that wait for a sync.
 #[derive(Clone, Debug)]
-pub(super) struct Waiters<R>(Vec<Waiter<R>>);
+pub(super) struct Waiters<R> {
+    /// Requests that were committed after the last sync began.
+    unsynced: Vec<Waiter<R>>,
+    /// Requests that the running sync covers.
+    syncing: Vec<Waiter<R>>,
+    /// Requests that are synced locally, and may still wait for a peer.
+    synced: Vec<Waiter<R>>,
+}
 
 impl<R> Waiters<R> {
     pub(super) const fn new() -> Self {
-        Self(Vec::new())
+        Self { unsynced: Vec::new(), syncing: Vec::new(), synced: Vec::new() }
     }
 
     pub(super) fn push(&mut self, waiter: Waiter<R>) {
-        self.0.push(waiter);
+        self.unsynced.push(waiter);
     }
 
-    /// Removes and returns the requests that need no peer, are replicated, or have waited long
-    /// enough.
+    pub(super) fn start_sync(&mut self) {
+        self.syncing.append(&mut self.unsynced);
+    }
+
+    pub(super) fn mark_synced(&mut self) {
+        self.synced.append(&mut self.syncing);
+    }
+
+    /// Removes and returns the synced requests that need no peer, are replicated, or have waited
+    /// long enough.
     ///
     /// No peer can confirm a write that its title does not retain. If this machine was lost with what
     /// replaced the write, both would be missing.
-    ///
-    /// The caller must have synced the writes of all requests.
     pub(super) fn take_ready(
         &mut self,
         now: Monotonic,
         is_replicated: impl Fn(Dot) -> bool,
     ) -> Vec<(R, WriteResponse)> {
         let mut ready = Vec::new();
-        for waiter in std::mem::take(&mut self.0) {
+        for waiter in std::mem::take(&mut self.synced) {
             let is_retained = waiter.outcomes.iter().all(|outcome| outcome.current.is_some());
             if waiter.required < DurabilityLevel::Replicated || !is_retained {
                 ready.push(waiter.into_response(DurabilityLevel::Synced));
             } else if waiter.outcomes.iter().all(|outcome| outcome.current.is_some_and(&is_replicated)) {
                 ready.push(waiter.into_response(DurabilityLevel::Replicated));
-            } else if waiter.deadline <= now || self.0.len() == WAITERS_MAX {
+            } else if waiter.deadline <= now || self.synced.len() == WAITERS_MAX {
                 ready.push(waiter.into_response(DurabilityLevel::Synced));
             } else {
-                self.0.push(waiter);
+                self.synced.push(waiter);
             }
         }
         ready
@@ -68,12 +81,13 @@ impl<R> Waiters<R> {
 
     /// Returns all requests. The caller must have synced their writes.
     pub(super) fn into_responses(self) -> impl Iterator<Item = (R, WriteResponse)> {
-        self.0.into_iter().map(|waiter| waiter.into_response(DurabilityLevel::Synced))
+        let waiters = [self.synced, self.syncing, self.unsynced].into_iter().flatten();
+        waiters.map(|waiter| waiter.into_response(DurabilityLevel::Synced))
     }
 
-    /// The earliest deadline.
+    /// The earliest time at which a synced request stops waiting for a peer.
     pub(super) fn deadline(&self) -> Option<Monotonic> {
-        self.0.iter().map(|waiter| waiter.deadline).min()
+        self.synced.iter().map(|waiter| waiter.deadline).min()
     }
 }
 
@@ -97,6 +111,8 @@ mod tests {
             let deadline = Monotonic::default().plus(REPLICATION_TIMEOUT);
             waiters.push(Waiter { outcomes, required: DurabilityLevel::Replicated, deadline, reply });
         }
+        waiters.start_sync();
+        waiters.mark_synced();
         let mut reported = Vec::new();
         for (reply, response) in waiters.take_ready(Monotonic::default(), |_| true) {
             reported.push((reply, response.durability));

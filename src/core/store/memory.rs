@@ -37,7 +37,6 @@ pub struct MemoryStore {
     // Oldest first. Invariant: undoing them from last to first restores the synced state.
     unsynced: VecDeque<Undo>,
     next_commit: Option<FailedCommit>,
-    next_sync_fails: bool,
 }
 
 /// The outcome of a commit that a test makes fail.
@@ -76,6 +75,11 @@ impl MemoryStore {
         self.unsynced.len()
     }
 
+    /// Simulates the end of a concurrent sync, which covers only the oldest unsynced `batches`.
+    pub fn sync_oldest(&mut self, batches: usize) {
+        self.unsynced.drain(..batches.min(self.unsynced.len()));
+    }
+
     /// Simulates a power cut that loses all unsynced batches except the first `keep`.
     ///
     /// Returns the number of lost batches. The remaining ones count as synced.
@@ -91,11 +95,6 @@ impl MemoryStore {
     /// Makes the next commit fail.
     pub fn fail_next_commit(&mut self, outcome: FailedCommit) {
         self.next_commit = Some(outcome);
-    }
-
-    /// Makes the next sync fail. Unsynced batches stay unsynced.
-    pub fn fail_next_sync(&mut self) {
-        self.next_sync_fails = true;
     }
 
     fn apply(&mut self, batch: &Batch, edit: &JournalEdit) {
@@ -274,9 +273,6 @@ impl Store for MemoryStore {
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
-        if std::mem::take(&mut self.next_sync_fails) {
-            return Err(StoreError::Io("injected sync failure".into()));
-        }
         self.unsynced.clear();
         Ok(())
     }
@@ -401,14 +397,13 @@ mod tests {
     }
 
     #[test]
-    fn failed_sync_leaves_all_batches_unsynced() {
+    fn concurrent_sync_leaves_later_batches_unsynced() {
         let mut store = MemoryStore::default();
         store.commit(&metadata_batch("a"), CommitMode::Buffered).expect("memory does not fail");
-        store.fail_next_sync();
-        store.sync().expect_err("the failure was requested");
-        assert_eq!(store.unsynced(), 1);
-        store.sync().expect("only one sync fails");
-        assert_eq!(store.unsynced(), 0);
+        store.commit(&metadata_batch("b"), CommitMode::Buffered).expect("memory does not fail");
+        store.sync_oldest(1);
+        assert_eq!(store.lose_unsynced(0), 1);
+        assert_eq!(read_metadata(&store).as_deref(), Some("a"));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! A watchdog that reports when the driver has stalled.
 //!
-//! A commit that hangs keeps the driver locked, and all writes wait. Only a separate thread can
+//! A commit that hangs blocks the driver, and all writes wait. Only a separate thread can
 //! report that. The node is not ready meanwhile. If the disk responds again, the turn continues. If
 //! not, an operator must act.
 

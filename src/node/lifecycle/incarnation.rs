@@ -11,7 +11,7 @@ use playmark_core::{
     store::{Batch, CachedReader, CachedStore, CommitMode, Store, StoreError},
 };
 use playmark_rocks::{RocksReader, RocksStore};
-use playmark_transport::{LinkEvent, Transport, TransportError};
+use playmark_transport::{Transport, TransportError};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::{JoinSet, spawn_blocking},
@@ -26,7 +26,7 @@ use crate::{
     identity,
     lifecycle::{cluster_name, context::NodeContext, damage},
     members,
-    runner::{ChunkServer, Command, INBOX_COMMANDS_MAX, Inbox, Runner, SharedRunner},
+    runner::{ChunkServer, Command, INBOX_COMMANDS_MAX, Runner, Syncer},
 };
 
 /// Maximum number of link events that wait for the driver: 16 MiB of the longest frames. If the
@@ -59,7 +59,8 @@ pub(crate) struct Incarnation {
 #[derive(Clone)]
 pub(crate) struct ActiveResources {
     pub(crate) reader: CachedReader<RocksReader>,
-    pub(crate) inbox: Arc<Inbox>,
+    /// The driver's queue. After its last sender is dropped, the driver shuts down.
+    pub(crate) inbox: mpsc::Sender<Command>,
     /// The links to the peers; `None` once they are closed.
     pub(crate) links: Arc<Mutex<Option<Transport>>>,
 }
@@ -133,22 +134,21 @@ impl RunningIncarnation {
         *context.origin.lock() = origin;
 
         let mut transport = None;
-        let mut events = None;
+        let (event_sender, events) = mpsc::channel(EVENTS_MAX);
         if let Some(replication) = &options.replication {
-            let (sender, received) = mpsc::channel(EVENTS_MAX);
             let started_at = members.next_start(id, Version::new(now.wall, 0));
             let transport_options =
                 replication.transport_options(&options.name, id, origin, started_at, members);
-            let links = Transport::start(transport_options, sender)?;
-            transport = Some(links);
-            events = Some(received);
+            transport = Some(Transport::start(transport_options, event_sender)?);
+        } else {
+            drop(event_sender);
         }
-        let (commands, inbox) = mpsc::channel(INBOX_COMMANDS_MAX);
+        let (inbox, commands) = mpsc::channel(INBOX_COMMANDS_MAX);
         let chunk_server = ChunkServer::start(reader.clone()).map_err(StartError::Thread)?;
-        let runner = Runner::new(Arc::clone(context), replica, inbox, vector, chunk_server);
-        let runner = Arc::new(SharedRunner::new(runner));
-        let inbox = Arc::new(Inbox::new(commands, Arc::clone(&runner)));
-        let exit_reason = spawn_driver(runner, events, log)?;
+        let syncer = Syncer::start(log, Arc::clone(context)).map_err(StartError::Thread)?;
+        let runner =
+            Runner::new(Arc::clone(context), replica, commands, events, vector, chunk_server, syncer);
+        let exit_reason = spawn_driver(runner)?;
 
         // Last, so that no task keeps the store open after an error.
         let mut tasks = JoinSet::new();
@@ -182,7 +182,7 @@ impl RunningIncarnation {
     pub(crate) fn request_shutdown(&self) {
         if let Some(open) = &self.incarnation.active {
             // Fails only if the driver has already ended.
-            let _ = open.inbox.enqueue(Command::Shutdown);
+            let _ = open.inbox.try_send(Command::Shutdown);
         }
     }
 
@@ -210,16 +210,13 @@ impl RunningIncarnation {
 }
 
 /// Starts the driver's thread.
-fn spawn_driver(
-    runner: Arc<SharedRunner>,
-    events: Option<mpsc::Receiver<LinkEvent>>,
-    log: RocksReader,
-) -> Result<oneshot::Receiver<ExitReason>, StartError> {
+fn spawn_driver(runner: Runner) -> Result<oneshot::Receiver<ExitReason>, StartError> {
     let (exit_sender, exit_reason) = oneshot::channel();
     let thread = thread::Builder::new().name("driver".into()).spawn(move || {
-        // This also drops the reader `log`. Its drop must precede the message, whose receiver waits
-        // for the store to close.
-        let reason = runner.run(events, move || log.sync_wal());
+        let reason = match runner.run() {
+            Ok(()) => ExitReason::Shutdown,
+            Err(error) => ExitReason::StoreFailed(error),
+        };
         // The receiver may be gone.
         let _ = exit_sender.send(reason);
     });

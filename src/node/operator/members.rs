@@ -6,7 +6,10 @@ use playmark_core::replica::Readiness;
 use playmark_transport::{NodeName, PeerState, RemovalMode, RemovalReceipt, RemoveError, Transport};
 use tokio::time::{Instant, sleep};
 
-use crate::{Operator, WriteError, runner::Command};
+use crate::{
+    Operator, WriteError,
+    runner::{Command, Upkeep},
+};
 
 /// Time for the peers to notice that a node has stopped, and to confirm its removal.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(6);
@@ -26,8 +29,11 @@ impl Operator<'_> {
     ///
     /// [`Handle::health`](crate::Handle::health) shows the result after the next [`Self::status`].
     pub fn init_cluster(&self) -> Result<(), WriteError> {
-        drop(self.node.enqueue(&self.node.incarnation(), Command::InitCluster(self.node.query_permit()?))?);
-        Ok(())
+        let step: Upkeep = Box::new(|replica| {
+            replica.init_cluster();
+            Ok(())
+        });
+        self.node.enqueue(Command::Upkeep(step, self.node.query_permit()?))
     }
 
     /// Returns the configured addresses and known nodes that this node does not reach, or whose first status it

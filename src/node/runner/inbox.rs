@@ -65,15 +65,6 @@ pub(crate) enum Command {
     Query(Query, OwnedSemaphorePermit),
     /// Run a step of upkeep.
     Upkeep(Upkeep, OwnedSemaphorePermit),
-    /// Initialize the cluster.
-    InitCluster(OwnedSemaphorePermit),
     /// Accept no more commands, finish the queued ones, and end.
     Shutdown,
-}
-
-impl Command {
-    /// Whether any thread may run it, because it needs no sync.
-    pub(crate) fn can_run_inline(&self) -> bool {
-        matches!(self, Self::Write(request) if !request.durability.requires_sync())
-    }
 }

@@ -22,7 +22,7 @@ impl Handle {
         let (reply, answer) = oneshot::channel();
         // The receiver may have gone.
         let query = Box::new(|replica: &Replica<_>| _ = reply.send(read(replica)));
-        drop(self.enqueue(&self.incarnation(), Command::Query(query, permit))?);
+        self.enqueue(Command::Query(query, permit))?;
         match timeout(WRITE_TIMEOUT, answer).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(_)) | Err(_) => Err(WriteError::ShuttingDown),
@@ -38,7 +38,7 @@ impl Handle {
         let (reply, answer) = oneshot::channel();
         // The receiver may have gone.
         let upkeep = Box::new(|replica: &mut Replica<_>| step(replica).map(|result| _ = reply.send(result)));
-        drop(self.enqueue(&self.incarnation(), Command::Upkeep(upkeep, permit))?);
+        self.enqueue(Command::Upkeep(upkeep, permit))?;
         answer.await.map_err(|_| WriteError::Restarting)
     }
 

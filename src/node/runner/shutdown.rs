@@ -6,10 +6,9 @@ use playmark_core::{
     crdt::{Dot, Version},
     store::StoreError,
 };
-use playmark_transport::LinkEvent;
-use tokio::{runtime, sync::mpsc, time::sleep};
+use tokio::runtime::Runtime;
 
-use super::{Runner, receive};
+use super::Runner;
 
 /// Maximum time that a node waits at shutdown until a peer has synced its last writes.
 ///
@@ -21,36 +20,21 @@ impl Runner {
     /// Syncs, then replicates until a peer has synced all writes of this node.
     ///
     /// It waits at most [`HANDOFF_TIMEOUT`].
-    pub(super) fn finish(
-        mut self,
-        runtime: &runtime::Runtime,
-        events: &mut Option<mpsc::Receiver<LinkEvent>>,
-        sync: impl Fn() -> Result<(), StoreError>,
-    ) -> Result<(), StoreError> {
-        let mut received = Vec::new();
-        let deadline = self.host.context.clock.now().mono.plus(HANDOFF_TIMEOUT);
-        loop {
-            self.turn()?;
-            // Every sync that would be due until the deadline.
-            if let Some(up_to) = self.driver.start_sync(deadline) {
-                sync()?;
-                self.driver.mark_synced(&up_to);
+    pub(super) fn finish(mut self, runtime: &Runtime) -> Result<(), StoreError> {
+        let clock = self.host.context.clock;
+        let deadline = clock.now().mono.plus(HANDOFF_TIMEOUT);
+        let committed = self.driver.replica().vector().clone();
+        while clock.now().mono < deadline {
+            if self.driver.replica().synced().covers_all(&committed) && self.is_replicated() {
+                break;
             }
-            self.send()?;
-            let now = self.host.context.clock.now();
-            if self.is_replicated() || now.mono >= deadline {
-                self.driver.close(now, &mut self.host)?.close()?;
-                return Ok(());
-            }
-            let timeout = self.next_due().min(deadline).since(now.mono);
-            runtime.block_on(async {
-                tokio::select! {
-                    () = receive(events, &mut received) => {}
-                    () = sleep(timeout) => {}
-                }
-            });
-            self.take_events(&mut received, false);
+            // Sync early, because peers that are shutting down too wait for the acknowledgement.
+            self.start_sync(deadline);
+            let commands = self.wait_for_work(runtime, self.driver.next_due().min(deadline))?;
+            self.turn(commands)?;
         }
+        self.driver.close(clock.now(), &mut self.host)?.close()?;
+        Ok(())
     }
 
     /// Whether a peer has synced all writes of this node. Also `true` without writes or

@@ -254,21 +254,15 @@ impl Handle {
         commit: Commit,
         permit: OwnedSemaphorePermit,
     ) -> Result<WriteResponse, WriteError> {
-        let Commit { writes, earlier, durability } = commit;
+        let Commit { writes, earlier, mut durability } = commit;
+        if durability == DurabilityLevel::Replicated && !self.replicates() {
+            // No peer can confirm the write, so waiting for one would only time out.
+            durability = DurabilityLevel::Synced;
+        }
         let incarnations = self.counters().incarnations.total();
         let (sender, answer) = oneshot::channel();
         let request = WriteRequest { writes, earlier, durability, reply: Reply { sender, permit } };
-        {
-            // In a block, so that a waiting request does not keep a failed store open.
-            let incarnation = self.incarnation();
-            let queued = self.enqueue(&incarnation, Command::Write(request))?;
-            if durability.requires_sync() {
-                // Wakes the driver's thread. A sync would block this thread, and all its connections.
-                drop(queued);
-            } else {
-                queued.run_inline().await;
-            }
-        }
+        self.enqueue(Command::Write(request))?;
         match with_timeout(WRITE_TIMEOUT, answer).await {
             Some(Ok(response)) => Ok(response),
             // The driver may have committed the write, or may still do so.
@@ -284,9 +278,9 @@ impl Handle {
     ///
     /// Its writers are the first to notice. A client that got their error must not be told that all is well.
     async fn wait_until_unready(&self, incarnations: u64) {
-        let closed = self.incarnation().active.as_ref().map(|active| active.inbox.closed());
-        if let Some(closed) = closed.filter(|_| self.counters().incarnations.total() == incarnations) {
-            with_timeout(WRITE_TIMEOUT, closed).await;
+        let inbox = self.incarnation().active.as_ref().map(|active| active.inbox.clone());
+        if let Some(inbox) = inbox.filter(|_| self.counters().incarnations.total() == incarnations) {
+            with_timeout(WRITE_TIMEOUT, inbox.closed()).await;
         }
     }
 }

@@ -99,8 +99,9 @@ const ONE_NODE: Case = Case {
 const SIX_NODES: Case = Case { name: "six nodes, 1 s", layout: Layout::SixNodes, viewers: 3_000, ..ONE_NODE };
 
 /// Each leaves some time of two cores unused.
-const CASES: [Case; 9] = [
+const CASES: [Case; 10] = [
     ONE_NODE,
+    Case { name: "one node, 10 s, light", viewers: 20_000, interval_s: 10, ..ONE_NODE },
     Case { name: "one node, 10 s", viewers: 50_000, interval_s: 10, ..ONE_NODE },
     Case { name: "one node, batches", viewers: 25_000, batch: Some(128), ..ONE_NODE },
     Case { name: "one node, no tokens", viewers: 5_000, player: Player::WITHOUT_TOKENS, ..ONE_NODE },
@@ -262,7 +263,7 @@ struct Usage {
     haproxy_s: f64,
     /// The time for which the driver of each node was busy.
     drivers_s: Vec<f64>,
-    /// The CPU time of their threads. It lacks waits for a core, and the commits of HTTP threads.
+    /// The CPU time of their threads. Unlike the busy time, it excludes waits for a core.
     driver_threads_s: Vec<f64>,
     bytes: f64,
     cross_region_bytes: f64,

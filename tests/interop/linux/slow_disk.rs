@@ -1,11 +1,38 @@
 //! A disk with very slow fsyncs.
 
-use harness::{Node, anonymous_heartbeat, expect_problem, wait_until};
+use harness::{Node, ThreeRegions, anonymous_heartbeat, expect_problem, wait_until};
 
 use crate::linux::fault_injection::FaultInjection;
 
 /// Delay of each fsync, longer than the watchdog's limit and the write timeout.
 const FSYNC_DELAY: &str = "delay_enter=7000000";
+
+/// Delay of an fsync that outlasts any test.
+const FSYNC_HANG: &str = "delay_enter=600000000";
+
+#[tokio::test]
+async fn hung_sync_takes_a_node_out_of_service_but_does_not_stop_replication() {
+    let cluster = ThreeRegions::start().await;
+    let ThreeRegions { eu, us, .. } = &cluster;
+    // A node's first write can start a new origin, which is a synced commit.
+    eu.store_position("metropolis", 61_000).await;
+    cluster.wait_until_converged().await;
+    let faults = FaultInjection::start(eu, "fdatasync", FSYNC_HANG).await;
+    eu.store_position("metropolis", 66_000).await;
+    wait_until(async || eu.get("/readyz").await.status() == 503).await;
+
+    // More parts than a new feed's window, so flow control must not depend on the sync either.
+    for step in 0..16 {
+        let position_ms = 70_000 + 5_000 * step;
+        eu.store_position("metropolis", position_ms).await;
+        us.store_position("nosferatu", position_ms).await;
+        wait_until(async || us.position("metropolis").await == Some(position_ms)).await;
+        wait_until(async || eu.position("nosferatu").await == Some(position_ms)).await;
+    }
+    assert_eq!(eu.status().await["stalled"]["phase"], "syncing");
+    faults.stop().await;
+    eu.wait_until_ready().await;
+}
 
 #[tokio::test]
 async fn node_accepts_heartbeats_and_reports_the_stall_if_syncs_are_slow() {

@@ -3,6 +3,8 @@
 //! `PLAYMARK_KILLS` and `PLAYMARK_CUTS` ask for more rounds.
 
 use std::env;
+#[cfg(target_os = "linux")]
+use std::time::Duration;
 
 use harness::{LoadGenerator, ServeCommand, with_timeout};
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
@@ -35,9 +37,22 @@ async fn no_deferred_heartbeat_is_lost_if_a_node_is_killed_under_load() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn node_that_defers_heartbeats_keeps_its_pauses_through_a_power_cut() {
+    cut_power_under_load(10, Duration::ZERO).await;
+}
+
+/// Most pauses are committed while a sync is running, and must wait for the next one.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+#[ignore = "slow"]
+async fn pause_committed_during_a_slow_sync_survives_a_power_cut() {
+    cut_power_under_load(0, Duration::from_millis(50)).await;
+}
+
+#[cfg(target_os = "linux")]
+async fn cut_power_under_load(window_s: u64, sync_delay: Duration) {
     let mut rng = rand::make_rng::<SmallRng>();
     let home = TempDir::new().expect("a directory can be made");
-    let serve = ServeCommand::new(home.path()).with_deferral_window_s(10);
+    let serve = ServeCommand::new(home.path()).with_deferral_window_s(window_s);
     let node = serve.start().await;
     let mut load = LoadGenerator::create(&node, VIEWERS).await;
     node.stop().await;
@@ -48,6 +63,7 @@ async fn node_that_defers_heartbeats_keeps_its_pauses_through_a_power_cut() {
             format!("PLAYMARK_IT_STORE={}", serve.store().display()),
             format!("CUT_AFTER={}", rng.random_range(0..OPERATIONS_MAX)),
             format!("CUT_SEED={}", rng.random::<u16>()),
+            format!("CUT_SYNC_US={}", sync_delay.as_micros()),
         ]);
         let wrapper: Vec<_> = wrapper.iter().map(String::as_str).collect();
         if let Ok(node) = serve.clone().run_under(&wrapper).try_start().await {

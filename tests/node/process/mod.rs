@@ -2,12 +2,12 @@
 
 mod announcements;
 mod command_line;
+mod concurrent_writes;
 mod configuration;
 mod corrupt_store;
 mod cursors;
 mod data_directory;
 mod file_reload;
-mod inline_writes;
 mod kills;
 mod machine;
 mod machine_folders;

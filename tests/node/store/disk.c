@@ -11,6 +11,7 @@
 //   CUT_SAVED          a directory on the same disk, for files that the store removes
 //   CUT_AFTER          number of operations before the cut
 //   CUT_SEED           selects what remains
+//   CUT_SYNC_US        extra duration of a sync, which does not cover what other threads write meanwhile
 //   CUT_LIES           the device confirms syncs without doing them
 //
 //   FAIL_OPERATION     the kind of operation that fails, such as "read"
@@ -71,6 +72,7 @@ static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static const char *store;
 static const char *saved_dir;
 static long left;
+static long sync_us;
 static int lies;
 static const char *failing;
 static long fail_after;
@@ -95,6 +97,7 @@ __attribute__((constructor)) static void start(void) {
   store = getenv("PLAYMARK_IT_STORE");
   saved_dir = getenv("CUT_SAVED");
   left = read_number("CUT_AFTER");
+  sync_us = read_number("CUT_SYNC_US");
   lies = getenv("CUT_LIES") != NULL;
   srand((unsigned)read_number("CUT_SEED"));
   fail_after = read_number("FAIL_AFTER");
@@ -239,6 +242,7 @@ DEFINE_WRITE(pwrite64, (int fd, const void *bytes, size_t size, off64_t at), (fd
 static int sync_file(int (*next)(int), int fd) {
   struct stat status;
   if (fstat(fd, &status) != 0) return next(fd);
+  if (sync_us > 0) usleep((useconds_t)sync_us);
   pthread_mutex_lock(&lock);
   int result = change_fails(S_ISDIR(status.st_mode) ? "sync directory" : "sync") ? -1 : next(fd);
   if (result == 0 && !lies) {

@@ -36,7 +36,7 @@ async fn write(node: Handle, writer: u8) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn every_write_completes_and_is_readable_on_any_commit_path() {
+async fn every_write_completes_and_is_readable_with_or_without_a_sync() {
     let home = TempDir::new().expect("a directory can be made");
     let node = start_in_process(&home);
     let mut writers = JoinSet::new();
