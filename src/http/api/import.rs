@@ -64,8 +64,7 @@ pub(crate) async fn import_rows(
         }
         ingest = app.ingest();
     }
-    let reservation = ingest.reserve(rows.len())?;
-    for ImportLine { number, item: outcome } in ingest.import(rows, reservation).await? {
+    for ImportLine { number, item: outcome } in ingest.import(rows).await? {
         match outcome {
             RowOutcome::Stored => result.stored += 1,
             RowOutcome::Unchanged => result.unchanged += 1,

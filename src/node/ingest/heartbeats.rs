@@ -11,7 +11,7 @@ use playmark_core::{
 
 use super::{Ingest, IngestError, quota::TitleQuota};
 use crate::{
-    DurabilityLevel, Reservation, WriteError,
+    DurabilityLevel, WriteError,
     deferral::Deferral,
     runner::{ItemOutcome, ItemWrites},
 };
@@ -127,10 +127,7 @@ impl HeartbeatIngest<'_> {
     pub async fn store<'p>(
         &mut self,
         heartbeats: impl Iterator<Item = &'p mut PendingHeartbeat>,
-        reservation: Reservation,
     ) -> Result<DurabilityLevel, WriteError> {
-        // It was for an estimate. The write takes one permit for each register.
-        drop(reservation);
         let mut count = 0;
         let mut any_needs_sync = false;
         let mut to_commit = Vec::new();

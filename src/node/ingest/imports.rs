@@ -11,7 +11,7 @@ use playmark_util::fairness::Slice;
 
 use super::{Ingest, IngestError, quota::TitleQuota};
 use crate::{
-    DurabilityLevel, Reservation,
+    DurabilityLevel,
     runner::{ItemOutcome, ItemWrites},
 };
 
@@ -43,8 +43,8 @@ impl Ingest<'_> {
     pub async fn import(
         &self,
         mut rows: Vec<ImportLine<ImportRow>>,
-        reservation: Reservation,
     ) -> Result<Vec<ImportLine<RowOutcome>>, IngestError> {
+        let reservation = self.reserve(rows.len())?;
         let now = self.node.now().wall;
         let mut quota = TitleQuota::new(*self);
         rows.sort_by_key(|row| row_order(&row.item));

@@ -130,8 +130,10 @@ pub(super) async fn submit(
             Err(failure) => return Err(failure.into()),
         });
     }
+    // The reservation was only an estimate; the write takes one permit per register.
+    drop(reservation);
     let pending = items.iter_mut().flatten().map(|item| &mut item.pending);
-    let durability = ingest.store(pending, reservation).await?;
+    let durability = ingest.store(pending).await?;
     Ok(Submitted { results: build_results(app, &ingest, &items).await?, durability })
 }
 
