@@ -14,71 +14,59 @@ use crate::{
     playback::Write,
 };
 
-/// The writes of a turn to one key.
-struct KeyWrites<'a> {
-    /// The greatest, or the first of equal ones. Only it is made.
-    greatest: &'a Write,
-    /// Its result, once it is made.
-    result: Option<WriteResult>,
-}
-
-/// A write of the turn.
-struct TurnWrite<'a> {
-    write: &'a Write,
-    /// The index of its [`KeyWrites`].
-    key_index: usize,
-    /// Whether an earlier write of the turn is at least as great.
-    is_late: bool,
-}
-
-/// Makes the necessary writes of a turn in order, and returns a result for each write.
+/// Applies the greatest write of each key, and returns a result for every write, in their order.
 ///
 /// # Errors
-/// The first error of `write_one`. Earlier writes have been applied.
-///
-/// # Panics
-/// Never: each key has a greatest write.
+/// Returns the first error of `write_one`. Earlier writes have been applied.
 pub fn coalesce<E>(
     writes: &[&Write],
     mut write_one: impl FnMut(&Write) -> Result<WriteResult, E>,
 ) -> Result<Vec<WriteResult>, E> {
-    let (turn, mut keys) = group_by_key(writes);
-    // In the order of the writes, not of the keys: a heartbeat's position must get its greatest dot.
-    for TurnWrite { write, key_index, .. } in &turn {
-        let key = &mut keys[*key_index];
-        if std::ptr::eq(*write, key.greatest) {
-            key.result = Some(write_one(write)?);
+    let (turn, winners) = find_winners(writes);
+    let mut results = vec![WriteResult::Stored; writes.len()];
+    // Winners keep their order, because a heartbeat's position must get its greatest dot.
+    for (index, write) in turn.iter().enumerate() {
+        if winners[write.key_index] == index {
+            results[index] = write_one(writes[index])?;
         }
     }
-    let mut results = Vec::with_capacity(turn.len());
-    for TurnWrite { key_index, is_late, .. } in turn {
-        let KeyWrites { greatest, result } = keys[key_index];
-        let result = result.expect("the greatest write was made");
-        // A write that a later one has replaced shares its result. One that came too late has changed nothing.
-        let is_superseded = is_late && result == WriteResult::Stored;
-        results.push(if is_superseded { WriteResult::Superseded { by: greatest.stamp } } else { result });
+    // A write that a later one replaced shares the winner's result. A late write changed nothing.
+    for (index, write) in turn.iter().enumerate() {
+        let winner = winners[write.key_index];
+        results[index] = if write.is_late && results[winner] == WriteResult::Stored {
+            WriteResult::Superseded { by: writes[winner].stamp }
+        } else {
+            results[winner]
+        };
     }
     Ok(results)
 }
 
-/// Finds the greatest write of each key.
-fn group_by_key<'a>(writes: &[&'a Write]) -> (Vec<TurnWrite<'a>>, Vec<KeyWrites<'a>>) {
+/// How a write relates to the other writes of its turn.
+struct TurnWrite {
+    /// The index of its key among the turn's keys, so that each key is hashed only once.
+    key_index: usize,
+    /// Whether an earlier write to its key is at least as great.
+    is_late: bool,
+}
+
+/// Describes each write, and returns the index of each key's greatest write. The first wins a tie.
+fn find_winners(writes: &[&Write]) -> (Vec<TurnWrite>, Vec<usize>) {
     let mut turn = Vec::with_capacity(writes.len());
-    let mut keys = Vec::<KeyWrites<'_>>::with_capacity(writes.len());
-    // Indexes, so that each key is hashed only once.
+    let mut winners = Vec::<usize>::with_capacity(writes.len());
     let mut key_indexes = HashMap::with_capacity_and_hasher(writes.len(), DefaultHashBuilder::default());
-    for &write in writes {
+    for (index, write) in writes.iter().enumerate() {
         let Key { title, slot } = &write.key;
-        let key_index = *key_indexes.entry((title, slot.id, slot.kind)).or_insert(keys.len());
+        let key_index = *key_indexes.entry((title, slot.id, slot.kind)).or_insert(winners.len());
         let mut is_late = false;
-        match keys.get_mut(key_index) {
-            None => keys.push(KeyWrites { greatest: write, result: None }),
-            Some(key) if rank(write) > rank(key.greatest) => key.greatest = write,
+        match winners.get_mut(key_index) {
+            None => winners.push(index),
+            Some(winner) if rank(write) > rank(writes[*winner]) => *winner = index,
             Some(_) => is_late = true,
         }
-        turn.push(TurnWrite { write, key_index, is_late });
+        turn.push(TurnWrite { key_index, is_late });
     }
-    (turn, keys)
+    (turn, winners)
 }
 
 fn rank(write: &Write) -> (Stamp, &[u8]) {
