@@ -42,6 +42,20 @@ impl<'a> Sender<'a> {
             Self::Unsigned { title, .. } => title,
         }
     }
+
+    const fn session(self) -> SessionId {
+        match self {
+            Self::Signed(claims) => claims.session,
+            Self::Unsigned { session, .. } => session,
+        }
+    }
+
+    const fn claims(self) -> Option<&'a Claims> {
+        match self {
+            Self::Signed(claims) => Some(claims),
+            Self::Unsigned { .. } => None,
+        }
+    }
 }
 
 impl Heartbeat {
@@ -92,10 +106,8 @@ pub fn accept(
     now: WallTime,
     policy: &Policy,
 ) -> Result<Accepted, RejectReason> {
-    let (title, session, claims) = match sender {
-        Sender::Signed(claims) => (&claims.title, claims.session, Some(claims)),
-        Sender::Unsigned { title, session } => (title, session, None),
-    };
+    let session = sender.session();
+    let claims = sender.claims();
     if let Some(claims) = claims {
         check_names(heartbeat, claims)?;
         let max_elapsed_ms = heartbeat.elapsed_ms.max(heartbeat.sent_elapsed_ms).unwrap_or_default();
@@ -106,66 +118,72 @@ pub fn accept(
     let stamp = Stamp { time, counter: heartbeat.seq.unwrap_or_default(), writer: *session.as_bytes() };
     let is_incognito = claims.is_some_and(|claims| claims.incognito);
     let is_recorded = !is_incognito && !state.profile.settings.paused;
-    let mut accepted = Accepted {
-        title: title.clone(),
-        session,
-        stamp,
-        writes: Vec::new(),
-        is_recorded,
-        lacks_deliberate: false,
-    };
+    let writes = if is_recorded { build_writes(heartbeat, sender, stamp, state, policy) } else { Vec::new() };
+    let lacks_deliberate = heartbeat.deliberate.is_none()
+        && writes.iter().any(|write| write.key.slot == slot::start(session))
+        && state.resume().position.is_some_and(|position| position.counts);
+    Ok(Accepted { title: sender.title().clone(), session, stamp, writes, is_recorded, lacks_deliberate })
+}
+
+/// Returns the registers that a heartbeat of a recorded session writes, the position last.
+fn build_writes(
+    heartbeat: &Heartbeat,
+    sender: Sender<'_>,
+    stamp: Stamp,
+    state: &TitleState,
+    policy: &Policy,
+) -> Vec<Write> {
+    let title = sender.title();
+    let session = sender.session();
+    let claims = sender.claims();
     let mut sample = build_sample(heartbeat, claims);
-    if !is_recorded {
-        return Ok(accepted);
-    }
-    // Its event time would be its arrival. A television that is closed the next morning would then win over the phone.
+    let mut writes = Vec::new();
+    // The node would timestamp this heartbeat on arrival, so a paused TV that is turned off the
+    // next morning would win over the phone.
     if !heartbeat.has_event_time(sender) && is_unmoved(&sample, session, state) {
         if claims.is_none() && sample.event == Event::Stopped {
-            accepted.writes.extend(leave_after_seek(title, session, state));
+            writes.extend(leave_after_seek(title, session, state));
         }
-        return Ok(accepted);
+        return writes;
     }
-    if claims.is_none() {
-        keep_greater_length(&mut sample, session, state);
-    }
+
     if let Some(text) = &heartbeat.state {
         let state = PlayerState { text: Arc::clone(text), position_ms: sample.position_ms };
-        accepted.writes.push(Write { key: title.key(slot::state(session)), stamp, value: state.encode() });
+        writes.push(Write { key: title.key(slot::state(session)), stamp, value: state.encode() });
     }
     if let Some(next) = &heartbeat.next {
-        accepted.writes.push(Write {
-            key: title.key(slot::NEXT),
-            stamp,
-            value: next.as_str().as_bytes().into(),
-        });
+        writes.push(Write { key: title.key(slot::NEXT), stamp, value: next.as_str().as_bytes().into() });
     }
     if !heartbeat.has_position() {
-        return Ok(accepted);
+        return writes;
+    }
+
+    if claims.is_none() {
+        keep_greater_length(&mut sample, session, state);
     }
     // A live stream has no credits yet.
     let credits_ms = if is_live(heartbeat, claims) { None } else { heartbeat.credits_ms };
     let end = find_end(&sample, credits_ms, state.profile.settings.completed_percent(policy));
-    if claims.is_none() && end.is_none() && is_after_break(session, time, state) {
-        accepted.writes.extend(leave_after_seek(title, session, state));
+    if claims.is_none() && end.is_none() && is_after_break(session, stamp.time, state) {
+        writes.extend(leave_after_seek(title, session, state));
     }
     let ends_short_title = end.is_some() && sample.has_own_credits(credits_ms);
-    if !heartbeat.is_chosen() && !ends_short_title && sample.position_ms < COUNTS_FROM_MS {
-        // Another slot, so that a film that starts by accident replaces no position that counts.
-        accepted.writes.push(Write { key: title.key(slot::start(session)), stamp, value: sample.encode() });
-        accepted.lacks_deliberate =
-            heartbeat.deliberate.is_none() && state.resume().position.is_some_and(|position| position.counts);
-        return Ok(accepted);
-    }
-    if let Some(end) = end {
+    let counts = heartbeat.is_chosen() || ends_short_title || sample.position_ms >= COUNTS_FROM_MS;
+    if counts && let Some(end) = end {
         let end = Completion { report: EndReport::new(sample.event, sample.position_ms), ..end };
-        accepted.writes.push(match claims {
+        writes.push(match claims {
             Some(_) => write_end(title, stamp, &sample, end),
             None => write_unsigned_end(title, stamp, &sample, end, state),
         });
     }
-    // Last, so that a stored position has the greatest dot. A client that waits for it has all the others too.
-    accepted.writes.push(write_position(title, stamp, &sample));
-    Ok(accepted)
+    // The position gets the greatest dot, so a client that waits for it sees the other writes too.
+    writes.push(if counts {
+        write_position(title, stamp, &sample)
+    } else {
+        // A separate slot keeps a film that starts by accident from replacing a real position.
+        Write { key: title.key(slot::start(session)), stamp, value: sample.encode() }
+    });
+    writes
 }
 
 /// Returns the register of a position that counts.
