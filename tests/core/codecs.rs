@@ -222,6 +222,18 @@ fn largest_values_fit_a_register() {
     assert_eq!(Sample::decode(&value), Ok(largest_sample()));
 }
 
+/// Nodes are upgraded one at a time, so never change what this test expects.
+#[test]
+fn nodes_of_0_1_and_this_build_read_each_others_values() {
+    let old_sample = b"\x01\x88\xa1p\x05\xa1d\x06\xa1e\x00\xa1r\x07\xa1v\xa2TV\xa1k\xa1s\xa1w\xc3\xa1m\xc3";
+    let decoded = Sample::decode(old_sample).expect("a new field needs `#[serde(default)]`");
+    assert_eq!(*decoded.encode(), *old_sample, "a new field needs its own key, and `skip_serializing_if`");
+
+    let state = PlayerState { position_ms: 5, text: "de".into() }.encode();
+    let at_old_node = decode::<(u64, String)>(1, &state);
+    assert_eq!(at_old_node, Ok((5, "de".into())), "`PlayerState` cannot grow: add the field to `Sample`");
+}
+
 #[test]
 fn names_have_a_maximum_length_and_no_control_characters() {
     for good in ["s", "shows/dark 2017", &"ö".repeat(64)] {

@@ -35,10 +35,21 @@ pub fn continues(writes: &[Write], state: &TitleState) -> Option<Lead> {
         }
     }
     let before = Sample::decode(&stored.value).ok()?;
-    let mut after = Sample::decode(&position.value).ok()?;
-    let moved_ms = after.position_ms.checked_sub(before.position_ms)?;
-    after.position_ms = before.position_ms;
-    if after != before || after.event != Event::Playing {
+    let after = Sample::decode(&position.value).ok()?;
+    // Only the position may change. A new field that varies between heartbeats, such as a bitrate,
+    // must be exempt from the comparison too, or no heartbeat is ever deferred.
+    let Sample {
+        position_ms,
+        event,
+        duration_ms: _,
+        rate_thousandths: _,
+        device: _,
+        series: _,
+        row: _,
+        has_marker: _,
+    } = after;
+    let moved_ms = position_ms.checked_sub(before.position_ms)?;
+    if event != Event::Playing || after != (Sample { position_ms, ..before }) {
         return None;
     }
     let later_ms = position.stamp.time.ms_since(stored.stamp.time);

@@ -12,7 +12,10 @@ pub const STATE_BYTES_MAX: usize = 1_024;
 /// Format version of the values that this build writes.
 const FORMAT: u8 = 1;
 
-/// The text, and where the player was when it sent it.
+/// A player's text, and the position at which the player sent it.
+///
+/// The encoding is an array without field names, so older nodes cannot decode an added field. Add
+/// it to [`Sample`](super::Sample) instead.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PlayerState {
     /// The position in milliseconds.

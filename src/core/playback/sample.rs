@@ -67,6 +67,8 @@ impl fmt::Debug for Device {
 /// The encoding is a version byte and a MessagePack map. Absent keys have their default, and
 /// unknown ones are ignored. The bytes depend only on the request and its token. So every node writes
 /// the same register for a heartbeat.
+///
+/// To add a field, follow the recipe in `docs/CONTRIBUTING.md`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Sample {
     /// Position of the playhead in milliseconds.
@@ -96,13 +98,18 @@ pub struct Sample {
 }
 
 impl Sample {
-    /// A position without further details.
+    /// The playback rate of normal speed, in thousandths.
+    pub const NORMAL_RATE: i32 = 1_000;
+
+    /// Creates a position without further details, for tests and simulations.
+    ///
+    /// A node's own code lists all fields, so that the compiler asks what a new one should be.
     pub fn new(position_ms: u64, event: Event) -> Self {
         Self {
             position_ms,
             duration_ms: None,
             event,
-            rate_thousandths: normal_rate(),
+            rate_thousandths: Self::NORMAL_RATE,
             device: None,
             series: None,
             row: None,
@@ -150,7 +157,7 @@ impl Sample {
 }
 
 fn normal_rate() -> i32 {
-    1_000
+    Sample::NORMAL_RATE
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]

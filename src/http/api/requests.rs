@@ -63,7 +63,9 @@ pub(crate) struct OpenSession {
 }
 
 impl Request for OpenSession {
-    const LENIENT: &'static [&'static str] = &["device", "series", "row"];
+    fn is_lenient(field: &str) -> bool {
+        !matches!(field, "profile" | "content" | "incognito" | "live")
+    }
 }
 
 /// Titles whose resume points are requested.
@@ -95,7 +97,9 @@ pub(crate) struct SetResumePoint {
 }
 
 impl Request for SetResumePoint {
-    const LENIENT: &'static [&'static str] = &["duration_ms", "credits_ms", "device", "series"];
+    fn is_lenient(field: &str) -> bool {
+        !matches!(field, "position_ms" | "session")
+    }
 }
 
 impl From<SetResumePoint> for Bookmark {

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use playmark_core::{
     crdt::{ContentId, Stamp, TitleId, WallTime},
     playback::{
-        ContinueWatchingItem, Policy, ResumePoint, RowStatus, Series, SeriesTitle, SessionExplanation,
-        SessionPosition, Settings, TitleState, TitleStatus, explain, fields, slot::TOMBSTONE,
+        ContinueWatchingItem, Policy, ResumePoint, RowStatus, Sample, Series, SeriesTitle,
+        SessionExplanation, SessionPosition, Settings, TitleState, TitleStatus, explain, fields,
+        slot::TOMBSTONE,
     },
 };
 use serde::Serialize;
@@ -53,14 +54,25 @@ impl From<Stamp> for StampView {
 impl From<&SessionPosition> for PositionView {
     fn from(position: &SessionPosition) -> Self {
         let SessionPosition { session, stamp, sample, .. } = position;
+        // The pattern is exhaustive, because a new field may belong here and in `TitleView`.
+        let Sample {
+            position_ms,
+            duration_ms,
+            event,
+            device,
+            series,
+            rate_thousandths: _,
+            row: _,
+            has_marker: _,
+        } = sample;
         let state = position.visible_state();
         Self {
             session: session.to_string(),
-            device: sample.device.as_ref().map(|device| device.as_str().to_owned()),
-            position_ms: sample.position_ms,
-            duration_ms: sample.duration_ms,
-            series: to_text(sample.series.as_ref()),
-            event: sample.event.as_str(),
+            device: device.as_ref().map(|device| device.as_str().to_owned()),
+            position_ms: *position_ms,
+            duration_ms: *duration_ms,
+            series: to_text(series.as_ref()),
+            event: event.as_str(),
             stamp: (*stamp).into(),
             state: state.map(|state| Arc::clone(&state.text)),
             state_position_ms: state.map(|state| state.position_ms),

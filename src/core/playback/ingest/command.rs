@@ -128,10 +128,14 @@ fn stamp_command(state: &TitleState, origin: Origin, now: WallTime) -> Stamp {
 impl Bookmark {
     fn to_sample(&self) -> Sample {
         Sample {
+            position_ms: self.position_ms,
             duration_ms: self.duration_ms,
+            event: bookmark_event(self.position_ms),
+            rate_thousandths: Sample::NORMAL_RATE,
             device: self.device.clone(),
             series: self.series.clone(),
-            ..Sample::new(self.position_ms, bookmark_event(self.position_ms))
+            row: None,
+            has_marker: false,
         }
         .with_credits(self.credits_ms)
     }

@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 use crate::{
     crdt::{ContentId, ProfileId, TitleId},
     playback::{
-        self, Device, Event, InvalidRequest, POSITION_MIN_MS, Request, SessionId,
+        self, Device, Event, InvalidRequest, POSITION_MIN_MS, Request, Sample, SessionId,
         fields::{
             self, Content, Count, Length, Milliseconds, Playhead, Profile, Rate, Series, Session, State,
             Token,
@@ -118,24 +118,10 @@ pub struct RawHeartbeat {
 }
 
 impl Request for RawHeartbeat {
-    const LENIENT: &'static [&'static str] = &[
-        "session",
-        "device",
-        "seq",
-        "elapsed_ms",
-        "sent_elapsed_ms",
-        "duration_ms",
-        "credits_ms",
-        "event",
-        "rate",
-        "played_ms",
-        "deliberate",
-        "series",
-        "live",
-        "row",
-        "state",
-        "next",
-    ];
+    /// A new field is lenient by default, so a bad value never costs the viewer a position.
+    fn is_lenient(field: &str) -> bool {
+        !matches!(field, "token" | "profile" | "content" | "position_ms")
+    }
 }
 
 impl From<RawHeartbeat> for Heartbeat {
@@ -160,7 +146,7 @@ impl From<RawHeartbeat> for Heartbeat {
             duration_ms,
             credits_ms: raw.credits_ms.and_then(Into::into),
             event,
-            rate_thousandths: raw.rate.map_or(1_000, Into::into),
+            rate_thousandths: raw.rate.map_or(Sample::NORMAL_RATE, Into::into),
             played_ms: raw.played_ms.map(Into::into),
             deliberate: raw.deliberate,
             series: raw.series.map(Into::into),

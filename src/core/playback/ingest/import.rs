@@ -121,7 +121,10 @@ pub struct RawRow {
 }
 
 impl Request for RawRow {
-    const LENIENT: &'static [&'static str] = &["duration_ms", "series"];
+    /// A new field is strict by default, because an operator can fix a rejected row and retry it.
+    fn is_lenient(field: &str) -> bool {
+        matches!(field, "duration_ms" | "series")
+    }
 }
 
 impl ImportRow {
@@ -201,11 +204,14 @@ impl Progress {
         }
         Ok(Self {
             sample: Sample {
+                position_ms,
                 duration_ms,
+                event: Event::Stopped,
+                rate_thousandths: Sample::NORMAL_RATE,
                 device: raw.device.map(Into::into),
                 series: raw.series.map(Into::into),
                 row: raw.row,
-                ..Sample::new(position_ms, Event::Stopped)
+                has_marker: false,
             }
             .with_credits(credits_ms),
             has_position,

@@ -18,8 +18,10 @@ use known_fields::KnownFields;
 
 /// A JSON object of a request.
 pub trait Request: DeserializeOwned {
-    /// Fields that are ignored if their values have no meaning, because the rest is useful without them.
-    const LENIENT: &'static [&'static str] = &[];
+    /// Whether an invalid value of this field is ignored, because the request is useful without it.
+    fn is_lenient(_field: &str) -> bool {
+        false
+    }
 }
 
 /// Maximum number of unknown names that are reported for one object or query.
@@ -106,11 +108,11 @@ pub fn parse<T: Request>(json: &[u8]) -> Result<(T, Vec<Ignored>), InvalidReques
             Ok(request) => return Ok((request, [ignored, unknown].concat())),
             Err(error) => InvalidRequest::from(error),
         };
-        let Some(name) = T::LENIENT.iter().find(|name| error.field() == Some(name)) else {
+        let lenient = error.field().filter(|field| T::is_lenient(field));
+        let Some((name, _)) = lenient.and_then(|field| fields.remove_entry(field)) else {
             return Err(error);
         };
-        fields.remove(*name);
-        ignored.push(Ignored { name: (*name).to_owned(), reason: error.reason });
+        ignored.push(Ignored { name, reason: error.reason });
     }
 }
 

@@ -149,7 +149,16 @@ fn start_of_next(finished: &RowEntry, end: Milestone) -> Box<SessionPosition> {
         session: SessionId::from_bytes(end.stamp.writer),
         stamp: end.stamp,
         dot: end.dot,
-        sample: Sample { device, ..Sample::new(0, Event::Ended) },
+        sample: Sample {
+            position_ms: 0,
+            duration_ms: None,
+            event: Event::Ended,
+            rate_thousandths: Sample::NORMAL_RATE,
+            device,
+            series: None,
+            row: None,
+            has_marker: false,
+        },
         counts: false,
         state: None,
     })
