@@ -227,6 +227,20 @@ fn depends_on(manifest: &Path, library: &str) -> bool {
 }
 
 /// They are the first things that a new user runs.
+/// The compiler cannot point to the SDK when the API gets a new field.
+#[test]
+fn sdk_names_every_field_of_heartbeats_and_titles() {
+    let document: serde_json::Value = read("docs/reference/openapi.json").parse().expect("it is JSON");
+    for (schema, file) in [("Heartbeat", "js/sample.js"), ("Title", "playmark.d.ts")] {
+        let source = read(Path::new("src/clients/javascript").join(file));
+        let words: BTreeSet<_> = source.split(is_separator).collect();
+        let fields = document["components"]["schemas"][schema]["properties"].as_object().expect("an object");
+        for field in fields.keys() {
+            assert!(words.contains(field.as_str()), "the SDK's {file} lacks the field `{field}` of {schema}");
+        }
+    }
+}
+
 #[test]
 fn readme_starts_with_the_two_commands() {
     let readme = read("README.md");
