@@ -1,13 +1,16 @@
-//! The core of Playmark: which position wins, and how replicas converge.
+//! The core of Playmark: decides which playback position wins, and makes replicas converge.
 //!
-//! The node and the simulator run this crate. You need it to change a rule or the replication protocol.
-//! Start with [`Register`](crdt::Register), which holds a position and merges it, and
-//! [`Replica`](replica::Replica), which replicates registers. `docs/examples/two_replicas.rs` runs two replicas.
+//! Both the node and the simulator run this crate, which defines the playback rules and the
+//! replication protocol. Start with [`Register`](crdt::Register), which holds and merges a
+//! position, and [`Replica`](replica::Replica), which replicates registers. For a runnable example,
+//! see `docs/examples/two_replicas.rs`.
 //!
-//! It has no runtime, sockets, files or clocks. Time and randomness are arguments, so a simulator can
-//! run it in virtual time. The layers: [`crdt`] → [`playback`] → [`store`] → [`replica`] →
-//! [`cells`] → [`driver`]. In front of the driver, [`admission`] decides what a request stores, and [`deferral`]
-//! lets heartbeats wait.
+//! The crate is sans-I/O: it uses no runtime, sockets, files or clocks. Callers pass in time and
+//! randomness, so the simulator can run it in virtual time.
+//!
+//! From the bottom up, the layers are [`crdt`] → [`playback`] → [`store`] → [`replica`] → [`cells`]
+//! → [`driver`]. In front of the driver, [`admission`] decides what a request stores, and
+//! [`deferral`] coalesces the heartbeats of uninterrupted playback.
 
 pub mod admission;
 pub mod cells;

@@ -1,12 +1,14 @@
 //! The on-disk store: RocksDB with one write batch per commit and the write-ahead log always on.
 //!
-//! A node keeps its replica in this store. You need this crate to change the layout on the disk, or to tune
-//! RocksDB. Start with [`RocksStore`], which commits, and [`RocksReader`], which reads on other threads.
+//! A node keeps its replica in this store. The crate defines the on-disk layout and the RocksDB
+//! tuning. Start with [`RocksStore`], which commits, and [`RocksReader`], which reads on other
+//! threads.
 //!
-//! Registers, change index and vector must change atomically and survive a crash of the process, or
-//! a power cut if requested. Machines may have little memory and two slow cores. A RocksDB write
-//! batch is one record of the write-ahead log, even over several column families, so it is atomic.
-//! Opening replays the log up to the first incomplete record, and then the journal.
+//! The registers, the change index and the version vector must change atomically, and must survive
+//! a process crash or, on request, a power cut. The store must also run on machines with little
+//! memory and two slow cores. A RocksDB write batch is atomic even across column families, because
+//! it is a single record in the write-ahead log. On opening, the store replays that log up to the
+//! first incomplete record, and then replays the journal.
 //!
 //! ```text
 //! column family  key                                            value, behind a format byte
@@ -20,7 +22,7 @@
 //! One [`RocksStore`] writes, and any number of [`RocksReader`]s read committed state concurrently.
 //! A register with a wrong checksum is counted, logged, and treated as absent.
 
-// These macros panic if their write fails.
+// `println!` and `eprintln!` panic if the write fails.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 mod directory;
@@ -59,7 +61,7 @@ use rocksdb::{WriteBatch, WriteOptions};
 
 use family::Family;
 
-/// Estimated size of a register or an index entry in a batch. Larger batches grow.
+/// Estimated size of a register or an index entry, used to preallocate a write batch.
 const ENTRY_BYTES_ESTIMATE: usize = 128;
 
 /// The on-disk store. Its owner is the only writer.
@@ -70,7 +72,8 @@ pub struct RocksStore {
     reader: RocksReader,
     // Invariant: equals the column family `vector`. Commits compare with it to write only changes.
     vector: VersionVector,
-    /// The error of the first failed write. No write follows, because the stored state is unknown.
+    /// The error from the first failed write. Later writes are refused, because the stored state is
+    /// unknown.
     failed: Option<String>,
     wal_damage: Option<String>,
 }
@@ -87,7 +90,7 @@ impl RocksStore {
         Self::open_prepared(directory, options)
     }
 
-    /// Opens a store that this process has had open before. Never creates one.
+    /// Reopens a store that this process opened earlier. Never creates one.
     ///
     /// # Errors
     /// As for [`open`](Self::open). [`StoreError::Io`] also if the directory is empty, because a
@@ -122,7 +125,7 @@ impl RocksStore {
         self.wal_damage.as_deref()
     }
 
-    /// Creates a reader that sees each commit as soon as it returns.
+    /// Creates a reader that sees each commit as soon as the commit returns.
     pub fn share_reader(&self) -> RocksReader {
         self.reader.clone()
     }
@@ -272,7 +275,8 @@ impl Tables for RocksStore {
     }
 
     fn load(&mut self, batch: &Batch) -> Result<(), StoreError> {
-        // What it loads is durable when it returns. So the records that it comes from must be durable first.
+        // `load` makes the changes durable, so the journal records that they come from must be
+        // durable first.
         self.sync()?;
         load::load(&self.reader, batch)
     }

@@ -1,9 +1,9 @@
-//! Small tools that several crates of a node share: time, files, and the pace of work.
+//! Utilities shared by the node's crates: time, file handling and scheduling.
 //!
-//! You need this crate if your code reads the time or reloads a file. Start with [`Clock`](clock::Clock), the
-//! only reader of the system clock, and [`Reloaded`](file_watch::Reloaded), a value that follows its file.
+//! Start with [`Clock`](clock::Clock), the only reader of the system clock, and
+//! [`Reloaded`](file_watch::Reloaded), a value that is reloaded whenever its file changes.
 
-// These macros panic if their write fails.
+// `println!` and `eprintln!` panic if the write fails.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod backoff;

@@ -16,25 +16,25 @@ use crate::{
 pub enum ViewerCommand {
     /// Marks the title as watched or unwatched.
     Mark {
-        /// What the viewer says.
+        /// The mark to store.
         mark: Watched,
         /// The title that follows.
         next: Option<ContentId>,
     },
     /// Removes the title from the continue-watching row until it is played.
     Dismiss,
-    /// Takes that back.
+    /// Undoes a dismissal.
     UndoDismissal,
     /// Sets the resume point.
     SetPosition {
-        /// A new id, or that of an earlier attempt.
+        /// A new session id, or the id of an earlier attempt if this is a retry.
         session: SessionId,
         /// The position.
         bookmark: Bookmark,
     },
 }
 
-/// Returns the writes of a command. The last one names it.
+/// Returns the writes for a command. The last write identifies the command.
 pub fn decide_command(command: ViewerCommand, context: CommandContext<'_>, policy: &Policy) -> Vec<Write> {
     match command {
         ViewerCommand::Mark { mark, next } => {
@@ -51,10 +51,11 @@ pub fn decide_command(command: ViewerCommand, context: CommandContext<'_>, polic
     }
 }
 
-/// Returns the writes of a command that its device has timestamped. `index` counts the commands of its request.
+/// Returns the writes for a command that its device has timestamped. `index` is the command's index
+/// within the request.
 ///
 /// # Errors
-/// See [`RejectReason`]. The checks are those for a heartbeat of the same time.
+/// See [`RejectReason`]. The command is checked like a heartbeat with the same event time.
 pub fn decide_offline_command(
     command: &OfflineCommand,
     index: u32,

@@ -1,4 +1,4 @@
-//! Decides what a row of an import writes.
+//! Decides what an imported row writes.
 
 use std::cmp::Reverse;
 
@@ -9,16 +9,16 @@ use crate::{
     },
 };
 
-/// The order in which to decide on rows: the latest first, so that a full profile rejects the others instead of
-/// erasing them.
+/// The sort key for admitting rows. The latest row comes first, so that a full profile rejects
+/// older rows instead of storing and then erasing them.
 pub const fn row_order(row: &ImportRow) -> Reverse<WallTime> {
     Reverse(row.time)
 }
 
-/// Returns the writes of a row. `state` is that of its title.
+/// Returns the writes for a row, given the `state` of its title.
 ///
-/// A row [below the tombstone](is_below_tombstone) of its profile writes nothing. Reject it after the last row of
-/// its request, because that may fill the profile.
+/// A row [below the tombstone](is_below_tombstone) of its profile writes nothing. The caller should
+/// reject it only after processing the whole request, because a later row may fill the profile.
 ///
 /// # Errors
 /// The profile is closed, the row's event time is in the future, or its title was erased later.
@@ -33,9 +33,9 @@ pub fn decide_row(
         return Err(RejectReason::InFuture);
     }
     let writes = row.to_writes(state.profile.settings.completed_percent(policy));
-    // No erasure covers the settings.
+    // Erasures do not apply to settings.
     if row.title.is_profile_entry() {
-        // A guest who joins an account must not replace what its owner has chosen.
+        // Merging a guest into an account must not overwrite the owner's settings.
         let has_own_settings = state.profile.settings != Settings::default();
         return Ok(if has_own_settings { Vec::new() } else { writes });
     }
@@ -49,7 +49,7 @@ pub fn decide_row(
     Ok(writes)
 }
 
-/// Whether the tombstone of its profile covers a row.
+/// Whether a row is covered by its profile's tombstone.
 pub fn is_below_tombstone(row: &ImportRow, profile: &ProfileState) -> bool {
     !row.title.is_profile_entry() && Some(row.stamp()) <= profile.erased_up_to()
 }

@@ -1,8 +1,9 @@
 //! Admission: decides what a request stores, and how soon.
 //!
-//! [`playback`](crate::playback) turns a report into registers. Admission adds what a node must decide around that:
-//! whether the profile is closed, erased or full, whether a heartbeat may wait, and whether it must be synced.
-//! Nodes and the simulator call the same functions, and only carry out their results.
+//! [`playback`](crate::playback) turns a report into registers. Admission makes the remaining
+//! decisions: whether the profile is closed, erased or full, whether a heartbeat may be deferred,
+//! and whether it must be synced. The node and the simulator call the same functions, and only act
+//! on the results.
 //!
 //! | request | decided by |
 //! |---|---|
@@ -29,7 +30,7 @@ use crate::playback::{RejectReason, TitleState, Write};
 
 /// Rejects the writes of one report or command if the deletion of a series or a span would hide them at once.
 fn check_not_deleted(writes: &[Write], state: &TitleState) -> Result<(), RejectReason> {
-    // They all have the same time, so the last one decides for all.
+    // All the writes share one event time, so checking the last is enough.
     let is_deleted =
         writes.last().is_some_and(|write| state.profile.deletions.covers(&state.registers, write));
     if is_deleted { Err(RejectReason::Erased) } else { Ok(()) }

@@ -1,4 +1,4 @@
-//! Timestamps a session that began offline, and keeps it clear of erasures that came before it.
+//! Timestamps a session that began offline, so that earlier erasures do not delete it.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use crate::{
 
 /// Returns the claims of a session that began without a token.
 ///
-/// `registers` are those of its title and of its profile's own entry. `has_had_for` says whether the node has
-/// certainly had a write for so long.
+/// `registers` holds the registers of the title and of the profile's own entry. `has_had_for`
+/// returns whether the node is certain that it has held a write for at least the given duration.
 pub fn open_offline_session<'a>(
     title: TitleId,
     offline: OfflineSession,
@@ -26,8 +26,8 @@ pub fn open_offline_session<'a>(
     let Some(started_ago_ms) = started_ago_ms else { return claims };
     let age = Duration::from_millis(started_ago_ms.max(elapsed_ms));
 
-    // An erasure can be timestamped after the session's start although it came before: it has a clock-skew
-    // margin, or a clock was ahead. The session then moves behind it.
+    // An erasure that preceded the session can still carry a later timestamp, because of its
+    // clock-skew margin or a fast clock. In that case, anchor the session after the erasure.
     let mut erased_until = None;
     for (slot, register) in registers {
         if slot.kind != TOMBSTONE.kind || register.stamp.time < anchor {

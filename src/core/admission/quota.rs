@@ -1,10 +1,11 @@
-//! A full profile forgets everything that is older than its latest titles.
+//! The per-profile quota: a full profile keeps its latest titles and drops everything older.
 //!
-//! One tombstone of the profile erases it. A node writes it only if it knows a full quota of later
-//! titles. So partitioned nodes never erase one of the latest titles, whatever each has received.
+//! A single profile tombstone erases the older data. A node writes that tombstone only if it knows
+//! of a full quota of later titles, so partitioned nodes never erase one of the latest titles,
+//! whichever writes each has received.
 //!
-//! To count the titles of a profile can take 30 ms, so a node counts only for one new title in 400. It draws
-//! that one at random. So it keeps no state, and a client cannot avoid the count, whichever nodes it uses.
+//! Counting a profile's titles can take 30 ms, so a node counts them for only one new title in 400,
+//! chosen at random. Sampling needs no state, and a client cannot evade it by switching nodes.
 
 use std::{collections::BTreeMap, num::NonZeroUsize};
 
@@ -13,24 +14,24 @@ use crate::{
     playback::{RejectReason, Tombstone, Write},
 };
 
-/// Average number of counts while a profile grows by its quota.
+/// How many times, on average, a profile is counted while it grows by one quota.
 const COUNTS_PER_QUOTA: usize = 25;
 
-/// A profile is full so many counts before it exceeds its quota by a tenth. It misses them all once in 7 times, and
-/// those of another tenth once in 90.
+/// Expected number of counts between a profile becoming full and exceeding its quota by 10 %. The
+/// chance that no count happens by then is 1 in 7, and by another 10 % it is 1 in 90.
 const SPARE_COUNTS: usize = 2;
 
 /// The number of titles that a profile keeps.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Quota(pub NonZeroUsize);
 
-/// The room in a profile for the titles that one request adds.
+/// Tracks a profile's remaining capacity while one request adds titles.
 #[derive(Debug)]
 pub struct Room {
     quota: Quota,
     /// Number of titles that still fit. `None` until the stored ones are counted.
     free: Option<usize>,
-    /// The latest stamp of each added title. The store does not have them yet.
+    /// The latest stamp of each title that the request adds to the store.
     added: BTreeMap<ContentId, Stamp>,
 }
 
@@ -38,15 +39,15 @@ pub struct Room {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
 pub enum Fit {
-    /// It has.
+    /// The title fits without an erasure.
     Fits,
-    /// Not before [`Room::erase_oldest`].
+    /// The title fits only after [`Room::erase_oldest`].
     Full,
 }
 
 impl Quota {
-    /// The number of titles from which a profile has no room for another. It is above the quota, so that an erasure
-    /// makes room for many.
+    /// The number of titles at which a profile is full. This limit exceeds the quota, so that one
+    /// erasure makes room for many titles.
     pub fn titles_max(self) -> usize {
         let tenth = self.0.get() / 10;
         self.0.get().saturating_add(tenth - SPARE_COUNTS * (self.titles_per_count() - 1))
@@ -59,22 +60,24 @@ impl Quota {
 
     /// Returns the tombstone that reduces a profile to its latest titles.
     ///
-    /// `titles` are the latest stamps of its titles. `None` if they are not too many.
+    /// `titles` holds the latest stamp of each title. Returns `None` if the profile is within its
+    /// quota.
     pub fn erase_oldest(self, profile: &ProfileId, mut titles: Vec<Stamp>) -> Option<Write> {
         titles.sort_unstable();
         let excess = titles.len().checked_sub(self.0.get() + 1)?;
         Some(Tombstone::at(titles[excess]).to_write(&profile.profile_entry()))
     }
 
-    /// Checks that the tombstone which has made room for new data does not cover that, too.
+    /// Checks that new data survives the tombstone that made room for it.
     ///
     /// # Errors
-    /// The data is older than all that the profile keeps.
+    /// The data is older than everything that the profile keeps.
     pub fn check_kept(self, data: Stamp, tombstone: Stamp) -> Result<(), RejectReason> {
         if data > tombstone { Ok(()) } else { Err(RejectReason::BeyondQuota { titles: self.0.get() }) }
     }
 
-    /// Returns why the tombstone of a profile with so many titles covers old data: it is full, or it was erased.
+    /// Infers from a profile's number of titles why its tombstone covers old data: either the
+    /// profile is full, or it was erased.
     pub const fn explain_tombstone(self, titles: usize) -> RejectReason {
         if titles >= self.0.get() {
             RejectReason::BeyondQuota { titles: self.0.get() }
@@ -85,12 +88,13 @@ impl Quota {
 }
 
 impl Room {
-    /// The room in a profile whose titles are not counted yet.
+    /// Starts tracking a profile whose titles have not been counted yet.
     pub const fn new(quota: Quota) -> Self {
         Self { quota, free: None, added: BTreeMap::new() }
     }
 
-    /// Whether the stored titles must be counted before this one is [added](Self::add). Clients must not know `random`.
+    /// Whether the stored titles must be counted before `content` is [added](Self::add). `random`
+    /// must be unpredictable to clients.
     pub fn needs_count(&self, content: &ContentId, random: u64) -> bool {
         self.free.is_none()
             && !self.added.contains_key(content)
@@ -102,7 +106,7 @@ impl Room {
         self.free = Some(self.quota.titles_max().saturating_sub(stored_titles + self.added.len()));
     }
 
-    /// Adds data of a title that the store does not have.
+    /// Accounts for a write to a title that is not stored yet.
     pub fn add(&mut self, content: &ContentId, stamp: Stamp) -> Fit {
         if let Some(latest) = self.added.get_mut(content) {
             *latest = stamp.max(*latest);

@@ -1,8 +1,9 @@
 //! Backpressure: a busy node asks players to report less often.
 //!
-//! A player learns of a new interval only with its next heartbeat. If all players changed theirs at once, they would
-//! fall silent together, and return together. So the node changes the rate that it asks for by at most a tenth each
-//! second, and each change moves only some players to their next interval.
+//! A player learns of a new interval only from the response to its next heartbeat. If all players
+//! switched at once, they would fall silent together and return together. The node therefore
+//! adjusts the requested rate by at most 10 % per second, and each adjustment moves only some of
+//! the players to the next interval.
 
 use std::time::Duration;
 
@@ -13,11 +14,12 @@ use super::Window;
 /// Time between two calls of [`Backpressure::adjust`].
 pub const BACKPRESSURE_PERIOD: Duration = Duration::from_secs(1);
 
-/// The load at which the rate stays as it is. It is the most that docs/operations/planning.md allows for.
+/// The target load, at which the rate holds steady: the highest load that
+/// `docs/operations/planning.md` plans for.
 const PLANNED_LOAD_PERCENT: u64 = 60;
 
-/// An idle node raises the rate by this fraction in a period. With more, it would overshoot before the players with
-/// the longest interval have answered.
+/// An idle node raises the rate by `1 / GAIN_DIVISOR` per period. A higher gain would overshoot
+/// before the players on the longest interval have reacted.
 const GAIN_DIVISOR: u64 = 10;
 
 /// The multiples of the configured interval that a node asks for. With the default, a device that loses power loses
@@ -25,20 +27,22 @@ const GAIN_DIVISOR: u64 = 10;
 const FACTORS: [u32; 4] = [1, 2, 5, FACTOR_MAX];
 const FACTOR_MAX: u32 = 10;
 
-/// Each player's longer interval is stretched by its own part of this fraction. So players that have arrived together
-/// drift apart. Two intervals of 5 s then still end within the grace of a window.
+/// Per-player jitter stretches a lengthened interval by up to `1 / STRETCH_DIVISOR`, so that
+/// players that arrived together drift apart. Two stretched 5 s intervals still end within a
+/// window's grace period.
 const STRETCH_DIVISOR: u32 = 8;
 
-/// Shorter intervals are not stretched. One heartbeat fewer could then fill a window, and a little too early.
+/// Minimum interval that gets jitter. Stretching a shorter one could fill the window with one
+/// heartbeat fewer, and slightly too early.
 const STRETCHED_FROM: Duration = Duration::from_secs(2);
 
-/// The configured rate of reports.
+/// The configured heartbeat rate, in millionths.
 const FULL_RATE: u64 = 1_000_000;
 
 /// How much a node slows its players down.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Backpressure {
-    /// The average rate that it asks for, in millionths of the configured one.
+    /// The average requested rate, in millionths of the configured rate.
     rate: u64,
 }
 
@@ -52,7 +56,8 @@ impl Backpressure {
     /// All players report at the configured interval.
     pub const NONE: Self = Self { rate: FULL_RATE };
 
-    /// Returns the backpressure after a period in which the busiest thread had this load.
+    /// Returns the backpressure for the next period, given the busiest thread's load in the last
+    /// one.
     #[must_use]
     pub fn adjust(self, load_percent: u64) -> Self {
         let scale = GAIN_DIVISOR * PLANNED_LOAD_PERCENT;
@@ -60,22 +65,25 @@ impl Backpressure {
         Self { rate: rate.clamp(rate_at(FACTOR_MAX), FULL_RATE) }
     }
 
-    /// Raises it to what a write queue of this fill level needs at once: the next factor for each quarter.
+    /// Raises the backpressure immediately to match a write queue that is `percent` full. Each
+    /// quarter of the queue selects the next factor.
     #[must_use]
     pub fn with_queue(self, percent: usize) -> Self {
         let factor = FACTORS.get(percent / 25).map_or(FACTOR_MAX, |&factor| factor);
         Self { rate: self.rate.min(rate_at(factor)) }
     }
 
-    /// The window of a node that accepts so many heartbeats a second.
+    /// The deferral window for a node that accepts `heartbeats_per_s` under this backpressure.
     ///
-    /// Slower players are still as many. A window that shrank with their rate would write each of them more often.
+    /// Slowing players down does not reduce their number. If the window shrank with their rate,
+    /// each player's position would be written more often.
     pub fn window(self, heartbeats_per_s: u64) -> Window {
         let window = Window::for_load(heartbeats_per_s.saturating_mul(FULL_RATE) / self.rate);
         if self == Self::NONE || window == Window::OFF { window } else { Window::FULL }
     }
 
-    /// The interval for a player. `player` is any text that stays the same in its session.
+    /// The heartbeat interval for a player. `player` is any string that is stable within its
+    /// session.
     pub fn interval(self, configured: Duration, window: Window, player: &str) -> Duration {
         if self == Self::NONE {
             return configured;
@@ -92,7 +100,8 @@ impl Backpressure {
         interval.clamp(configured, configured * FACTOR_MAX)
     }
 
-    /// Selects one of the two factors around the rate. The ranks are divided so that their average has that rate.
+    /// Selects one of the two factors that bracket the requested rate, so that the average over all
+    /// ranks matches that rate.
     fn select_factor(self, rank: u8) -> u32 {
         for [shorter, longer] in FACTORS.array_windows() {
             let threshold = rate_at(*longer) + (rate_at(*shorter) - rate_at(*longer)) * u64::from(rank) / 256;
@@ -114,7 +123,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// Reports a second that keep the node of the model 100 % busy.
+    /// Heartbeats per second that saturate the modelled node.
     const CAPACITY: u64 = 1_000;
 
     #[test]

@@ -1,9 +1,10 @@
-//! Decides when the files of the log may be deleted.
+//! Decides when the deferral log's files may be deleted.
 
 use super::WAIT_MAX;
 use crate::crdt::Monotonic;
 
-/// The generations of the log. Each file belongs to one, and records are appended only to the current one.
+/// The generations of the deferral log. Each file belongs to one, and records are appended only to
+/// the current one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Generations {
     current: u64,

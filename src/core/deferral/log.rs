@@ -1,4 +1,4 @@
-//! The records of the log. A file is a sequence of them.
+//! The record format of the deferral log. Each file is a sequence of records.
 //!
 //! ```text
 //! ┌──────────┬────────┬──────┬────────────┬────────────────────┬──────────────────────┐
@@ -7,8 +7,9 @@
 //! └──────────┴────────┴──────┴────────────┴────────────────────┴──────────────────────┘
 //! ```
 //!
-//! Numbers are little-endian. The checksum and the length cover what follows the length. Nine in ten records are
-//! obsolete, and the event time and the key's bytes show that without decoding.
+//! Numbers are little-endian. The checksum and the length cover everything after the length field.
+//! Nine in ten records are obsolete, and a replay can skip them by event time and raw key, without
+//! decoding them.
 
 use std::collections::HashMap;
 
@@ -19,10 +20,10 @@ use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128};
 use super::{Entry, Table, entry::Report};
 use crate::crdt::{Key, WallTime, decode_unversioned};
 
-/// Format version, and the seed of the checksum. So a build reads no record of another format.
+/// The format version. It seeds the checksum, so a build rejects records in any other format.
 const FORMAT: u64 = 1;
 
-/// Length of the checksum and the length.
+/// Size of the record header: the checksum and length fields.
 const HEAD_BYTES: usize = 10;
 
 /// Reads the log of an earlier process into a table.
@@ -46,9 +47,10 @@ impl<'a> Replay<'a> {
         Self { table, latest: HashMap::default() }
     }
 
-    /// Reads a file up to its first torn or damaged record. Returns the number of bytes that it has ignored.
+    /// Reads a file up to its first torn or damaged record. Returns the number of bytes ignored.
     ///
-    /// The entries are due at once. Any order of files gives the same table, but the newest first is fastest.
+    /// Restored entries are due immediately. Files can be read in any order, but newest first is
+    /// fastest.
     pub fn read(&mut self, file: &[u8]) -> usize {
         let mut records = Vec::new();
         let mut rest = file;
@@ -87,7 +89,7 @@ pub(super) fn append_record(log: &mut Vec<u8>, key: &Key, report: &Report) {
     head[8..].copy_from_slice(&encode_length(body.len()));
 }
 
-/// Returns the number of bytes that it has appended.
+/// Appends `value` as MessagePack, and returns its encoded length.
 fn append_value(log: &mut Vec<u8>, value: &impl Serialize) -> usize {
     let start = log.len();
     rmp_serde::encode::write(log, value).expect("a vector takes every byte it is given");
@@ -98,7 +100,7 @@ fn encode_length(length: usize) -> [u8; 2] {
     u16::try_from(length).expect("a heartbeat has at most four values of about 1 KB").to_le_bytes()
 }
 
-/// Returns the first record, and what follows it. `None` unless it is intact.
+/// Splits off the first record. Returns `None` if it is torn or damaged.
 fn split_record(bytes: &[u8]) -> Option<(Record<'_>, &[u8])> {
     let (checksum, rest) = bytes.split_first_chunk()?;
     let (body, rest) = split_after_length(rest)?;
@@ -110,7 +112,7 @@ fn split_record(bytes: &[u8]) -> Option<(Record<'_>, &[u8])> {
     Some((Record { time: WallTime::from_ms(u64::from_le_bytes(*time)), key, report }, rest))
 }
 
-/// Reads a length, and splits the bytes after it there.
+/// Splits off a length-prefixed field, and returns it with the remaining bytes.
 fn split_after_length(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk()?;
     rest.split_at_checked(u16::from_le_bytes(*length).into())

@@ -1,8 +1,9 @@
-//! Deferred heartbeats: of a film that plays on, only one report in ten is a replicated write.
+//! Deferred heartbeats: during uninterrupted playback, only one in ten becomes a replicated write.
 //!
-//! A `playing` heartbeat that only continues the stored position replaces its session's [`Entry`] in a
-//! [`Table`] in front of the driver. The node appends it to a log, and answers. A sweep *promotes* entries when
-//! they are due: it writes them like heartbeats that the network has delayed. So replicas know nothing of this.
+//! A `playing` heartbeat that merely continues the stored position replaces its session's [`Entry`]
+//! in a [`Table`] in front of the driver. The node appends the entry to the deferral log and
+//! responds. A periodic sweep *promotes* the entries that are due: it writes them as if they were
+//! heartbeats delayed by the network, so deferral is invisible to replication.
 //!
 //! ```text
 //! heartbeat:  admission → Table::defer → append the record to the log → answer
@@ -13,17 +14,17 @@
 //!
 //! # Invariants
 //!
-//! 1. Whether a heartbeat [`continues`] depends only on it and the committed title. So nodes that share a session
-//!    agree.
-//! 2. A promotion replaces a register, and never creates one. So nothing that was erased returns.
+//! 1. Whether a heartbeat [`continues`] depends only on the heartbeat and the committed title, so
+//!    nodes that share a session agree.
+//! 2. A promotion replaces a register but never creates one, so it cannot resurrect erased data.
 //! 3. An entry leaves the table only after its commit, and only if it has not changed meanwhile.
 //! 4. An acknowledged entry is in the log. A file is deleted only after a complete sweep in which all its
 //!    entries were due.
-//! 5. Other nodes are at most one [`Window`] behind a player that reports. An entry is due after [`WAIT_MAX`] at
-//!    the latest.
+//! 5. While a player keeps reporting, other nodes lag it by at most one [`Window`]. Every entry is
+//!    due within [`WAIT_MAX`].
 //! 6. If the table is full or the log fails, heartbeats are written at once.
 //!
-//! `docs/design/decisions/` has the rejected alternatives.
+//! `docs/design/decisions/` records the rejected alternatives.
 
 mod backpressure;
 mod continuation;

@@ -25,7 +25,7 @@ pub(super) const UNCOVERED_ORIGINS_MAX: usize = 4_096;
 /// Maximum number of reads by background tasks in a turn: about a millisecond.
 pub(super) const READS_MAX: usize = 1_024;
 
-/// The state that all components use. They need not know the type of the store.
+/// The state shared by all components. `S` defaults to `dyn Store`, so they need not be generic.
 #[derive(Clone)]
 pub(super) struct Core<S: ?Sized = dyn Store> {
     pub(super) options: ReplicaOptions,
@@ -40,7 +40,7 @@ pub(super) struct Core<S: ?Sized = dyn Store> {
     /// Origins that may have uncovered writes.
     uncovered_origins: BTreeSet<Origin>,
     are_origins_saved: bool,
-    /// A commit has failed, so the content of the store is unknown.
+    /// Set after a failed commit or sync, which leaves the store's contents unknown.
     has_failed: bool,
     pub(super) store: S,
 }
@@ -48,7 +48,7 @@ pub(super) struct Core<S: ?Sized = dyn Store> {
 /// What a turn has committed.
 pub(super) struct Committed {
     pub(super) batch: Batch,
-    /// The registers before the commit, under the keys that the caller has selected.
+    /// The previous value of each changed register, for the titles that the caller tracks.
     pub(super) replaced: Vec<(Key, Option<Register>)>,
     /// Origins whose entries above the vector were removed.
     pub(super) restarted_origins: BTreeSet<Origin>,
@@ -94,12 +94,12 @@ impl<S: Store + ?Sized> Core<S> {
         self.clock.last()
     }
 
-    /// The version of an origin after the commit.
+    /// An origin's version, including staged changes.
     pub(super) fn version(&self, origin: Origin) -> Version {
         self.stage.version(&self.vector, origin)
     }
 
-    /// Whether the vector covers another one after the commit.
+    /// Whether the vector will cover `other` once the staged changes are committed.
     pub(super) fn will_cover(&self, other: &VersionVector) -> bool {
         other.iter().all(|(&origin, &version)| version <= self.version(origin))
     }
@@ -114,7 +114,7 @@ impl<S: Store + ?Sized> Core<S> {
         self.store.reader().changes(Span { origin, after, up_to: Version::from_u64(u64::MAX) }, limit)
     }
 
-    /// Spends reads of this turn. Returns `false` if there are not enough left.
+    /// Deducts `reads` from this turn's budget. Returns `false` if too few are left.
     pub(super) fn spend_reads(&mut self, reads: usize) -> bool {
         let left = self.read_budget.checked_sub(reads);
         self.read_budget = left.unwrap_or(self.read_budget);
@@ -152,10 +152,10 @@ impl<S: Store + ?Sized> Core<S> {
         Ok(result)
     }
 
-    /// Logs the register under a key under a new dot, and leaves it as it is.
+    /// Adds an index entry for `key` under a new dot, without changing the register.
     ///
-    /// An earlier version may have kept registers that this one prunes. Its peers do not have them any
-    /// more, so it removes them here.
+    /// Prunes the title first: an earlier build may have kept registers that this build prunes, and
+    /// that peers have already dropped.
     pub(super) fn reissue(&mut self, key: &Key, now: Now) -> Result<(), StoreError> {
         self.merger().prune(&key.title)?;
         if self.merger().register(key)?.is_some() {
@@ -229,7 +229,7 @@ impl<S: Store + ?Sized> Core<S> {
         mode: CommitMode,
         is_tracked: impl Fn(&TitleId) -> bool,
     ) -> Result<Committed, StoreError> {
-        // What is staged can demand a sync that the caller does not, as a new origin does.
+        // Staged changes, such as a new origin, can require a sync that the caller did not ask for.
         let mode = mode.max(std::mem::take(&mut self.stage.mode));
         let mut batch = self.stage.take_batch();
         self.stage.add_upkeep(&mut batch, self.store.reader())?;
@@ -246,11 +246,13 @@ impl<S: Store + ?Sized> Core<S> {
         if (!batch.is_empty() || mode == CommitMode::Synced)
             && let Err(error) = self.store.commit(&batch, mode)
         {
-            // The batch may be on disk or not. Only a new start can find out, so this replica does no more.
+            // The batch may or may not be on disk. Only reopening the store can tell, so this
+            // replica stops.
             self.has_failed = true;
             return Err(error);
         }
-        // Only now: feeds and subscriptions read this vector, and must never claim a staged write.
+        // Advance the vector only after the commit: feeds and subscriptions read it, and must never
+        // claim a staged write.
         self.vector.merge(&batch.vector);
         self.read_budget = READS_MAX;
         let has_synced = mode == CommitMode::Synced && self.mark_synced(&self.vector.clone());
@@ -258,14 +260,15 @@ impl<S: Store + ?Sized> Core<S> {
         Ok(Committed { batch, replaced, restarted_origins, has_synced })
     }
 
-    /// Returns whether the synced vector has grown.
+    /// Syncs the store. Returns whether the synced vector has grown.
     pub(super) fn sync(&mut self) -> Result<bool, StoreError> {
         self.check_running()?;
         self.store.sync().inspect_err(|_| self.has_failed = true)?;
         Ok(self.mark_synced(&self.vector.clone()))
     }
 
-    /// Returns whether the synced vector has grown.
+    /// Records that the writes covered by `up_to` are synced. Returns whether the synced vector has
+    /// grown.
     pub(super) fn mark_synced(&mut self, up_to: &VersionVector) -> bool {
         let has_grown = !self.synced.covers_all(up_to);
         self.synced.merge(up_to);
@@ -277,12 +280,13 @@ impl<S: Store + ?Sized> Core<S> {
         self.options.origin = origin;
         let (key, value) = running_origin(&self.options);
         self.stage.set_metadata(key, value);
-        // Before a peer gets a write of it.
+        // The new origin must be durable before any peer receives one of its writes.
         self.stage.mode = CommitMode::Synced;
     }
 }
 
-/// A version beyond the drift bound is stored all the same, but does not advance the clock.
+/// Advances the clock past `version`, unless it exceeds the drift bound. The version is stored
+/// either way.
 fn observe(clock: &mut HybridClock, version: Version, wall: WallTime) {
     clock.observe(version, wall);
 }

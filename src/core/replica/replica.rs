@@ -52,9 +52,9 @@ pub struct Replica<S> {
 impl<S: Store> Replica<S> {
     /// Starts a replica on a store.
     ///
-    /// It syncs the store first, because an earlier process may have left unsynced writes, and this
-    /// one reports them as synced. New versions start above all stored ones, within the drift
-    /// bound.
+    /// Syncs the store first, because the replica reports all stored writes as synced, and an
+    /// earlier process may have left some unsynced. New versions start above all stored ones,
+    /// within the drift bound.
     ///
     /// # Errors
     /// The store cannot be read, written or synced.
@@ -114,12 +114,13 @@ impl<S: Store> Replica<S> {
         &self.core.store
     }
 
-    /// The underlying store, for its upkeep. The caller must change nothing that the replica reads.
+    /// The underlying store, for maintenance. The caller must not change anything that the replica
+    /// reads.
     pub fn store_mut(&mut self) -> &mut S {
         &mut self.core.store
     }
 
-    /// Whether so much is staged that the caller should commit before it stages more.
+    /// Whether the staged batch is full, so that the caller should commit before staging more.
     pub fn is_stage_full(&self) -> bool {
         self.core.stage.is_full()
     }
@@ -139,7 +140,7 @@ impl<S: Store> Replica<S> {
         self.statuses.info = Some(info);
     }
 
-    /// The peers with a link.
+    /// The currently connected peers.
     pub fn peers(&self) -> &Peers {
         &self.peers
     }
@@ -165,9 +166,9 @@ impl<S: Store> Replica<S> {
 
     /// Sets the known other members. Call it once, before the first turn.
     ///
-    /// The replica writes under the origin of its last process only after all of them have reported. And
-    /// if all restart together, they serve as soon as they have compared their data, without waiting for
-    /// [`solo_timeout`](ReplicaOptions::solo_timeout).
+    /// The replica writes under its previous origin only after all these members have reported. If
+    /// all members restart together, they serve as soon as they have compared their data, without
+    /// waiting for [`solo_timeout`](ReplicaOptions::solo_timeout).
     pub fn handle_members(&mut self, members: BTreeSet<ReplicaId>) {
         self.fork_detector.handle_members(&members);
         self.catch_up.handle_members(members);
@@ -212,19 +213,20 @@ impl<S: Store> Replica<S> {
         self.anti_entropy.stats()
     }
 
-    /// Returns whether the system clock has jumped ahead since the last call. Call it before each
-    /// turn, and then [`Replica::start_origin`].
+    /// Detects whether the system clock has jumped ahead since the last call. Call this before each
+    /// turn, and call [`Replica::start_origin`] if it returns `Some`.
     pub fn check_clock(&mut self, now: Now) -> Option<ForkDetected> {
         self.fork_detector.check_clock(now)
     }
 
-    /// Returns why the replica must not write under its origin: its disk may have been rolled back. Call
-    /// it before staging writes, and then [`Replica::start_origin`].
+    /// Returns why the replica must not write under its origin: its disk may have been rolled back.
+    /// Call this before staging writes, and call [`Replica::start_origin`] if it returns `Some`.
     pub fn check_origin(&self) -> Option<ForkDetected> {
         self.fork_detector.doubt()
     }
 
-    /// Whether the next commit reissues registers, which are writes under the replica's origin, too.
+    /// Whether the next commit reissues registers. Reissues count as writes under the replica's
+    /// origin.
     pub fn has_reissues(&self) -> bool {
         self.uncovered.next_timeout().is_some()
             || self.fork_detector.next_timeout().is_some()
@@ -268,7 +270,7 @@ impl<S: Store> Replica<S> {
         suspects.iter().try_for_each(|&suspect| purge_entry(&mut self.core, suspect))
     }
 
-    /// Handles a new link to a peer. It replaces an earlier one.
+    /// Handles a new link to a peer, replacing any earlier link to it.
     pub fn handle_peer_up(&mut self, peer: ReplicaId, origin: Origin, region: Region, now: Now) {
         self.handle_peer_down(peer, now);
         self.peers.insert(peer, RemoteReplica::new(origin, region));
@@ -294,8 +296,9 @@ impl<S: Store> Replica<S> {
     /// Stages the data of a message and records its requests. Ignores peers without a link.
     ///
     /// # Errors
-    /// If the peer violated the protocol, or after [`Replica::start_origin`] if it has shown a fork,
-    /// close its link: nothing of the message was staged. After any other error the store has failed.
+    /// If the peer violated the protocol, close its link. If the message revealed a fork, call
+    /// [`Replica::start_origin`] and then close the link. Nothing was staged in either case. Any
+    /// other error means that the store has failed.
     pub fn handle_message(&mut self, from: ReplicaId, message: Message, now: Now) -> Result<(), HandleError> {
         let Some(peer) = self.peers.get_mut(&from) else { return Ok(()) };
         if let Some(fork) = self.fork_detector.check_claim(&self.core, from, &message) {
@@ -305,7 +308,7 @@ impl<S: Store> Replica<S> {
             Message::Status(mut status) => {
                 self.statuses.handle_status(from, &status);
                 peer.synced.merge(&status.synced());
-                // It lacks the entries that earlier statuses have brought.
+                // A status omits the vector entries that earlier statuses have delivered.
                 status.vector.merge(&peer.vector);
                 if self.bootstrap.handle_status(&self.core, self.catch_up.readiness(), &status) {
                     self.anti_entropy.reset_digests();
@@ -344,7 +347,8 @@ impl<S: Store> Replica<S> {
         Ok(())
     }
 
-    /// The same while no data can be stored. Drops it, and peers send it again.
+    /// Like [`Self::handle_message`], but drops parts and chunks, which a full disk cannot store.
+    /// Peers resend them later.
     ///
     /// # Errors
     /// See [`Self::handle_message`].
@@ -361,7 +365,8 @@ impl<S: Store> Replica<S> {
             return Ok(());
         }
         if let Message::Status(status) = &mut message {
-            // It cannot copy the peer's data now, so it serves without, if it has been caught up before.
+            // This replica cannot copy the peer's data, so it serves without that data if it has
+            // been caught up before.
             status.is_catching_up |= self.readiness() == Readiness::NoReadyPeer;
         }
         self.handle_message(from, message, now)
@@ -374,7 +379,7 @@ impl<S: Store> Replica<S> {
             self.raise_horizon(horizon);
         }
         let Self { core, peers, .. } = self;
-        // The timer of the statuses is also the tick for the checks below.
+        // The status timer also drives the checks below.
         if !self.statuses.handle_timeout(&core.options.region, peers, now.mono) {
             return;
         }
@@ -389,7 +394,8 @@ impl<S: Store> Replica<S> {
         self.feeds.replan(&self.core, &self.peers, self.catch_up.readiness(), &self.bootstrap, now.mono);
     }
 
-    /// Adopts the horizon of a peer: what has expired there is missing in what it sends.
+    /// Adopts a peer's GC horizon, because the peer does not send registers that have expired
+    /// there.
     fn adopt_horizon(&mut self, from: ReplicaId, horizon: WallTime, now: Now) {
         let peer = self.peers.get_mut(&from).expect("messages of absent peers are dropped");
         peer.horizon = peer.horizon.max(horizon);
@@ -491,7 +497,8 @@ impl<S: Store> Replica<S> {
         if let Some(chunk) = bootstrap.poll_chunk(core)? {
             return Ok(Some(chunk));
         }
-        // Here, because the scrub needs an empty stage, and no write or part should wait for its millisecond.
+        // Scrub last: the scrub needs an empty stage, and takes a millisecond that no write or part
+        // should have to wait for.
         self.anti_entropy.scrub_if_due(core, bootstrap, now.mono)?;
         self.anti_entropy.poll(core, peers, readiness, now)
     }

@@ -15,12 +15,13 @@ use crate::{
     store::{Batch, CommitMode, Read, RegisterChanges, StoreError, TitleRegisters},
 };
 
-/// Number of changed registers from which a batch is full: 4 MB of the longest keys.
+/// Number of changed registers at which a batch is full: 4 MB with the longest keys.
 ///
 /// One tombstone can delete millions of registers. The next commits then delete the rest.
 pub const STAGED_REGISTERS_MAX: usize = 8_192;
 
-/// Number of registers that a batch examines for the tombstones of profiles: about a millisecond of reading.
+/// Number of registers that a batch scans to apply profile tombstones: about a millisecond of
+/// reading.
 ///
 /// The tombstone of a full profile deletes few of its registers, but all must be read to find them.
 const EXAMINED_REGISTERS_MAX: usize = 1_024;
@@ -38,7 +39,7 @@ impl RetainContext {
         (self.rule.select_removed)(registers, profile_tombstone, self.horizon)
     }
 
-    /// Whether a slot is a tombstone, for everything or for a part.
+    /// Whether a slot holds a tombstone, either a full one or a scoped deletion.
     fn is_tombstone(self, slot: Slot) -> bool {
         slot.kind == self.rule.tombstone.kind
     }
@@ -50,7 +51,7 @@ impl RetainContext {
     }
 }
 
-/// The batch of a turn while it is built.
+/// The batch that the current turn is building.
 ///
 /// Every change of a register goes through [`Merger::merge`] or [`Merger::write`]. In the same batch
 /// they prune the title and keep the change index consistent.
@@ -58,7 +59,7 @@ impl RetainContext {
 pub(super) struct Stage {
     batch: Batch,
     replaced: ReplacedEntries,
-    /// Changes of the index by a purge. What the turn logs replaces them.
+    /// Index changes from a purge. Entries logged in this turn take precedence.
     corrections: Vec<(Dot, Option<Key>)>,
     /// Registers found below the GC horizon.
     expired: Vec<Key>,
@@ -94,7 +95,7 @@ impl Stage {
         self.batch.registers.len() >= STAGED_REGISTERS_MAX || self.examined >= EXAMINED_REGISTERS_MAX
     }
 
-    /// The version of an origin after the commit.
+    /// An origin's version, including staged changes.
     pub(super) fn version(&self, committed: &VersionVector, origin: Origin) -> Version {
         committed.get(origin).max(self.batch.vector.get(origin))
     }
@@ -117,7 +118,8 @@ impl Stage {
 
     /// Adds an entry to the change index, even if its register did not change.
     pub(super) fn log(&mut self, dot: Dot, key: &Key) {
-        // A feed logs a register and the version that it answers. Usually both are the same.
+        // A feed logs both a register's dot and the entry that it answers, which are usually the
+        // same.
         self.batch.changes.pop_if(|(last, _)| *last == dot);
         self.batch.changes.push((dot, Some(key.clone())));
         let staged = self.batch.registers.get(key).and_then(Option::as_ref);
@@ -155,18 +157,19 @@ impl Stage {
         std::mem::replace(&mut self.batch, Batch { registers, ..Batch::default() })
     }
 
-    /// Adds to a batch what had to wait until all its writes were known.
+    /// Adds the housekeeping changes that can be computed only once all of a batch's writes are
+    /// known.
     pub(super) fn add_upkeep(&mut self, batch: &mut Batch, store: &dyn Read) -> Result<(), StoreError> {
         self.unpruned.save(batch);
         for key in self.expired.drain(..) {
-            // Unless the turn has written it again.
+            // Keep the register if this turn has rewritten it.
             if batch.registers.get(&key).is_none() {
                 batch.registers.insert(key, None);
             }
         }
-        // In front, so that what the turn has logged replaces them.
+        // Prepend the corrections, so that entries logged in this turn override them.
         batch.changes.splice(0..0, self.corrections.drain(..));
-        // Only the batch's final vector says which replaced entries may go.
+        // Only the batch's final vector determines which replaced entries can be removed.
         self.replaced.remove_covered(batch, store)
     }
 }
@@ -177,7 +180,8 @@ pub(super) struct Merger<'a> {
     pub(super) retain: RetainContext,
     /// Reads the committed state.
     pub(super) store: &'a dyn Read,
-    /// Set if the caller knows that the store has nothing of the titles that it merges. That saves their lookups.
+    /// Set if the caller knows that the titles being merged are not stored, which saves looking
+    /// them up.
     pub(super) vacant: Option<VacantRange<'a>>,
 }
 
@@ -189,7 +193,7 @@ pub(super) struct VacantRange<'a> {
 }
 
 impl Merger<'_> {
-    /// The register under `key` after the commit.
+    /// The register under `key`, including staged changes.
     pub(super) fn register(&self, key: &Key) -> Result<Option<Register>, StoreError> {
         match self.stage.batch.registers.get(key) {
             Some(staged) => Ok(staged.clone()),
@@ -203,7 +207,7 @@ impl Merger<'_> {
             .is_some_and(|range| !(title.is_profile_entry() && Some(&title.profile) == range.partial_profile))
     }
 
-    /// The slots and stamps of a title after the commit.
+    /// A title's slots and stamps, including staged changes.
     fn title(&self, title: &TitleId) -> Result<BTreeMap<Slot, Stamp>, StoreError> {
         let mut stamps = BTreeMap::new();
         if !self.is_vacant(title) {
@@ -222,7 +226,8 @@ impl Merger<'_> {
 
     /// Merges a register into the current one under its key, and prunes the title if it gained one.
     ///
-    /// It does not log the version, because only the caller knows which entry it answers.
+    /// The caller must log the version, because only it knows which index entry the register
+    /// answers.
     pub(super) fn merge(&mut self, key: &Key, register: &Register) -> Result<MergeResult, StoreError> {
         let current = self.register(key)?;
         self.merge_into(key, current, register)
@@ -230,7 +235,7 @@ impl Merger<'_> {
 
     /// Merges a local write and returns its result.
     ///
-    /// A write that was stored before keeps its dot, so that it is not sent again.
+    /// A duplicate of a stored write keeps the original dot, so that it is not replicated again.
     pub(super) fn write(&mut self, key: &Key, register: &Register) -> Result<WriteResult, StoreError> {
         if self.retain.is_expired(key, register) {
             return Ok(WriteResult::Rejected { horizon: self.retain.horizon });
@@ -254,9 +259,10 @@ impl Merger<'_> {
         Ok(WriteResult::Superseded { by })
     }
 
-    /// The stamp that keeps a register out of its title.
+    /// Returns the stamp that caused a new register to be pruned.
     ///
-    /// It belongs to a tombstone, or to the least of the registers that the title keeps instead.
+    /// The stamp belongs to a tombstone, or to the oldest register of the same kind that the title
+    /// keeps.
     fn pruned_by(&self, key: &Key, stamp: Stamp) -> Result<Stamp, StoreError> {
         let mut tombstone = self.profile_tombstone(&key.title)?;
         let mut kept = Vec::new();
@@ -366,10 +372,12 @@ impl Merger<'_> {
         Ok(())
     }
 
-    /// Prunes the stored titles of a profile that follow `after`. If the batch fills, records how far it came.
+    /// Prunes the stored titles of a profile that follow `after`. If the batch fills, records where
+    /// to resume.
     fn prune_stored(&mut self, profile: &ProfileId, mut after: Option<ContentId>) -> Result<(), StoreError> {
         while !self.stage.is_full() {
-            // A scan, because single reads take longer, and would evict other viewers' titles from the cache.
+            // Use a scan: point reads are slower, and would evict other viewers' titles from the
+            // cache.
             let limit = EXAMINED_REGISTERS_MAX - self.stage.examined;
             let page = self.store.titles_with_registers(profile, after.as_ref(), limit)?;
             if page.is_empty() {
@@ -400,8 +408,9 @@ impl Merger<'_> {
     fn remove(&mut self, title: &TitleId, removed: Vec<Slot>) -> Result<(), StoreError> {
         for slot in removed {
             let key = title.key(slot);
-            // Its index entry stays, and feeds answer it with the rest of the title. But its session may still play,
-            // and bring the register back with each heartbeat.
+            // The register's index entry stays, and feeds answer it with the rest of the title.
+            // Track the entry so that a later one can replace it: the session may still be playing,
+            // and recreate the register with each heartbeat.
             if let Some(register) = self.register(&key)? {
                 self.stage.replaced.handle_entry(register.dot, &key, None);
             }

@@ -1,6 +1,6 @@
-//! Completes the heartbeats of a request.
+//! Fills in the heartbeat fields that simple clients omit.
 //!
-//! Only the whole request shows the values of fields that simple clients omit.
+//! The defaults depend on the other heartbeats in the same request.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ pub fn fill_defaults<'a>(heartbeats: impl IntoIterator<Item = &'a mut Heartbeat>
     for (index, heartbeat) in (0..).zip(&mut heartbeats) {
         heartbeat.seq.get_or_insert(index);
     }
-    // The SDK sends it, and to compare tokens takes long.
+    // Fast path: the SDK sends `sent_elapsed_ms`, and comparing tokens is slow.
     if heartbeats.iter().all(|heartbeat| heartbeat.sent_elapsed_ms.is_some()) {
         return;
     }

@@ -1,8 +1,8 @@
-//! Commands of the viewer: mark as watched, dismiss, set a position, change settings.
+//! Viewer commands: mark as watched, dismiss, set a position, change settings.
 //!
-//! A command has no session clock, so the node that accepts it stamps it, once, with
-//! [`TitleState::next_time`]. So a command beats everything that the viewer had seen, through any node
-//! and with any clock. A repeated command is a new, later command.
+//! A command has no session clock, so the accepting node stamps it once, with
+//! [`TitleState::next_time`]. The command therefore beats everything that the viewer had seen,
+//! through any node and with any clock. A repeated command counts as a new, later one.
 
 use crate::{
     crdt::{ContentId, Origin, ProfileId, RegisterValue, Slot, Stamp, TitleId, WallTime},
@@ -43,12 +43,13 @@ pub struct CommandContext<'a> {
 }
 
 impl CommandContext<'_> {
-    /// Marks the title as watched or unwatched. What the mark does not say comes from the title's state.
+    /// Marks the title as watched or unwatched. Fields that `mark` omits default to the title's
+    /// state.
     pub fn mark_watched(&self, mut mark: Watched) -> Write {
         let point = self.state.resume();
         let position_ms = point.position.as_ref().map_or(0, |position| position.sample.position_ms);
         mark.position_ms.get_or_insert(position_ms);
-        // The mark replaces the one before it, which may be all that names the series.
+        // Carry the series over: the mark being replaced may be the only register that names it.
         mark.series = mark.series.or_else(|| point.series().cloned());
         self.write(slot::WATCHED, mark.encode())
     }
@@ -64,7 +65,7 @@ impl CommandContext<'_> {
         self.write(slot::DISMISSED, Dismissal::Dismissed { position_ms: Some(position_ms) }.encode())
     }
 
-    /// Takes a dismissal back, also one that has not arrived yet.
+    /// Undoes a dismissal, even one that has not reached this node yet.
     pub fn undo_dismissal(&self) -> Write {
         self.write(slot::DISMISSED, Dismissal::Undone.encode())
     }

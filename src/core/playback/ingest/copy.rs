@@ -1,7 +1,8 @@
-//! Turns a register of an export back into a slot, a stamp and a value.
+//! Turns an exported register back into a slot, a stamp and a value.
 //!
-//! Every read is a function of a title's registers. So a copy of the registers answers as the original does,
-//! under any rule. Rows with positions could not promise that: the rules would judge them a second time.
+//! Every read is a function of a title's registers, so a copy of them gives the same answers as the
+//! original under any rule. Exporting positions could not guarantee that, because the import would
+//! apply the rules a second time.
 
 use serde::Deserialize;
 use utoipa::ToSchema;
@@ -112,7 +113,8 @@ impl RawRegister {
             SlotKind::Dismissed => {
                 Dismissal::Dismissed { position_ms: self.position_ms.map(Into::into) }.encode()
             }
-            // No node can know that it would erase nothing: a region that is isolated may have older reports.
+            // No node can be sure that the tombstone would erase nothing: a partitioned region may
+            // hold older reports.
             SlotKind::Tombstone => {
                 let fix = "is a tombstone, and an import never erases: leave it out";
                 return Err(InvalidRequest::new("exported_register", fix));

@@ -1,7 +1,8 @@
 //! Requests to erase a title, a series, a span of time or a profile.
 //!
-//! An erasure covers two things. The node reads what it has stored, and erases that whatever its stamps are. It cannot
-//! read what other nodes have just acknowledged, so it stamps the erasure ahead, by a clock-skew [`Margin`].
+//! An erasure works in two ways. The node erases the data that it has stored, regardless of stamps.
+//! It cannot see the writes that other nodes have just acknowledged, so it also stamps the erasure
+//! ahead by a clock-skew [`Margin`].
 
 use std::collections::BTreeSet;
 
@@ -14,15 +15,15 @@ use crate::{
     },
 };
 
-/// Time by which a report that another node has accepted can be ahead of this node's clock.
+/// How far ahead of this node's clock a report accepted by another node can be.
 pub const MARGIN_MS: u64 = CLOCK_TOLERANCE_MS + CLOCKS_APART_MS_MAX;
 
 /// How far an erasure's stamp is ahead of its request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Margin {
-    /// Not at all, because no other node accepts reports.
+    /// No margin: no other node accepts reports, or the erased span is in the past.
     None,
-    /// By [`MARGIN_MS`].
+    /// A margin of [`MARGIN_MS`].
     ClockSkew,
 }
 
@@ -39,8 +40,9 @@ pub struct Eraser {
 
 /// The erasure of a profile, or of a part of it.
 ///
-/// Write what [`Self::erase_stored`] returns for each title of the profile, and then [`Self::to_write`]. A replica
-/// that has this last write has all others, so its dot names the erasure.
+/// Write what [`Self::erase_stored`] returns for each title of the profile, and then
+/// [`Self::to_write`]. A replica that holds this last write holds all the others, so its dot
+/// identifies the erasure.
 #[derive(Clone, Debug)]
 pub struct ProfileErasure {
     eraser: Eraser,
@@ -48,7 +50,7 @@ pub struct ProfileErasure {
     tombstone: Tombstone,
     /// `None` for the whole profile.
     scope: Option<DeletionScope>,
-    /// Titles of an erased series that do not name it.
+    /// Titles to erase with the series, even if their registers do not name it.
     listed: BTreeSet<ContentId>,
 }
 
@@ -60,13 +62,14 @@ impl Eraser {
 
     /// Erases all titles of a profile. Its settings stay. `entry` is the state of the profile's own entry.
     pub fn erase_profile(self, profile: &ProfileId, entry: &TitleState) -> ProfileErasure {
-        // Raised only above the previous tombstone. Otherwise one title with stamps in the far future would block
-        // new activity in all others.
+        // Raise the time only above the previous tombstone. Otherwise one title with stamps in the
+        // far future would block new activity in all others.
         let after_previous = entry.tombstone().map(|previous| previous.time.plus_ms(1));
         self.begin(profile, self.reach().max(after_previous.unwrap_or_default()), None)
     }
 
-    /// Erases the titles that name a series, and those that its page has `listed`.
+    /// Erases the titles that name a series, and those that the caller has `listed` as its
+    /// episodes.
     pub fn erase_series(
         self,
         profile: &ProfileId,
@@ -78,7 +81,7 @@ impl Eraser {
         ProfileErasure { listed, ..erasure }
     }
 
-    /// Erases what the viewer did from the first to the last of two times, in milliseconds.
+    /// Erases the viewer's activity from `from_ms` through `to_ms`.
     pub fn erase_span(
         mut self,
         profile: &ProfileId,
@@ -89,7 +92,7 @@ impl Eraser {
         if to_ms.saturating_add(CLOCK_TOLERANCE_MS) < self.now.as_ms() {
             self.margin = Margin::None;
         } else {
-            // To a caller whose clock is a little behind, the span ends now.
+            // The caller's clock may be slightly behind, so treat the span as ending now.
             to_ms = TIME_MS_MAX;
         }
         self.begin(profile, entry.next_time(self.reach()), Some(DeletionScope::Span(from_ms, to_ms)))
@@ -100,7 +103,7 @@ impl Eraser {
         ProfileErasure { eraser: self, profile: profile.clone(), tombstone, scope, listed: BTreeSet::new() }
     }
 
-    /// The latest time that a report can have which this node has not seen.
+    /// The latest possible event time of a report that this node has not seen.
     fn reach(self) -> WallTime {
         match self.margin {
             Margin::None => self.now,
@@ -111,7 +114,8 @@ impl Eraser {
     fn tombstone(self, time: WallTime) -> Tombstone {
         let stamp = Stamp { time, counter: 0, writer: *self.origin.as_bytes() };
         match self.margin {
-            // The node knows every session that it must end, also one that a clock which was ahead has opened.
+            // The node knows every session that it must end, even one opened while a clock was
+            // ahead.
             Margin::None => Tombstone::at(stamp),
             Margin::ClockSkew => Tombstone { stamp, requested_at: self.now },
         }
@@ -119,9 +123,11 @@ impl Eraser {
 }
 
 impl ProfileErasure {
-    /// Returns the writes that erase what the node has stored of a title, also beyond the erasure's stamp.
+    /// Returns the writes that erase a title's stored data, including data stamped after the
+    /// erasure.
     ///
-    /// `stored` must include what earlier deletions hide, which may have arrived after them.
+    /// `stored` must include the registers that earlier deletions hide, because those may have
+    /// arrived after the deletions ran.
     pub fn erase_stored(&self, title: &TitleId, stored: &TitleState) -> Vec<Write> {
         let needs_tombstone = match &self.scope {
             None => stored.registers.iter().any(|(_, register)| register.stamp > self.tombstone.stamp),
@@ -135,7 +141,7 @@ impl ProfileErasure {
         Vec::from_iter(needs_tombstone.then(|| self.eraser.erase_title(title, stored)))
     }
 
-    /// Returns the write that covers what arrives later.
+    /// Returns the write that erases late-arriving data.
     pub fn to_write(&self) -> Write {
         let Self { profile, tombstone, .. } = self;
         let scope = match self.scope.clone() {

@@ -1,7 +1,7 @@
-//! Rows of another store, and registers of an export, each with its own event time.
+//! Imports rows from another store and exported registers, each with its own event time.
 //!
-//! A row names its time, so its registers depend only on the row. A repeated import therefore writes
-//! the same registers, at any node, and changes nothing.
+//! A row carries its event time, so its registers depend only on the row. Imports are therefore
+//! idempotent: repeating one at any node writes the same registers.
 
 use std::sync::Arc;
 
@@ -24,12 +24,13 @@ use crate::{
     },
 };
 
-/// The length of the end that stands for another store's watched mark. The mark holds whatever the title's length is,
-/// so no other report may make it an advertisement, or a stream that broke off.
+/// The title length recorded in the end that represents another store's watched mark. The mark
+/// applies whatever the real length is, so no other report may reclassify it as an ad or a
+/// truncated stream.
 const LENGTH_ANY: u64 = SPAN_MS_MAX;
 
-/// Share of the length from which the position of a watched title is where the viewer finished it. Stores
-/// set their mark somewhere in the last fifth, and keep that position.
+/// Percentage of a watched title beyond which its position counts as the place where the viewer
+/// finished. Other stores set their mark somewhere in the last fifth, and keep that position.
 const FINISHED_PERCENT: u64 = 80;
 
 /// A line of an import.
@@ -37,24 +38,25 @@ const FINISHED_PERCENT: u64 = 80;
 pub struct ImportRow {
     /// Profile and content. For settings, the profile's own entry.
     pub title: TitleId,
-    /// When the viewer was there.
+    /// The event time: when the viewer acted.
     pub time: WallTime,
-    /// What the row says.
+    /// The row's payload.
     pub imported: Imported,
 }
 
 /// The two kinds of rows.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Imported {
-    /// From another store. The rules for reports turn it into registers.
+    /// Progress from another store, which the rules for reports turn into registers.
     Progress(Progress),
-    /// From the export of a profile. The rules have judged it already, so it is stored unchanged.
+    /// A register from a profile export. The rules have already been applied, so it is stored
+    /// unchanged.
     Register {
-        /// The slot that it had.
+        /// The register's original slot.
         slot: Slot,
-        /// The stamp that it had.
+        /// The register's original stamp.
         stamp: Stamp,
-        /// Its encoded value.
+        /// The register's encoded value.
         value: RegisterValue,
     },
 }
@@ -62,7 +64,7 @@ pub enum Imported {
 /// What another store knows about a title.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Progress {
-    /// The position with its details. It is 0 unless `has_position`.
+    /// The position and its details. The position is 0 unless `has_position` is set.
     pub sample: Sample,
     /// `false` if the store knows only that the title is watched or dismissed.
     pub has_position: bool,
@@ -83,7 +85,7 @@ pub struct Progress {
 pub enum Viewing {
     /// The viewer finished the title at the row's time.
     Latest,
-    /// The viewer finished it before, and is watching it again.
+    /// The viewer finished the title earlier, and is watching it again.
     Earlier,
 }
 
@@ -164,7 +166,7 @@ impl ImportRow {
         Ok(Self { title, time, imported })
     }
 
-    /// When the viewer was there. Another store's rows of one title with the same time have the same stamp.
+    /// The row's stamp. Rows from another store share a stamp if their title and event time match.
     pub fn stamp(&self) -> Stamp {
         if let Imported::Register { stamp, .. } = self.imported {
             return stamp;
@@ -233,7 +235,8 @@ impl Progress {
         self.mark == Some(Viewing::Latest)
     }
 
-    /// Follows the rules for reports. The store's watched mark is a certain end, whatever the position.
+    /// Builds the writes by the rules for reports. The other store's watched mark counts as a
+    /// certain end, whatever the position.
     fn to_writes(&self, title: &TitleId, stamp: Stamp, completed_percent: u8) -> Vec<Write> {
         let sample = &self.sample;
         let session = SessionId::from_bytes(stamp.writer);
@@ -245,7 +248,8 @@ impl Progress {
         let mut writes = Vec::new();
         match (self.mark, reached) {
             (Some(Viewing::Earlier), None) => {
-                // The store has no event time for it. Any time before the position lets the title resume there.
+                // The row gives no event time for the earlier viewing. Any time before the position
+                // lets the title resume there.
                 let time = WallTime::from_ms(stamp.time.as_ms().saturating_sub(1));
                 writes.push(write_end(title, Stamp { time, ..stamp }, sample, marked));
             }
@@ -261,7 +265,7 @@ impl Progress {
             writes.push(Write { key: title.key(slot::state(session)), stamp, value: state.encode() });
         }
         if self.dismissed {
-            // After the position, which would otherwise bring the title back.
+            // Stamp the dismissal after the position, which would otherwise undo it.
             let stamp = Stamp { counter: 1, ..stamp };
             writes.push(Write { key: title.key(slot::DISMISSED), stamp, value: RegisterValue::default() });
         }

@@ -1,9 +1,9 @@
 //! Timestamps a session that began without a token, for example offline.
 //!
-//! The player later says how long ago the session began, by a clock that counts sleep, or else by its
-//! wall clock. Both can be wrong, so the anchor is never before the latest node time that the device
-//! knew, and leaves time for everything that it has played. Offline activity then beats what the device
-//! knew, and loses to what came later.
+//! The player later reports how long ago the session began, using a clock that runs during sleep,
+//! or else its wall clock. Either can be wrong, so the anchor is raised to the latest node time
+//! that the device knew, and then capped to leave time for everything that it has played. Offline
+//! activity thus beats what the device knew, and loses to what came later.
 //!
 //! The node stores nothing. The anchor goes into a token, which the player keeps with its samples.
 //! From then on they are ordinary samples: every node and every retry write the same registers.

@@ -1,9 +1,9 @@
 //! Commands that a device stamps itself, because it is offline.
 //!
-//! A command that a node stamps on arrival beats everything done while its device was offline, and
-//! each retry is a new command. So the device stamps it like a sample, by a token's anchor, its
-//! elapsed time and its session. Every node and every retry of the
-//! request write the same registers. The command beats what its viewer had seen, and loses to later activity.
+//! If the node stamped such a command on arrival, it would beat everything done while the device
+//! was offline, and each retry would be a new command. Instead, the device stamps it like a sample,
+//! from the token's anchor, the elapsed time and the session. Every node and every retry then write
+//! the same registers. The command beats what its viewer had seen, and loses to later activity.
 
 use crate::{
     crdt::{ContentId, Stamp, WallTime},
@@ -23,7 +23,7 @@ pub struct OfflineCommand {
     pub content: Option<ContentId>,
     /// Milliseconds from requesting the token to the command.
     pub elapsed_ms: u64,
-    /// The same clock when the request was sent.
+    /// Milliseconds from requesting the token to sending this request.
     pub sent_elapsed_ms: Option<u64>,
     /// The session's sequence number, shared by its heartbeats and commands.
     pub seq: u32,
@@ -38,18 +38,18 @@ pub enum CommandKind {
     Watched(Watched, Option<ContentId>),
     /// Removes the title from the continue-watching row until it is played.
     Dismissed,
-    /// Takes that back.
+    /// Undoes a dismissal.
     DismissalUndone,
 }
 
 impl OfflineCommand {
-    /// Returns the registers to write. None for an incognito session.
+    /// Returns the registers to write. An incognito session writes none.
     ///
-    /// `index` counts the commands of the request. It keeps the order of commands that were given at
-    /// the same time, such as a series that was marked up to an episode.
+    /// `index` is the command's index within the request. It orders simultaneous commands, for
+    /// example when the viewer marks a series as watched up to an episode.
     ///
     /// # Errors
-    /// See [`RejectReason`]. The checks are those for a sample of the same time.
+    /// See [`RejectReason`]. The command is checked like a sample with the same event time.
     pub fn to_writes(
         &self,
         index: u32,

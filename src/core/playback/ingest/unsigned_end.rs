@@ -1,4 +1,4 @@
-//! The ends of sessions without tokens.
+//! Records that a session without a token has reached the end of a title.
 //!
 //! A device may use one session id for all its viewings of a title. The node tells them apart by the stored state.
 
@@ -32,14 +32,16 @@ pub(super) fn write_unsigned_end(
     Write { key: title.key(slot), ..write_end(title, stamp, sample, end) }
 }
 
-/// Whether a session has reported nothing for longer than a slip takes.
+/// Whether a session has been silent for at least [`SLIP_MS`], the time allowed for undoing an
+/// accidental seek.
 pub(super) fn is_after_break(session: SessionId, time: WallTime, state: &TitleState) -> bool {
     state.session_register(session).is_some_and(|register| time.ms_since(register.stamp.time) >= SLIP_MS)
 }
 
 /// Records that the viewer has left a session without tokens right after a jump to an end.
 ///
-/// The next viewing may have the same session id, and would look like the way back from a slip.
+/// The next viewing may reuse the session id, and would otherwise look like the viewer undoing an
+/// accidental seek.
 pub(super) fn leave_after_seek(title: &TitleId, session: SessionId, state: &TitleState) -> Option<Write> {
     let current = state.current_end(session)?;
     current.find_seek_ms(&state.ends())?;

@@ -1,4 +1,4 @@
-//! Entries of the change index that its table lacks.
+//! Change index entries that have not been written to the table yet.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -10,29 +10,30 @@ use crate::{
     store::{RecordNumber, key_bytes},
 };
 
-/// Memory of an entry besides its key: version, record, and the free places in the nodes of the tree.
+/// Per-entry memory overhead: the version, the record number, and unused slots in the B-tree's
+/// nodes.
 const ENTRY_OVERHEAD_BYTES: usize = 56;
 
 /// The dirty entries, by origin.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DirtyEntries {
     origins: BTreeMap<Origin, OriginEntries>,
-    // Invariant: the memory of all entries.
+    // Invariant: equals the memory used by all entries.
     bytes: usize,
 }
 
 #[derive(Clone, Debug)]
 struct OriginEntries {
-    /// Invariant: the table has no later entry. So most reads and removals need not touch it.
+    /// Invariant: the table holds no later entry, so most reads and removals can skip it.
     last_in_table: Option<Version>,
     entries: BTreeMap<Version, DirtyEntry>,
 }
 
 #[derive(Clone, Debug)]
 struct DirtyEntry {
-    /// In a box, because the tree moves the neighbours of each entry that it removes.
+    /// Boxed, because removing an entry from the B-tree shifts its neighbours.
     key: Box<Key>,
-    /// The journal's record with this entry.
+    /// The journal record that contains this entry.
     record: RecordNumber,
 }
 
@@ -45,7 +46,7 @@ impl DirtyEntries {
         self.origins.contains_key(&origin)
     }
 
-    /// Adds an origin, whose last entry in the table has this version.
+    /// Registers an origin, with the version of its last entry in the table.
     pub(super) fn add_origin(&mut self, origin: Origin, last_in_table: Option<Version>) {
         self.origins.insert(origin, OriginEntries { last_in_table, entries: BTreeMap::new() });
     }
@@ -67,7 +68,7 @@ impl DirtyEntries {
         }
     }
 
-    /// Adds an entry of an origin that is known.
+    /// Adds an entry. Its origin must have been registered with [`Self::add_origin`].
     pub(super) fn insert(&mut self, dot: Dot, key: &Key, record: RecordNumber) {
         let known = self.origins.get_mut(&dot.origin).expect("the origin was added");
         self.bytes += entry_bytes(key);
@@ -101,8 +102,8 @@ impl DirtyEntries {
         entries
     }
 
-    /// Visits up to `visits` entries after a dot, and selects those of records before `before`. Returns the last
-    /// visited one, or `None` after the last of all.
+    /// Visits up to `visits` entries after a dot, and selects those added by records before
+    /// `before`. Returns the last entry visited, or `None` if no entries remain.
     pub(super) fn select_old(
         &self,
         after: Dot,

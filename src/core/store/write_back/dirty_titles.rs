@@ -1,4 +1,4 @@
-//! The writer's side of the titles in memory: which are dirty, and how much memory they take.
+//! The writer's bookkeeping for cached titles: which are dirty, and how much memory they use.
 
 use std::collections::VecDeque;
 
@@ -16,23 +16,24 @@ use crate::{
     },
 };
 
-/// Growth of the clean titles after which the writer makes the cache evict. Otherwise it evicts
-/// only if a read adds a title, and not if one grows.
+/// How much the clean titles may grow before the writer forces an eviction. By itself, the cache
+/// evicts only when a read adds a title, not when a title grows.
 const EVICT_AFTER_BYTES: usize = 16 * 1024;
 
 /// Accounts for the dirty titles.
 #[derive(Clone, Debug)]
 pub(super) struct DirtyTitles {
-    /// The order in which a flush visits them. Invariant: it has every dirty title. It can also have clean ones.
+    /// Titles in the order in which a flush visits them. Invariant: contains every dirty title, and
+    /// possibly clean ones.
     queue: VecDeque<TitleId>,
-    // Invariant: the memory of all dirty titles, and of `queue`.
+    // Invariant: equals the memory used by all dirty titles and by `queue`.
     bytes: usize,
     bytes_max: usize,
     /// Growth of the clean titles since the last eviction.
     grown_bytes: usize,
 }
 
-/// The changes of a title in a commit, and when the tables get them.
+/// A commit's changes to one title, and when they are written to the tables.
 pub(super) struct PlannedTitle<'a> {
     title: &'a TitleId,
     changes: &'a [SlotChange],
@@ -70,7 +71,8 @@ impl DirtyTitles {
         Some(title)
     }
 
-    /// Decides for each title of a batch whether it is written back. Adds to `written` what the tables need now.
+    /// Chooses write-back or write-through for each title in a batch. Adds the changes that must
+    /// reach the tables immediately to `written`.
     pub(super) fn plan<'a>(
         &self,
         titles: &Titles,
@@ -103,7 +105,8 @@ impl DirtyTitles {
         planned
     }
 
-    /// Writes back what it can, and subtracts the memory for that from `free_bytes`.
+    /// Chooses write-back if the changes allow it and fit in `free_bytes`, and deducts the memory
+    /// that they need.
     fn select_policy(
         &self,
         title: &TitleId,
@@ -138,7 +141,8 @@ impl DirtyTitles {
         record: RecordNumber,
     ) -> Result<(), StoreError> {
         for plan in planned {
-            // Waits if a reader is loading the title, which may have read it before this commit.
+            // Blocks while a reader is loading the title, because the reader's copy may predate
+            // this commit.
             let entry = titles.entry(plan.title, None, |_, cached| {
                 self.apply_to(cached, plan, record);
                 EntryAction::Retain(())
@@ -165,7 +169,7 @@ impl DirtyTitles {
 
     /// Lets the cache evict the titles that a flush has written, unless they have changed since `before`.
     pub(super) fn mark_flushed(&mut self, memory: &Memory, flushed: Vec<TitleId>, before: RecordNumber) {
-        // During a scan they stay dirty, and the next flush writes them again.
+        // While a scan is running, the titles stay dirty, and the next flush writes them again.
         let no_scans = memory.scans.try_write();
         for title in flushed {
             let is_clean =
@@ -176,7 +180,7 @@ impl DirtyTitles {
         }
     }
 
-    /// Brings both kinds of titles back within their limits after a commit.
+    /// Brings dirty and clean titles back within their limits after a commit.
     pub(super) fn enforce_limits(&mut self, memory: &Memory, planned: &[PlannedTitle<'_>]) {
         // The plan limits what is written back. But a dirty title that is written through can grow beyond the limit.
         let mut through = planned.iter().filter(|plan| plan.policy == WritePolicy::Through).peekable();
@@ -223,7 +227,8 @@ impl DirtyTitles {
     }
 }
 
-/// Memory of the id of a dirty title: in the cache, which does not count it, and in the queue.
+/// Memory used by a dirty title's id: one copy in the cache, which does not count it, and one in
+/// the queue.
 fn queued_bytes(title: &TitleId) -> usize {
     2 * title_id_bytes(title)
 }

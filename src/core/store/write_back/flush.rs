@@ -1,7 +1,7 @@
-//! When dirty changes go to the tables.
+//! Schedules the flushing of dirty changes to the tables.
 //!
-//! A *flush* visits all dirty titles and index entries, a few with each commit. It writes those that nothing has
-//! replaced since the flush before it began:
+//! A *flush* visits all dirty titles and index entries, a few per commit, and writes those that
+//! have not changed since the previous flush began:
 //!
 //! ```text
 //! journal   ───── a ─────┼───── b ─────┼───── c ─────┼────▶ time
@@ -16,18 +16,18 @@ use crate::{
     store::RecordNumber,
 };
 
-/// Time between two flushes. Players report every 10 s at the longest, so a playing title is never written. A
-/// longer interval delays the start after a crash, which reads the journal.
+/// Time between two flushes. Players report at least every 10 s, so a timed flush never writes a
+/// title that is playing. A longer interval slows down crash recovery, which replays the journal.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The schedule of the flushes.
 #[derive(Clone, Debug)]
 pub(super) struct Flushes {
-    /// Growth of the journal after which a flush begins, whatever the time.
+    /// Journal growth that triggers a flush before the interval has elapsed.
     journal_bytes_max: usize,
     bytes_since_flush: usize,
     flush_began_at: Monotonic,
-    /// The next flush writes what is still dirty of the records before this one.
+    /// The next flush writes the remaining dirty changes from records before this one.
     next_before: RecordNumber,
     /// The tables have the changes of all records before this one.
     flushed_before: RecordNumber,
@@ -37,10 +37,10 @@ pub(super) struct Flushes {
 /// The progress of a flush. It visits the titles, then the index entries.
 #[derive(Clone, Debug)]
 pub(super) struct Flush {
-    /// It writes what is still dirty of the records before this one.
+    /// The flush writes the remaining dirty changes from records before this one.
     pub(super) before: RecordNumber,
     pub(super) titles_left: usize,
-    /// The last visited index entry, or `None` after the last of all.
+    /// The last index entry visited, or `None` once all have been visited.
     pub(super) entries_after: Option<Dot>,
 }
 
@@ -61,7 +61,7 @@ impl Flushes {
         self.current.as_mut()
     }
 
-    /// Whether the tables have the changes of all records before this one.
+    /// Whether the changes from all records before `record` have reached the tables.
     pub(super) fn has_flushed_before(&self, record: RecordNumber) -> bool {
         self.flushed_before >= record
     }
@@ -85,7 +85,7 @@ impl Flushes {
         }
     }
 
-    /// Begins a flush of the records before `before`. It replaces one that is running.
+    /// Begins a flush of the records before `before`, replacing any flush in progress.
     pub(super) fn begin(&mut self, before: RecordNumber, titles: usize) {
         self.next_before = self.next_before.max(before);
         self.current = Some(Flush { before, titles_left: titles, entries_after: Some(Dot::default()) });

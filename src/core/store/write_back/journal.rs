@@ -1,7 +1,8 @@
 //! The journal: changes that are not in the tables yet.
 //!
-//! Each record has all registers and index entries that a commit has changed, also those that it wrote to
-//! the tables. So the records in their order restore the latest state, whatever the tables have of it.
+//! Each record contains all the registers and index entries that a commit changed, including those
+//! written through to the tables. Replaying the records in order therefore restores the latest
+//! state, however much of it had reached the tables.
 
 use std::{
     borrow::Cow,
@@ -23,10 +24,10 @@ const FORMAT: u8 = 1;
 
 const KIND: &str = "a record of the journal";
 
-/// Number of records that are read at a time. One has all changes of a commit, so up to a few megabytes.
+/// Number of records read at a time. A record holds a whole commit, which can be a few megabytes.
 const RECORDS_READ: usize = 8;
 
-/// Size of a usual heartbeat in a record, with the removal of the previous one's index entry.
+/// Size of a typical heartbeat in a record, including the removal of its predecessor's index entry.
 const HEARTBEAT_BYTES: usize = 256;
 
 type TitleChanges<'a> = (Cow<'a, TitleId>, Cow<'a, [SlotChange]>);
@@ -35,9 +36,10 @@ type TitleChanges<'a> = (Cow<'a, TitleId>, Cow<'a, [SlotChange]>);
 #[derive(Serialize, Deserialize)]
 struct Content<'a> {
     registers: Vec<TitleChanges<'a>>,
-    /// Number of registers that were logged under their own dots, in this order. That saves most keys.
+    /// Number of leading registers that were logged under their own dots, in order. Their index
+    /// entries are implicit, which avoids storing most keys twice.
     logged: usize,
-    /// The index entries that follow these.
+    /// The index changes that follow the implicit entries.
     changes: Cow<'a, [(Dot, Option<Key>)]>,
 }
 
@@ -52,7 +54,7 @@ pub fn encode_record(batch: &Batch) -> Vec<u8> {
     encode_with_capacity(FORMAT, &content, HEARTBEAT_BYTES * batch.registers.len())
 }
 
-/// Number of index entries that follow from the batch's first registers.
+/// Counts the leading index entries that can be derived from the batch's registers.
 fn count_logged(batch: &Batch) -> usize {
     let mut changes = batch.changes.iter();
     let mut logged = 0;
@@ -68,10 +70,10 @@ fn count_logged(batch: &Batch) -> usize {
     logged
 }
 
-/// A batch with the registers and index entries of a record.
+/// Decodes a record into a batch of registers and index entries.
 ///
 /// # Errors
-/// Fails if a later build has written it, or if its bytes have changed.
+/// Fails if the record is corrupt, or was written by a later build.
 pub fn decode_record(bytes: &[u8]) -> Result<Batch, StoreError> {
     let Content { registers, mut logged, changes } = match decode(FORMAT, bytes) {
         Ok(record) => record,
@@ -95,10 +97,10 @@ pub fn decode_record(bytes: &[u8]) -> Result<Batch, StoreError> {
     Ok(batch)
 }
 
-/// Writes what the journal holds to the tables, and empties it. A store does so when it opens.
+/// Replays the journal into the tables, and empties it. Runs when a store opens.
 ///
-/// It collects changes of up to `bytes_max` bytes before it writes them. With less, it writes more of those that
-/// later records replace. It calls `on_record` for each record that it has read.
+/// Buffers up to `bytes_max` bytes of changes before writing them. A smaller buffer writes more
+/// changes that later records overwrite. Calls `on_record` for each record read.
 ///
 /// # Errors
 /// The store cannot be read or written.
@@ -118,8 +120,8 @@ pub fn recover(
         if replay.bytes < bytes_max {
             continue;
         }
-        // An early part replaces what later records have written to the tables. If one of those is damaged, the
-        // tables must keep that for the salvage.
+        // Verify the remaining records first. A partial replay overwrites data that later commits
+        // wrote to the tables, and a salvage needs that data if one of their records is damaged.
         if !is_checked {
             let mut rest = records.clone();
             while rest.next(tables)?.is_some() {}
@@ -144,9 +146,9 @@ pub(super) fn trim(
     before: RecordNumber,
     next: RecordNumber,
 ) -> Result<(), StoreError> {
-    // Otherwise a power cut could keep the removal, but not the changes.
+    // Sync first, or a power cut could persist the removal but lose the changes.
     tables.sync()?;
-    // An empty record keeps the last number, which must never be used again.
+    // Append an empty record to preserve the counter: record numbers must never be reused.
     let empty = Record { number: next, bytes: encode_record(&Batch::default()) };
     let journal = JournalEdit { remove_before: Some(before), append: Some(empty) };
     tables.commit_with_journal(&Batch::default(), &journal, CommitMode::Buffered)
@@ -174,14 +176,14 @@ impl Records {
     }
 }
 
-/// The result of several records, without the changes that later ones replace.
+/// The net effect of several records, without overwritten changes.
 #[derive(Default)]
 struct Replay {
     registers: RegisterChanges,
     entries: BTreeMap<Dot, Option<Box<Key>>>,
     /// The last entry of each origin in the table.
     last_in_table: BTreeMap<Origin, Option<Version>>,
-    /// Memory of the changes. A register counts with its first value.
+    /// Memory used by the changes. Each register is counted at the size of its first value.
     bytes: usize,
 }
 

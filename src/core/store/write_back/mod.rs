@@ -1,9 +1,10 @@
 //! A write-back cache in front of the tables of a store.
 //!
-//! The next heartbeat of a session replaces its register and its index entry within seconds. To write both to
-//! sorted tables, and to delete the old entry, took more than half of a heartbeat's time. So a commit adds
-//! one record to the [`journal`], and keeps both in memory. They are then *dirty*: the tables lack them. A
-//! [`flush`] writes to the tables what nothing has replaced for a while.
+//! A session's next heartbeat replaces its register and its index entry within seconds. Writing
+//! both to sorted tables and deleting the old entry would take more than half of the time per
+//! heartbeat. Instead, a commit appends one record to the [`journal`] and keeps both in memory,
+//! where they are *dirty*: not yet in the tables. A [`flush`] later writes out whatever has stayed
+//! unchanged for a while.
 //!
 //! ```text
 //!            one atomic write
@@ -12,22 +13,25 @@
 //!          └──▶ memory: titles and index entries ───── what stays unchanged ──┘
 //! ```
 //!
-//! Admission, merge and response each read the title of a heartbeat. So the same memory is also a cache for
-//! reads: they fill it, and it evicts titles that are not dirty.
+//! A heartbeat's title is read for admission, for the merge and for the response, so the same
+//! memory doubles as a read cache. Reads fill it, and only clean titles are evicted.
 //!
-//! A bootstrap would write everything twice that way. So its batches skip the journal, as long as that is empty.
+//! Journaling would make a bootstrap write everything twice, so its batches bypass the journal as
+//! long as the journal is empty.
 //!
 //! # Invariants
 //!
-//! 1. **The journal has all that is dirty.** Its records, applied to the tables in their order, give the latest
-//!    state. A record is removed one flush after the one that has written its changes. A node syncs every 50 ms,
-//!    so a power cut can no longer lose those then.
-//! 2. **The tables have every key.** Only the values of registers can be newer in memory. So lists find titles
-//!    in the tables, and memory needs no order.
+//! 1. **The journal contains every dirty change.** Applying its records to the tables in order
+//!    gives the latest state. A record is removed one flush after the flush that wrote its changes.
+//!    By then they survive a power cut, because a node syncs every 50 ms.
+//! 2. **The tables contain every key.** Only register values can be newer in memory, so lists find
+//!    their titles in the tables, and the cache need not be sorted.
 //! 3. **A title in memory is whole and current.** It has all its registers, as of the last commit.
-//! 4. **A dirty title stays in memory,** until the tables have it *and* every scan that began before has ended.
+//! 4. **A dirty title stays in memory** until it has been written to the tables *and* every scan
+//!    that began before that write has ended.
 //! 5. **Durable before visible.** Memory changes only after the write to the tables and the journal.
-//! 6. **A register and its index entry appear together.** Who has read one of them also finds the other.
+//! 6. **A register and its index entry appear together.** A reader that sees one also sees the
+//!    other.
 //!
 //! # Locks
 //!
@@ -43,12 +47,12 @@
 //!
 //! # Memory
 //!
-//! A title has between 200 bytes and 60 kB, so each part has a limit in bytes:
+//! A title takes between 200 bytes and 60 kB, so each part is limited in bytes:
 //!
 //! | part | share | if it is full |
 //! |---|---|---|
 //! | dirty titles | 50 % | changes go to the tables at once |
-//! | dirty index entries | 20 % | the same |
+//! | dirty index entries | 20 % | entries go to the table at once |
 //! | clean titles | 30 % | the least used ones are evicted |
 
 mod dirty_entries;
@@ -73,10 +77,11 @@ use titles::Titles;
 /// Default size of the cache in bytes: enough for about 65,000 viewers.
 pub const TITLE_CACHE_BYTES: u64 = 64 * 1024 * 1024;
 
-/// What readers and the writer share, in the order of the locks.
+/// State shared by the readers and the writer. The fields are in lock order.
 #[derive(Debug)]
 struct Memory {
-    /// A scan sees the tables as they were at its start. So it needs the titles that were dirty then.
+    /// Held during a scan. A scan reads a snapshot of the tables, so the titles that were dirty
+    /// when it began must stay in memory.
     scans: RwLock<()>,
     entries: RwLock<DirtyEntries>,
     titles: Titles,

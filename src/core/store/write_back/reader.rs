@@ -21,14 +21,15 @@ pub struct CachedReader<R> {
 }
 
 impl<R> CachedReader<R> {
-    /// The tables, which lack what is dirty.
+    /// The underlying tables, without the dirty changes.
     pub fn tables(&self) -> &R {
         &self.tables
     }
 }
 
 impl<R: Read> CachedReader<R> {
-    /// A title's registers, ordered by slot and shared with the cache. It can be `None` instead of empty.
+    /// A title's registers, ordered by slot and shared with the cache. An empty title may be
+    /// returned as `None`.
     ///
     /// # Errors
     /// Fails if the tables cannot be read.
@@ -37,17 +38,19 @@ impl<R: Read> CachedReader<R> {
     }
 
     fn cached_title(&self, title: &TitleId) -> Result<CachedTitle, StoreError> {
-        // The title is locked while it loads. So a commit waits, and then changes what was loaded.
+        // The title is locked while it loads, so a concurrent commit waits and then updates the
+        // loaded copy.
         self.memory.titles.get_or_insert_with(title, || Ok(CachedTitle::new(self.tables.title(title)?)))
     }
 
-    /// Replaces what a scan has read from the tables, if it is dirty.
+    /// Replaces a scanned title's registers with the cached ones, if the title is dirty.
     fn refresh(&self, title: &mut TitleRegisters) {
         let Some(cached) = self.memory.titles.peek(&title.title) else { return };
         if cached.is_dirty() {
             title.registers = cached.registers().to_vec();
         } else if cached.registers() != title.registers {
-            // If the disk has lost data, an intact copy here would keep a peer's off the disk.
+            // Evict the title: if the disk has lost data, an intact cached copy would prevent a
+            // peer's repair from being written.
             self.memory.titles.remove_if(&title.title, |cached| !cached.is_dirty());
         }
     }
@@ -107,7 +110,8 @@ impl<R: Read> Read for CachedReader<R> {
         drop(dirty);
         if needs_table {
             entries.extend(self.tables.changes(span, limit)?);
-            // Stable, so that the entry in memory comes before the one in the table.
+            // The sort is stable, so deduplication keeps the entry from memory rather than the
+            // table's.
             entries.sort_by_key(|(version, _)| *version);
             entries.dedup_by_key(|(version, _)| *version);
             entries.truncate(limit);

@@ -22,7 +22,7 @@ const IN_MEMORY: &str = "it is in memory";
 /// Memory for so few titles that some changes go to the tables at once.
 const FEW_TITLES_BYTES: u64 = 40 * 512;
 
-/// So little that a recovery takes several writes.
+/// A buffer small enough that recovery takes several writes.
 const RECOVERY_BYTES: usize = 16 * 1024;
 
 fn open(mut store: MemoryStore, bytes_max: u64) -> CachedStore<MemoryStore> {

@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-/// Size of a usual title, with one session. It only sizes the cache's tables, and limits nothing.
+/// Size of a typical title with one session. Only a sizing hint for the cache, not a limit.
 const USUAL_TITLE_BYTES: u64 = 512;
 
 /// Memory of a title besides its id and registers: the cache's entry and its hash table.
@@ -26,11 +26,12 @@ const TITLE_OVERHEAD_BYTES: usize = 128;
 /// state, the next title and the end.
 const DIRTY_REGISTERS_MAX: usize = 4;
 
-/// Maximum number of parts of the cache, each with a lock. A heartbeat takes the lock of its title several times.
-/// With the library's four parts for each core, another core has mostly used it in between, which is slow.
+/// Maximum number of cache shards, each with its own lock. A heartbeat takes its title's lock
+/// several times. With the library's default of four shards per core, another core has usually
+/// touched the lock in between, which is slow.
 const SHARDS_MAX: u64 = 256;
 
-/// Minimum size of such a part: several of the largest titles.
+/// Minimum size of a cache shard: enough for several of the largest titles.
 const SHARD_BYTES_MIN: u64 = 512 * 1024;
 
 pub(super) type Titles = Cache<TitleId, CachedTitle, TitleWeighter>;
@@ -38,35 +39,36 @@ pub(super) type Titles = Cache<TitleId, CachedTitle, TitleWeighter>;
 /// A title in memory.
 #[derive(Clone, Debug)]
 pub(super) struct CachedTitle {
-    /// Ordered by slot, and shared with readers. `None` for a profile without tombstone and settings, as most are.
-    /// One empty list for all would have one counter of references, which all threads change.
+    /// The registers, ordered by slot and shared with readers. `None` for a profile without a
+    /// tombstone or settings, which is the common case. Sharing one empty list would make all
+    /// threads contend for its reference count.
     registers: Option<Arc<[(Slot, Register)]>>,
     dirty: Option<Dirty>,
-    // Invariant: the memory of this entry with `registers`, without the title's id.
+    // Invariant: equals the memory used by this entry and `registers`, excluding the title's id.
     bytes: usize,
 }
 
-/// What the tables lack of a title: at most the changes of its latest commit.
+/// A title's unflushed changes, all of which come from its latest commit.
 #[derive(Clone, Debug)]
 struct Dirty {
-    /// The journal's record of that commit.
+    /// The journal record of the title's latest commit.
     record: RecordNumber,
-    /// The indexes in `registers` that it has replaced. Empty if it was written through, which a scan that began
-    /// before does not see.
+    /// The indexes in `registers` that the commit replaced. Empty after a write-through: the title
+    /// stays dirty because a scan that began earlier does not see that write.
     indexes: ArrayVec<u16, DIRTY_REGISTERS_MAX>,
 }
 
 /// When the changes of a title go to the tables.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum WritePolicy {
-    /// With their commit.
+    /// Write-through: as part of the commit.
     Through,
-    /// With a flush, unless a later commit replaces them.
+    /// Write-back: during a flush, unless a later commit replaces the changes.
     Back,
 }
 
 impl CachedTitle {
-    /// Wraps the registers that the tables have.
+    /// Creates a clean title from registers read from the tables.
     pub(super) fn new(registers: Vec<(Slot, Register)>) -> Self {
         let bytes: usize = registers.iter().map(|(_, register)| register_bytes(register)).sum();
         let registers = (!registers.is_empty()).then(|| registers.into());
@@ -110,8 +112,8 @@ impl CachedTitle {
         self.bytes - self.dirty_bytes()
     }
 
-    /// The size of the title after changes that can be written back. `None` if they cannot, because they are too
-    /// many, or add or delete a key.
+    /// The title's size after `changes`. Returns `None` if they cannot be written back, because
+    /// there are too many or they add or delete a key.
     pub(super) fn bytes_if_written_back(&self, changes: &[SlotChange]) -> Option<usize> {
         if changes.len() > DIRTY_REGISTERS_MAX {
             return None;
@@ -124,7 +126,8 @@ impl CachedTitle {
         Some(bytes)
     }
 
-    /// Applies a commit. The tables must have the dirty registers that it does not change.
+    /// Applies a commit. Any dirty registers that it leaves unchanged must already be in the
+    /// tables.
     pub(super) fn apply(&mut self, changes: &[SlotChange], policy: WritePolicy, record: RecordNumber) {
         for (slot, register) in changes {
             self.set(*slot, register.as_ref());
@@ -175,7 +178,7 @@ pub(super) fn new_titles(capacity: u64) -> Titles {
     let options = OptionsBuilder::new()
         .estimated_items_capacity(usize::try_from(capacity / USUAL_TITLE_BYTES).unwrap_or(usize::MAX))
         .weight_capacity(capacity)
-        // The library would round up.
+        // Round down to a power of two; the library would round up.
         .shards(1 << shards.ilog2())
         .build()
         .expect("both capacities are set");
@@ -184,7 +187,7 @@ pub(super) fn new_titles(capacity: u64) -> Titles {
 
 /// Evicts clean titles until the cache is within its capacity.
 pub(super) fn evict_excess(titles: &Titles) {
-    // The library has no call for that, but does it whenever the capacity is set.
+    // The library offers no explicit eviction, but evicts whenever the capacity is set.
     titles.set_capacity(titles.capacity());
 }
 

@@ -19,11 +19,12 @@ use crate::{
 /// Minimum number of titles and entries that a commit visits during a flush.
 const VISITS_MIN: usize = 16;
 
-/// Titles and entries that a commit visits for each register that it changes. So a flush ends before the next
-/// one is due.
+/// Titles and entries that a commit visits per changed register: enough for a flush to end before
+/// the next one is due.
 const VISITS_PER_REGISTER: usize = 3;
 
-/// Titles and entries that are flushed together if no commit waits: a few megabytes, and a few milliseconds.
+/// Titles and entries visited per flush step outside a commit: a few megabytes, and a few
+/// milliseconds.
 const VISITS_PER_STEP: usize = 2_048;
 
 /// A store with its cache. Its owner is the only writer.
@@ -31,7 +32,7 @@ const VISITS_PER_STEP: usize = 2_048;
 pub struct CachedStore<T> {
     reader: CachedReader<T>,
     dirty_titles: DirtyTitles,
-    /// Size of the dirty index entries from which further ones go to the table at once.
+    /// Memory limit for dirty index entries. Beyond it, new entries are written through.
     entry_bytes_max: usize,
     flushes: Flushes,
     next_record: RecordNumber,
@@ -41,7 +42,7 @@ pub struct CachedStore<T> {
 
 /// What a step of a flush writes to the tables.
 struct FlushStep {
-    /// It has what is still dirty of the records before this one.
+    /// The step writes dirty changes from records before this one.
     before: RecordNumber,
     titles: Vec<TitleId>,
     entries: Vec<Dot>,
@@ -72,12 +73,12 @@ impl<T: Tables> CachedStore<T> {
         CachedReader { tables, memory: Arc::clone(&self.reader.memory) }
     }
 
-    /// The tables, which lack what is dirty.
+    /// The underlying tables, without the dirty changes.
     pub fn tables(&self) -> &T {
         &self.reader.tables
     }
 
-    /// The number that the next record of the journal gets.
+    /// The number of the next journal record.
     pub fn next_record(&self) -> RecordNumber {
         self.next_record
     }
@@ -106,7 +107,8 @@ impl<T: Tables> CachedStore<T> {
             return Ok(false);
         }
         if !self.flushes.has_flushed_before(before) {
-            // This flush follows the last one at once, and removes its records. A power cut must not lose it then.
+            // Sync first: the new flush removes the previous flush's records without the usual
+            // delay, so their changes must already be durable.
             self.sync()?;
             self.flushes.begin(before, self.dirty_titles.queued());
             return Ok(false);
@@ -124,7 +126,8 @@ impl<T: Tables> CachedStore<T> {
 
     /// Returns the journal's record of a batch, or `None` if the whole batch must go to the tables instead.
     fn plan_record(&mut self, batch: &Batch) -> Option<Record> {
-        // Only past an empty journal. A recovery would apply an earlier record on top of this batch.
+        // Bypass the journal only while it is empty. Otherwise recovery would replay an earlier
+        // record on top of this batch.
         if batch.is_bulk && self.is_journal_empty {
             return None;
         }
@@ -170,7 +173,7 @@ impl<T: Tables> CachedStore<T> {
         Some(step)
     }
 
-    /// Lets memory forget what the tables have now.
+    /// Marks the flushed titles as clean, and drops the flushed index entries from memory.
     fn end_flush_step(&mut self, step: Option<FlushStep>) {
         let Some(FlushStep { before, titles, entries }) = step else { return };
         self.dirty_titles.mark_flushed(&self.reader.memory, titles, before);
@@ -180,8 +183,8 @@ impl<T: Tables> CachedStore<T> {
         }
     }
 
-    /// Decides whether the new index entries of a batch are written back. Adds to `for_tables` what the table needs
-    /// now.
+    /// Chooses write-back or write-through for a batch's new index entries. Adds the changes that
+    /// must reach the table immediately to `for_tables`.
     fn plan_entries(
         &self,
         batch: &Batch,
@@ -192,7 +195,7 @@ impl<T: Tables> CachedStore<T> {
         let policy = if dirty.bytes() < self.entry_bytes_max { preferred } else { WritePolicy::Through };
         for (dot, key) in &batch.changes {
             let Some(key) = key else {
-                // Most removals are of entries that never got there.
+                // Most removed entries never reached the table.
                 if dirty.table_may_have(*dot) {
                     for_tables.changes.push((*dot, None));
                 }
@@ -223,14 +226,15 @@ impl<T: Tables> Store for CachedStore<T> {
         let record = self.plan_record(batch);
         let preferred = if record.is_some() { WritePolicy::Back } else { WritePolicy::Through };
 
-        // The journal's record has the whole batch. The tables get only what cannot stay in memory.
+        // The journal record holds the whole batch. The tables get only what cannot stay in memory.
         let mut for_tables = Batch {
             vector: batch.vector.clone(),
             metadata: batch.metadata.clone(),
             is_bulk: batch.is_bulk,
             ..Batch::default()
         };
-        // The flush comes first, so that the changes of this commit replace its older ones.
+        // Add the flush step first, so that this commit's changes override the older, flushed
+        // values.
         let step =
             self.begin_flush_step(VISITS_MIN + VISITS_PER_REGISTER * batch.registers.len(), &mut for_tables);
         let titles =
@@ -240,7 +244,7 @@ impl<T: Tables> Store for CachedStore<T> {
         let journal = JournalEdit { remove_before: self.flushes.end_if_complete(), append: record };
         self.reader.tables.commit_with_journal(&for_tables, &journal, mode)?;
 
-        // One lock for titles and entries (invariant 6).
+        // Update titles and entries under one lock (invariant 6).
         let memory = &self.reader.memory;
         let mut entries = memory.entries.write();
         self.dirty_titles.apply(&memory.titles, &self.reader.tables, &titles, number)?;
@@ -262,7 +266,7 @@ impl<T: Tables> Store for CachedStore<T> {
     }
 }
 
-/// An independent copy, also of the memory.
+/// Makes a deep copy, including the cache.
 impl<T: Clone> Clone for CachedStore<T> {
     fn clone(&self) -> Self {
         let original = &self.reader.memory;
