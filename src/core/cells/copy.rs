@@ -1,7 +1,7 @@
 //! Reads the registers of a cell for its successors, a page at a time.
 //!
-//! A page has keys, stamps and values. The successor stores them as writes of its own. So their order does not
-//! matter, and a repeated page changes nothing.
+//! A page contains keys, stamps and values, which the successor stores as its own writes. Pages can
+//! therefore be applied in any order, and more than once.
 
 use std::{collections::HashMap, ops::ControlFlow};
 
@@ -16,11 +16,12 @@ use crate::{
     store::{Read, StoreError, TitleRegisters},
 };
 
-/// Size after which a page ends, with the title. It keeps a node busy for some tens of milliseconds.
+/// Size at which a page ends, after completing the current title. A full page keeps a node busy for
+/// tens of milliseconds.
 pub const PAGE_BYTES_MAX: usize = 512 * 1024;
 
-/// What a register counts besides its ids and its value. So a page has about 4,000 of them at most, a quarter of
-/// a node's write queue.
+/// Size charged per register, on top of its ids and value. Limits a page to about 4,000 registers,
+/// a quarter of a node's write queue.
 const REGISTER_BYTES: usize = 128;
 
 /// Maximum number of index entries that a page reads.
@@ -149,7 +150,8 @@ impl PageWrites {
         let mut entries_left = ENTRIES_MAX;
         for span in up_to.missing_in(&after) {
             for (version, key) in store.changes(span, entries_left)? {
-                // If it is gone, a tombstone or a greater register has removed it, and has its own entry.
+                // A missing register was removed by a tombstone or a greater register, which has
+                // its own index entry.
                 if let Some(register) = store.register(&key)? {
                     self.push(key, register);
                 }

@@ -25,11 +25,12 @@ const FORMAT: u8 = 1;
 #[serde(rename_all = "lowercase")]
 #[strum(serialize_all = "lowercase")]
 pub enum CellState {
-    /// It receives the copy of its predecessors, and serves only the requests that they pass on.
+    /// The cell is receiving its predecessors' data, and serves only the requests that they pass
+    /// on.
     Filling = 1,
-    /// It has all data of its shards.
+    /// The cell holds all the data for its shards.
     Serving = 2,
-    /// It passes all requests on to its successors. That is final.
+    /// The cell passes all requests on to its successors. This state is final.
     Retired = 3,
 }
 
@@ -43,16 +44,16 @@ impl CellState {
 /// What a cell knows about itself.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct CellDescriptor {
-    /// Its shards, for life.
+    /// The cell's shards, which never change.
     #[serde(rename = "1")]
     pub shards: ShardRange,
-    /// Its state.
+    /// The cell's stage in its life cycle.
     #[serde(rename = "2")]
     pub state: CellState,
-    /// The cells that it was created to replace.
+    /// The cells that this cell was created to replace.
     #[serde(rename = "3")]
     pub predecessors: Vec<String>,
-    /// The cells that replace it. Empty until it is retired.
+    /// The cells that replace this one. Empty until it is retired.
     #[serde(rename = "4")]
     pub successors: Vec<String>,
 }
@@ -108,7 +109,7 @@ impl CellDescriptor {
     /// The descriptor after the switch to the successors of `cell`.
     #[must_use]
     pub fn retired(&self, layout: &Layout, cell: &Cell) -> Self {
-        // Without the predecessors, which no layout can list any more.
+        // Drop the predecessors, which no layout can list any more.
         Self {
             shards: self.shards,
             state: CellState::Retired,

@@ -33,7 +33,8 @@ impl Layout {
     /// See [`LayoutError`].
     pub fn new(cells: Vec<Cell>) -> Result<Self, LayoutError> {
         for (index, Cell { name, .. }) in cells.iter().enumerate() {
-            // Both are labels of the name in a certificate.
+            // Cell names follow the rule for regions, because both become labels in a certificate's
+            // name.
             if name.parse::<Region>().is_err() {
                 return Err(LayoutError::InvalidName(name.clone()));
             }
@@ -139,7 +140,7 @@ pub(super) fn names<'a>(cells: impl IntoIterator<Item = &'a Cell>) -> Vec<String
     cells.into_iter().map(|cell| cell.name.clone()).collect()
 }
 
-/// Why a list of cells is no layout. An operator must correct it.
+/// Why a list of cells is not a valid layout. An operator must correct it.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum LayoutError {

@@ -1,10 +1,11 @@
 //! Cells: one service that consists of several clusters.
 //!
-//! Every node of a cluster stores everything, so a cluster has a limit that more nodes do not raise. A *cell*
-//! is a cluster with a fixed range of shards. Any node forwards a request to the cell of its profile. To grow,
-//! new cells replace an old one. No node ever drops or gains shards, so feeds and anti-entropy need no
-//! ranges. Replication only carries the state of the cell, and what each member says about it. The driver reads that
-//! state, and the node checks it before each read and commit.
+//! Every node in a cluster stores everything, so adding nodes does not raise the cluster's
+//! capacity. A *cell* is a cluster that owns a fixed range of shards, and any node forwards a
+//! request to the cell that owns the profile. A service grows by replacing an old cell with new
+//! ones. Because no node ever drops or gains shards, feeds and anti-entropy need not know about
+//! ranges. Replication only carries the cell's state and what each member reports about it. The
+//! driver reads that state, and the node checks it before each read and commit.
 //!
 //! The [`Layout`] is the operator's list of cells, and can differ between nodes for a while. The [`CellDescriptor`]
 //! is the state of one cell, and is replicated within it. A [`CellRouter`] combines both. [`reshard()`] replaces cells.
@@ -12,7 +13,8 @@
 //! # Invariants
 //!
 //! 1. The cell of a profile depends only on the [shard](crate::crdt::ProfileId::shard) of its id.
-//! 2. A node never reads or writes a profile of another cell. It checks that below all routing.
+//! 2. A node never reads or writes a profile of another cell. This check sits below the routing
+//!    layer.
 //! 3. A cell keeps its shards for life. A node never serves with a layout that contradicts its descriptor.
 //! 4. A node acknowledges a write only if its cell is not retired *after* the commit. Otherwise it passes the
 //!    request on. A node without a layout cannot do that, so the last copy waits until it has one.
@@ -22,7 +24,7 @@
 //! 7. A request goes to the first cell with its shard, then only to a successor. That is two hops at most, with
 //!    any mix of layouts.
 //!
-//! `docs/design/decisions/33-cells.md` has the rejected alternatives.
+//! `docs/design/decisions/33-cells.md` records the rejected alternatives.
 
 mod copy;
 mod descriptor;

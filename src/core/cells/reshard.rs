@@ -86,8 +86,8 @@ pub struct Merged {
 impl Merged {
     /// Creates the result after a replica has synced a merge, in which it lacked `stored` registers.
     pub fn new<S: Store>(replica: &Replica<S>, stored: usize) -> Self {
-        // Not its whole vector. Viewers write meanwhile, and a power cut can lose those writes. The procedure
-        // would wait for them for ever.
+        // Report only the synced vector. The full vector includes viewers' concurrent writes, which
+        // a power cut can lose, and resharding would then wait for them forever.
         Self { stored: stored as u64, vector: replica.synced().clone() }
     }
 }
@@ -95,9 +95,9 @@ impl Merged {
 /// A copy of all registers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Pass {
-    /// While the old cell may still accept writes.
+    /// The first pass runs while the old cell may still accept writes.
     First,
-    /// After it is drained.
+    /// The last pass runs after the old cell is drained.
     Last,
 }
 
@@ -105,15 +105,15 @@ pub enum Pass {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(missing_docs, reason = "the variants describe their fields")]
 pub enum ReshardProgress {
-    /// It replaces the `old` cells by the `new` ones.
+    /// The `new` cells will replace the `old` ones.
     Planned { old: Vec<String>, new: Vec<String> },
-    /// It has copied this many registers of a cell, about `percent` of all.
+    /// A cell is being copied: `registers` so far, about `percent` of the total.
     Copying { cell: String, pass: Pass, registers: u64, percent: u16 },
-    /// It has copied all registers of a cell. The successors lacked `missing` of them.
+    /// All of a cell's registers have been copied. The successors lacked `missing` of them.
     Copied { cell: String, pass: Pass, registers: u64, missing: u64 },
-    /// It cannot continue yet.
+    /// Resharding is blocked until these obstacles clear.
     Waiting(Vec<Obstacle>),
-    /// This many new nodes have the copy, which are all.
+    /// Every new node holds the copy. `nodes` is their number.
     Confirmed { nodes: usize },
     /// A cell passes requests on to its successors.
     Retired { cell: String, successors: Vec<String> },
@@ -170,16 +170,16 @@ pub enum ReshardError<E> {
 /// What the procedure does if an old cell has [given up](CellStatus::given_up) members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MissingWrites {
-    /// It fails, if possible before the switch.
+    /// Fail, before the switch if possible.
     Refuse,
-    /// It continues without the writes that only they have.
+    /// Continue without the writes that only those members hold.
     Accept,
 }
 
 /// Replaces the cells `from` by their successors in the layout. Returns when no node needs the old cells any more.
 /// The result names the nodes whose writes may be missing.
 ///
-/// It waits without a limit for nodes that are down.
+/// Waits indefinitely for nodes that are down.
 ///
 /// # Errors
 /// See [`ReshardError`]. The service continues in any case.
@@ -233,14 +233,14 @@ struct Run<'a, H> {
 struct Source<'a> {
     cell: &'a Cell,
     is_retired: bool,
-    /// The changes beyond it have not been copied.
+    /// Changes beyond this vector have not been copied yet.
     followed: VersionVector,
 }
 
 /// A new cell.
 struct Target<'a> {
     cell: &'a Cell,
-    /// A node of the cell that covers it has everything that this run has copied.
+    /// A node that covers this vector holds everything that this run has copied to the cell.
     copied: VersionVector,
 }
 
@@ -283,7 +283,8 @@ impl<'a, H: ReshardHost> Run<'a, H> {
         let mut serving = None;
         for Target { cell, .. } in &self.targets {
             let descriptor = self.host.status(&cell.name, &nothing)?.descriptor;
-            // Then an earlier run has retired the sources. A node with a restored disk may not know that.
+            // If a target was filled from these sources and is serving, an earlier run has retired
+            // them. A node with a restored disk may not know that.
             let was_filled =
                 self.sources.iter().any(|source| descriptor.predecessors.contains(&source.cell.name));
             if descriptor.state != CellState::Filling && !was_filled {
@@ -321,7 +322,7 @@ impl<'a, H: ReshardHost> Run<'a, H> {
                 let CopyPage { writes, vector, horizon, next, is_last, given_up } =
                     self.host.read(cell, &from, pass)?;
                 self.given_up.extend(given_up);
-                // Pages come from different nodes. Each one had at least this.
+                // Pages come from different nodes, so keep the vector that all of them covered.
                 common = Some(common.map_or(vector.clone(), |common| common.common_with(&vector)));
                 registers += writes.len() as u64;
                 missing += merge_page(self.host, &mut self.targets, source.cell, &writes, horizon)?;
@@ -381,7 +382,8 @@ impl<'a, H: ReshardHost> Run<'a, H> {
                 return Some(Obstacle::Down);
             }
             match member.info {
-                // It would not store the descriptor, and the procedure would wait after the switch.
+                // A node with a full disk cannot store the descriptor, so resharding would stall
+                // after the switch.
                 Some(info) if info.is_disk_full => Some(Obstacle::DiskFull),
                 Some(info) if info.layout == fingerprint => {
                     info.misses_successor.then_some(Obstacle::NoRoute)
@@ -431,7 +433,8 @@ impl<'a, H: ReshardHost> Run<'a, H> {
     fn follow_until_drained(&mut self) -> Result<(), H::Error> {
         loop {
             let obstacles = self.find_undrained()?;
-            // Also after the last check: the last pass can take long, and viewers should not wait for it.
+            // Follow the changes even after the final check: the last pass can be slow, and viewers
+            // should not have to wait for it.
             self.follow()?;
             if obstacles.is_empty() {
                 return Ok(());
@@ -507,7 +510,7 @@ fn merge_page<H: ReshardHost>(
     horizon: WallTime,
 ) -> Result<u64, H::Error> {
     let successors: Vec<_> = targets.iter_mut().filter(|it| it.cell.shards.overlaps(source.shards)).collect();
-    // Each gets a part, also an empty one, for the horizon.
+    // Every successor gets a part, even an empty one, so that it learns the GC horizon.
     let mut parts = Vec::new();
     for &&mut Target { cell, .. } in &successors {
         let own = writes.iter().filter(|write| cell.shards.has_profile(&write.key.title.profile));
@@ -522,7 +525,7 @@ fn merge_page<H: ReshardHost>(
     Ok(missing)
 }
 
-/// A full disk is the cause of whatever a node lacks.
+/// Reports a full disk in place of `obstacle`, because it explains whatever the node lacks.
 fn or_full_disk(member: &MemberStatus, obstacle: NodeObstacle) -> NodeObstacle {
     if member.info.is_some_and(|info| info.is_disk_full) { Obstacle::DiskFull } else { obstacle }
 }

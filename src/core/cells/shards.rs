@@ -34,7 +34,7 @@ impl ShardRange {
         self.last
     }
 
-    /// Whether it has this shard.
+    /// Whether the range contains `shard`.
     pub const fn contains(self, shard: u16) -> bool {
         self.first <= shard && shard <= self.last
     }
@@ -86,7 +86,7 @@ impl fmt::Display for ShardRange {
     }
 }
 
-/// A text is no range of shards.
+/// The text is not a valid shard range.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("\"{0}\" must be the first and the last shard, from 0 to 4095, such as \"0-2047\"")]
 pub struct InvalidShards(String);
@@ -102,7 +102,7 @@ mod tests {
         assert_eq!(composed.shard(), decomposed.shard());
     }
 
-    /// Cells have stored their profiles by it.
+    /// The shard function must never change: existing cells have placed their profiles by it.
     #[test]
     fn shard_of_a_profile_never_changes() {
         assert_eq!(ProfileId::parse("ada").expect("an id").shard(), 47);

@@ -1,6 +1,7 @@
 //! What one node knows about all members of its cell.
 //!
-//! The address of a cell leads to any of its nodes. So no step of a change may need a certain one.
+//! A cell's address can lead to any of its nodes, so no resharding step may depend on a particular
+//! node.
 //!
 //! Statuses travel between cells with the names of their fields, so these names must not change on the wire.
 
@@ -29,20 +30,20 @@ pub struct CellStatus {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct MemberStatus {
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Whether it has a link, and has caught up.
+    /// Whether the member is connected and has caught up.
     pub is_up: bool,
-    /// What it has said last. `None` if it has no layout.
+    /// The info that the member last reported, or `None` if it has no layout.
     #[serde(rename = "note")]
     pub info: Option<MemberInfo>,
-    /// Whether it has synced the descriptor.
+    /// Whether the member has synced the descriptor.
     #[serde(rename = "has_mark")]
     pub has_descriptor: bool,
-    /// Whether it has synced the writes that the caller asks about.
+    /// Whether the member has synced the writes that the caller asks about.
     pub has_writes: bool,
-    /// Whether it has a layout and has synced the descriptor, and this node holds all that it held before the
-    /// descriptor, including the heartbeats that it had deferred.
+    /// Whether the member has a layout and has synced the descriptor, and this node holds all that
+    /// it held before the descriptor, including the heartbeats that it had deferred.
     pub is_drained: bool,
 }
 
@@ -85,8 +86,9 @@ impl CellStatus {
                 is_drained: has_descriptor
                     // Acks raise `synced` between two statuses. So the vector may be from before the descriptor.
                     && covers_descriptor(&peer.vector)
-                    // It acknowledges a write that it already holds, even if its vector does not cover that. And
-                    // without a layout, it acknowledges a stalled write after the descriptor.
+                    // A peer acknowledges a write that it already holds, even if its vector does
+                    // not cover the write. A peer without a layout also acknowledges a stalled
+                    // write after the descriptor.
                     && peer.is_covered
                     && replica.vector().covers_all(&peer.vector),
             });

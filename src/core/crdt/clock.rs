@@ -19,7 +19,7 @@ pub const DRIFT_BOUND: Duration = Duration::from_mins(1);
 
 /// The time of a hybrid logical clock at which a replica accepted a write.
 ///
-/// It has 48 bits of milliseconds and a 16-bit counter, ordered as one number.
+/// A version packs 48 bits of milliseconds and a 16-bit counter, and compares as one number.
 ///
 /// ```text
 ///  63                                              16 15            0

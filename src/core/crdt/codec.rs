@@ -16,17 +16,15 @@ use serde::{
 const INITIAL_CAPACITY: usize = 192;
 
 /// Encodes a value after a version byte.
-///
-/// # Panics
-/// Never for the types of this crate: their map keys can be encoded, and a vector takes all bytes.
 pub fn encode<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
     encode_with_capacity(version, value, INITIAL_CAPACITY)
 }
 
-/// The same for a large value, of about `capacity` bytes.
+/// Like [`encode`], but preallocates `capacity` bytes for a large value.
 ///
 /// # Panics
-/// Never, as for [`encode`].
+/// If the value fails to serialize, which no type in this crate does: their map keys can be
+/// encoded, and writing to a `Vec` cannot fail.
 pub fn encode_with_capacity<T: Serialize>(version: u8, value: &T, capacity: usize) -> Vec<u8> {
     let mut bytes = new_buffer(version, capacity);
     rmp_serde::encode::write(&mut bytes, value).expect("a vector takes every byte it is given");
@@ -38,7 +36,7 @@ pub fn encode_with_capacity<T: Serialize>(version: u8, value: &T, capacity: usiz
 /// [`decode`] reads both forms and skips unknown names.
 ///
 /// # Panics
-/// Never, as for [`encode`].
+/// If the value fails to serialize, which no type in this crate does.
 pub fn encode_named<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
     let mut bytes = new_buffer(version, INITIAL_CAPACITY);
     rmp_serde::encode::write_named(&mut bytes, value).expect("a vector takes every byte it is given");
@@ -97,7 +95,7 @@ pub enum DecodeError {
     /// A variant of an enum that this build does not know. Later builds can add some.
     #[error("{0}")]
     UnknownVariant(String),
-    /// Not MessagePack, or a value of another type.
+    /// The body is not MessagePack, or encodes a different type.
     #[error("{0}")]
     Body(String),
     /// Bytes follow the value.
@@ -107,7 +105,7 @@ pub enum DecodeError {
 
 impl DecodeError {
     fn from_body(error: String) -> Self {
-        // serde tells it only in the text.
+        // serde reports an unknown variant only in the error message.
         if error.starts_with("unknown variant") { Self::UnknownVariant(error) } else { Self::Body(error) }
     }
 }

@@ -111,7 +111,8 @@ impl FromStr for Origin {
 
 /// A region's name: 1 to 32 lower-case letters, digits and inner hyphens.
 ///
-/// It is one label of the name in a certificate, so it follows the rule for labels (RFC 1123, 2.1).
+/// The region is one label of a certificate's name, so it follows the rule for DNS labels (RFC
+/// 1123, 2.1).
 ///
 /// ```
 /// use playmark_core::crdt::Region;
@@ -168,16 +169,16 @@ impl fmt::Display for Region {
 /// A text is not a valid identifier.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum IdError {
-    /// Not a UUID.
+    /// The replica id is not a UUID.
     #[error("a replica id must be a UUID, such as 0190b7f2-6c1d-4a4e-9d3b-1f2e3d4c5b6a")]
     InvalidReplicaId,
-    /// Not 32 hexadecimal digits.
+    /// The origin is not 32 hexadecimal digits.
     #[error("an origin must have 32 hexadecimal digits")]
     InvalidOrigin,
-    /// Not a valid region name.
+    /// The region name breaks the rule given for [`Region`].
     #[error("a region must have 1 to 32 lower-case letters, digits and inner hyphens")]
     InvalidRegion,
-    /// Empty, too long, or contains control characters.
+    /// The id is empty, too long, or contains control characters.
     #[error("{kind} must have 1 to {max} bytes and no control characters")]
     InvalidId {
         /// The kind of id.

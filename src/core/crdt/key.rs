@@ -138,7 +138,8 @@ impl ProfileId {
 
     /// The title id for data of the whole profile: its tombstone and its settings.
     ///
-    /// Its content id is empty. [`ContentId::parse`] rejects empty ids, so no client can use it.
+    /// The entry's content id is empty. [`ContentId::parse`] rejects empty ids, so no client can
+    /// use it.
     pub fn profile_entry(&self) -> TitleId {
         TitleId { profile: self.clone(), content: ContentId("".into()) }
     }

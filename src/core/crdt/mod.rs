@@ -1,9 +1,9 @@
 //! Clocks, stamps, registers and version vectors: the state-based CRDT behind replication.
 //!
-//! Every node accepts writes. Messages are lost, repeated and reordered, and clocks are wrong.
-//! Still, all replicas must end with the same registers. So everything stored is a last-writer-wins
-//! [`Register`], ordered by a [`Stamp`]. Only [`Register::merge`] combines two registers. It is
-//! commutative, associative and idempotent (Shapiro et al. 2011).
+//! Every node accepts writes, and all replicas must converge despite wrong clocks and lost,
+//! duplicated or reordered messages. Everything is therefore stored as a last-writer-wins
+//! [`Register`], ordered by a [`Stamp`]. Registers are combined only by [`Register::merge`], which
+//! is commutative, associative and idempotent (Shapiro et al. 2011).
 //!
 //! Arrival order decides nothing. A [`Stamp`] says when the viewer acted, and decides which value
 //! wins. A [`Dot`] says which replica accepted the write, and when. It only shows replicas what

@@ -42,7 +42,8 @@ impl fmt::Debug for Stamp {
 pub struct Dot {
     /// The log of the replica that accepted the write.
     pub origin: Origin,
-    /// Its clock at that moment. Strictly increasing, with a new version for each register written.
+    /// The replica's clock when it accepted the write. Strictly increases with each register
+    /// written.
     pub version: Version,
 }
 
@@ -96,7 +97,7 @@ pub enum MergeResult {
 /// The result of a write. Only a write that was stored or superseded may be acknowledged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WriteResult {
-    /// The replica stored it under a new dot.
+    /// The replica stored the write under a new dot.
     Stored,
     /// A register with the same or a later stamp is stored. This write will never have an effect.
     Superseded {
@@ -104,7 +105,7 @@ pub enum WriteResult {
         /// register that the title keeps instead. Equal to the write's own stamp if it is a retry.
         by: Stamp,
     },
-    /// The replica did not store it: its stamp is below the GC horizon.
+    /// The replica did not store the write: its stamp is below the GC horizon.
     Rejected {
         /// The first time that is not below the horizon.
         horizon: WallTime,
@@ -142,7 +143,7 @@ impl Register {
     }
 }
 
-/// One string of bytes, which takes half as long as single fields:
+/// Serializes as one byte string, which is twice as fast as separate fields:
 ///
 /// ```text
 /// time │ counter │ writer │ origin │ version │ checksum │ value

@@ -1,8 +1,9 @@
-//! Text for ids, which needs no allocation if it is short.
+//! A small-string type for ids, which stores short ones inline.
 //!
-//! A heartbeat's ids are copied into its key, its index entry and its batch, and compared with those in the cache.
-//! Behind a pointer, each comparison waits for memory, and each copy changes a shared counter. The libraries for
-//! short strings hold 24 bytes at most, but most services name their profiles with a UUID, which has 36.
+//! A heartbeat's ids are copied into its key, its index entry and its batch, and compared with the
+//! ids in the cache. Behind a pointer, each comparison would risk a cache miss, and each copy would
+//! update a shared reference count. Small-string libraries inline at most 24 bytes, but most
+//! services identify profiles by a 36-byte UUID.
 
 use std::{
     cmp::Ordering,
@@ -18,7 +19,7 @@ use serde::{
     de::{Error, Visitor},
 };
 
-/// Maximum length of a text without an allocation: a UUID with a short prefix.
+/// Maximum length that is stored inline: a UUID with a short prefix.
 pub(crate) const INLINE_BYTES_MAX: usize = 40;
 
 /// An immutable text. It compares, hashes and encodes like a `str`.

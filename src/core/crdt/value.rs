@@ -10,8 +10,8 @@ const INLINE_BYTES_MAX: usize = 56;
 
 /// Opaque, immutable bytes. It compares like a slice, and is cheap to clone.
 ///
-/// Each heartbeat replaces a value. In an allocation of its own, the old one would be in another part of memory,
-/// which the processor has to wait for.
+/// Short values are stored inline. Each heartbeat replaces a value, and reaching the old one
+/// through a pointer would cost a cache miss.
 #[derive(Clone)]
 pub struct RegisterValue(Bytes);
 
@@ -24,7 +24,7 @@ enum Bytes {
 const _: () = assert!(size_of::<RegisterValue>() == 64);
 
 impl RegisterValue {
-    /// Whether it has an allocation of its own.
+    /// Whether the value is stored on the heap.
     pub(crate) fn is_allocated(&self) -> bool {
         matches!(self.0, Bytes::Shared(_))
     }

@@ -1,18 +1,18 @@
 //! The nodes of a cluster: where to reach them, and which were removed.
 //!
-//! Each node has a link to every other one, and its links show which nodes are up. Members only help
-//! nodes to find each other, so that an operator has to configure just one address. Linked nodes send
-//! each other all members that they know, at first and after each change.
+//! Nodes form a full mesh, and the links show which nodes are up. The member list is only for
+//! discovery, so that an operator has to configure just one address. Nodes exchange their whole
+//! lists when they connect, and after each change.
 //!
 //! Each replica has one entry, and of two entries the greater one wins: the later start, or else a
 //! removal. So nodes that have received the same entries converge, whatever the order (Shapiro et al. 2011).
 //!
-//! A removal only changes which nodes are dialled and listed. An operator cannot tell a dead node from
-//! one that is isolated, and the second kind still acknowledges writes. So a removed replica that
-//! connects is a member again, and hands its writes over like any other.
+//! A removal only changes which nodes are dialled and listed. An operator cannot tell a dead node
+//! from a partitioned one, which still acknowledges writes. A removed replica that reconnects
+//! therefore becomes a member again, and replicates its writes like any other.
 //!
-//! Rejected: final removals, which shut out the only copy of those writes. Also SWIM, which finds failed
-//! nodes with few messages if not all nodes have links.
+//! Rejected: permanent removals, which would lock out the only copy of those writes. Also rejected:
+//! SWIM, whose cheap failure detection pays off only without a full mesh.
 
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
@@ -30,10 +30,12 @@ pub const MEMBERS_MAX: usize = 128;
 /// A replica. The greater of two entries wins, and earlier fields count more.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Member {
-    /// Start of its process, by its own clock. It is raised if the entry must win over another one.
+    /// When the member's process started, by its own clock. Raised if this entry must win over
+    /// another.
     #[serde(rename = "2")]
     pub started_at: Version,
-    /// Whether an operator has removed it since that start. A new replica can then have its name.
+    /// Whether an operator has removed the member since it started. A new replica may then take its
+    /// name.
     #[serde(rename = "1")]
     pub is_removed: bool,
     /// The node's name, unique within its region.
@@ -48,7 +50,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// Whether it has this name, in this region.
+    /// Whether the member has this name, in this region.
     pub fn has_name(&self, name: &str, region: &Region) -> bool {
         self.name == name && self.region == *region
     }
@@ -62,10 +64,10 @@ pub struct Members(BTreeMap<ReplicaId, Member>);
 /// What a node sends to its peers.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub struct MemberUpdate {
-    /// All members that it knows.
+    /// All members that the sender knows.
     #[serde(rename = "1")]
     pub members: Members,
-    /// The replicas to which it has a link.
+    /// The replicas to which the sender has a link.
     #[serde(rename = "2")]
     pub links: BTreeSet<ReplicaId>,
 }

@@ -84,8 +84,8 @@ impl Completion {
         Ok(Self { is_certain: number & CERTAIN != 0, length_ms, report })
     }
 
-    /// Whether it is still an end, although the title was later `length_ms` long. Advertisements change
-    /// the length a little.
+    /// Whether this end still counts, given that the title's length was later reported as
+    /// `length_ms`. Ads change the length slightly.
     pub(super) fn is_valid(&self, length_ms: u64) -> bool {
         self.is_certain || length_ms <= self.length_ms + self.length_ms / 10
     }

@@ -1,9 +1,9 @@
 //! Deletions of a series or a span of time.
 //!
-//! Each is a register of the profile. A merge cannot apply it, because it depends on values. So every
-//! read of a title leaves out what it covers, whenever that was reported. The node that executes the
-//! command also removes what it has stored. What arrives later stays stored, until a node
-//! [removes it](Deletions::remove_covered).
+//! Each deletion is a register of the profile. A merge cannot apply it, because its scope depends
+//! on register values. Instead, every read filters out the data that it covers, whenever that data
+//! was reported. The node that executes the command also removes what it has stored. Data that
+//! arrives later stays stored until a node [removes it](Deletions::remove_covered).
 
 use std::sync::Arc;
 
@@ -38,14 +38,14 @@ pub enum DeletionScope {
 /// A deletion of a part of a profile.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Deletion {
-    /// What it covers.
+    /// What the deletion covers.
     pub scope: DeletionScope,
-    /// When it was requested, and the last stamp that it deletes.
+    /// When the deletion was requested, and the last stamp that it deletes.
     pub tombstone: Tombstone,
 }
 
 /// The deletions of a profile. Most profiles have none.
-// Invariant: those of series come before those of spans.
+// Invariant: series deletions come before span deletions.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Deletions(Option<Arc<[Deletion]>>);
 
@@ -63,7 +63,7 @@ impl Deletion {
         }
     }
 
-    /// Decodes a register of a profile's own entry. `None` if it is no deletion with a scope.
+    /// Decodes a register of a profile's own entry. `None` if it is not a scoped deletion.
     pub fn decode(slot: Slot, register: &Register) -> Option<Self> {
         if SlotKind::from_slot(slot) != Some(SlotKind::Tombstone) || slot == TOMBSTONE {
             return None;
@@ -120,7 +120,8 @@ fn has_data(slot: Slot, register: &Register) -> bool {
     slot != TOMBSTONE && *register.value != *ERASED
 }
 
-/// The deletions that concern one title. To find them decodes its reports, so a read does that only once.
+/// The deletions that apply to one title. Finding them requires decoding its reports, so a read
+/// does it only once.
 struct TitleDeletions<'a> {
     /// The latest deletion of a series that the title names.
     series: Option<Tombstone>,

@@ -13,7 +13,7 @@ pub enum Dismissal {
         /// Where the title stood, in milliseconds. `None` for an import, and for a device that was offline.
         position_ms: Option<u64>,
     },
-    /// The viewer has taken that back.
+    /// The viewer has undone the dismissal.
     Undone,
 }
 

@@ -4,9 +4,9 @@
 //! nodes. The answer must still be the place where the viewer last *was*. The last arrival, the
 //! furthest position and the device's wall clock all get this wrong.
 //!
-//! So a node turns a heartbeat into a key, a stamp and a value that depend only on the request and
-//! its signed token. Every node, every retry and every order give the same register. The resume
-//! point is a function of a title's registers.
+//! Instead, a node turns a heartbeat into a key, a stamp and a value that depend only on the
+//! request and its signed token. The resulting register is the same at every node, on every retry
+//! and in any arrival order. The resume point is a function of a title's registers.
 //!
 //! `ingest` turns requests into registers, `read` registers into answers, and `token` signs
 //! what a node asserts about a session. The other files define what the registers contain.

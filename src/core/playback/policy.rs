@@ -46,10 +46,11 @@ pub const UNMOVED_TOLERANCE_MS: u64 = 1_000;
 pub struct Policy {
     /// Percentage of a title's length from which it counts as completed: 1 to 100.
     pub completed_percent: u8,
-    /// Maximum duration of a session under one authorisation. Longer saves players new sessions,
-    /// shorter revokes access sooner. A day covers a binge.
+    /// Maximum duration of a session under one authorisation. A longer lifetime means fewer new
+    /// sessions; a shorter one revokes access sooner. A day covers a binge.
     pub token_lifetime: Duration,
-    /// Interval of heartbeats. Longer saves traffic, shorter loses less if a player crashes.
+    /// Heartbeat interval. A longer one saves traffic; a shorter one loses less progress if a
+    /// player crashes.
     pub heartbeat_interval: Duration,
 }
 
@@ -65,8 +66,8 @@ impl Default for Policy {
 
 /// Returns how a position that counts ends the title, if it does.
 ///
-/// The last part of the length is no certain end: a recording may still be running. It does not
-/// matter if the start of the credits is known.
+/// Reaching the last part of a title is not a certain end, because a recording may still be
+/// running. If the start of the credits is known, it decides instead.
 pub(super) fn find_end(
     sample: &Sample,
     credits_ms: Option<u64>,

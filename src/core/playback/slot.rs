@@ -13,7 +13,8 @@ use crate::crdt::{IdError, Key, RegisterValue, Slot, Stamp, TitleId, WallTime};
 pub const SESSIONS_MAX: usize = 8;
 /// Maximum ends per title: one a week for five years.
 pub const COMPLETIONS_MAX: usize = 256;
-/// Maximum deletions with a scope per profile. Beyond it, late reports can return what the oldest covers.
+/// Maximum scoped deletions per profile. Beyond this limit, late reports can resurrect data that
+/// the oldest deletion covered.
 pub const DELETIONS_MAX: usize = 128;
 
 /// The kind of a slot. Numbers are on disk and never reused.
@@ -191,7 +192,7 @@ impl SessionId {
 
     /// The session of a row that another store has given this event time.
     ///
-    /// It depends only on the row, so a repeated import writes the same registers.
+    /// The id depends only on the row, so a repeated import writes the same registers.
     pub(super) fn from_import(title: &TitleId, time: WallTime) -> Self {
         // Neither ids nor the names of devices contain a zero byte.
         let profile = title.profile.as_str();

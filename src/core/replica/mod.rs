@@ -34,9 +34,9 @@
 //! [`Replica`] dispatches to a core and components. Each component stages changes in the core, and
 //! learns from it what was committed. No component sees the state of another.
 //!
-//! Rejected: an outbox for each peer, because it grows with the slowest one. Acknowledgements that
-//! trigger retransmission of single writes, because the vector is enough. Reliance on arrival
-//! order.
+//! Rejected: a per-peer outbox, which grows with the slowest peer's lag; acknowledgements that
+//! trigger retransmission of single writes, which the vector makes unnecessary; and relying on
+//! arrival order.
 
 mod anti_entropy;
 mod bootstrap;

@@ -49,7 +49,8 @@ impl fmt::Debug for RetainRule {
     }
 }
 
-/// Delay that batches small commits before they are sent. More saves frames, less saves time.
+/// Delay that batches small commits before they are sent. A longer delay saves frames; a shorter
+/// one reduces latency.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Linger {
     /// Within the region, where latency matters: 2 ms is a good value. It grows with the write
@@ -70,8 +71,9 @@ impl Linger {
 pub enum StartMode {
     /// There is no other replica, so it is caught up by definition.
     Standalone,
-    /// It initialises a cluster: if it is fresh, it is caught up by definition. A known replica
-    /// joins instead. Simulations use it for an operator who initialises the cluster before the first message.
+    /// A fresh replica initialises a cluster, and is caught up by definition. A known replica joins
+    /// instead. Simulations use this mode to model an operator who initialises the cluster before
+    /// the first message.
     InitCluster,
     /// There are other replicas, or will be.
     Join,

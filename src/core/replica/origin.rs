@@ -6,8 +6,8 @@
 //! - after a restart on a running machine, because the operating system has all committed writes
 //! - after a clean shutdown, because everything was synced
 //!
-//! Otherwise it may have lost writes that peers hold. It must not use their versions again, so it
-//! starts a new origin.
+//! In any other case, the replica may have lost writes that peers hold. It must not use their
+//! versions again, so it starts a new origin.
 //!
 //! A data directory that was copied or rolled back looks like one of the first two. So before the
 //! replica writes under a continued origin, [`ForkDetector`] compares it with what all members hold.
@@ -25,7 +25,8 @@ const ORIGIN_KEY: &str = "origin";
 
 /// Returns the origin under which a replica writes, and saves it. Also syncs the store.
 ///
-/// It is the saved one, or else the new one from `options`.
+/// Continues the saved origin if none of its writes can have been lost, and otherwise uses the new
+/// one from `options`.
 pub(super) fn select_origin(options: &ReplicaOptions, store: &mut impl Store) -> Result<Origin, StoreError> {
     let saved = store.reader().metadata(ORIGIN_KEY)?.unwrap_or_default();
     let origin = continued_origin(&saved, options.boot_id).unwrap_or(options.origin);

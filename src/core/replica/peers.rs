@@ -11,27 +11,29 @@ pub(super) type Peers = BTreeMap<ReplicaId, RemoteReplica>;
 /// Another replica, as it last reported. Exists while its link is up.
 #[derive(Debug, Clone)]
 pub struct RemoteReplica {
-    /// The origin of its writes.
+    /// The origin of the peer's writes.
     pub origin: Origin,
-    /// Its committed version vector.
+    /// The peer's committed version vector.
     pub vector: VersionVector,
-    /// Its version vector as of its last sync.
+    /// The peer's version vector as of its last sync.
     pub synced: VersionVector,
-    /// Its system time when it sent its last status.
+    /// The peer's system time when it sent its last status.
     pub wall: Option<WallTime>,
-    /// Its region.
+    /// The region in which the peer runs.
     pub region: Region,
-    /// Replicas in other regions that it has a link to, by origin. Reported within a region only.
+    /// Replicas in other regions that the peer has a link to, by origin. Reported within a region
+    /// only.
     pub remote_links: BTreeMap<Origin, Region>,
-    /// Whether it is still catching up.
+    /// Whether the peer is still catching up.
     pub is_catching_up: bool,
-    /// Its GC horizon.
+    /// The peer's GC horizon.
     pub horizon: WallTime,
-    /// The member info of its last status.
+    /// The member info from the peer's last status.
     pub info: Option<MemberInfo>,
-    /// Whether it has sent member info, and `vector` covers all registers that it held at its latest status.
+    /// Whether the peer has sent member info, and `vector` covers all registers that it held at its
+    /// latest status.
     pub is_covered: bool,
-    /// The number of that status.
+    /// The sequence number of the peer's latest status.
     status_number: u64,
 }
 
@@ -70,17 +72,17 @@ impl RemoteReplica {
         }
     }
 
-    /// Whether it is in `region`.
+    /// Whether the peer is in `region`.
     pub fn is_in_region(&self, region: &Region) -> bool {
         self.region == *region
     }
 
-    /// Whether it reports a link to a region.
+    /// Whether the peer reports a link to a region.
     pub(super) fn links_to(&self, region: &Region) -> bool {
         self.remote_links.values().any(|linked| linked == region)
     }
 
-    /// Whether its last reported vector is ahead of `version` in an origin.
+    /// Whether the peer's last reported vector is ahead of `version` in an origin.
     pub(super) fn is_ahead(&self, origin: Origin, version: Version) -> bool {
         self.vector.get(origin) > version
     }

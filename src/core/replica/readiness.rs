@@ -49,32 +49,34 @@ use crate::{
 /// Metadata key: the replica has been caught up.
 pub(super) const CAUGHT_UP_KEY: &str = "caught-up";
 
-/// Its value: a format version, and nothing more yet. Later formats mean the same.
+/// The value under [`CAUGHT_UP_KEY`]: only a format version so far. Later formats have the same
+/// meaning.
 pub(super) const CAUGHT_UP_VALUE: [u8; 1] = [1];
 
 /// How long a known replica searches for a caught-up peer, from its start or from the end of its
 /// link with the last one.
 ///
-/// It is enough for a few dials to the farthest region. More serves outdated data less often, less
-/// lets a lone node serve sooner.
+/// The timeout allows a few connection attempts to the farthest region. A longer one serves stale
+/// data less often; a shorter one lets a lone node serve sooner.
 pub const SOLO_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long after its start a replica that has caught up waits for members that have not reported.
 ///
-/// It is enough for a handshake with the farthest region. More delays each start while a member is
-/// down, less adds more origins.
+/// The timeout allows a handshake with the farthest region. A longer one delays every start while a
+/// member is down; a shorter one creates more origins.
 pub const MEMBERS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Whether a replica may serve requests, and if not, what it waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Readiness {
-    /// It serves requests.
+    /// The replica serves requests.
     CaughtUp,
-    /// It copies data from a caught-up peer, or waits for one to continue a bootstrap.
+    /// The replica is copying data from a caught-up peer, or waiting for one to resume a bootstrap.
     CatchingUp,
-    /// It has been caught up before, and searches for a caught-up peer.
+    /// The replica has been caught up before, and is looking for a caught-up peer.
     NoReadyPeer,
-    /// It is new or restored, and has met no caught-up peer. A new cluster must be initialised.
+    /// The replica is new or restored, and has met no caught-up peer. A new cluster must be
+    /// initialised.
     Uninitialized,
 }
 
@@ -121,7 +123,7 @@ pub(super) struct CatchUp {
     targets: BTreeMap<ReplicaId, VersionVector>,
     /// The other members of the cluster, as far as known.
     members: BTreeSet<ReplicaId>,
-    /// Since when there is no such peer.
+    /// Since when no caught-up peer has been connected.
     no_peer_since: Monotonic,
     solo_timeout: Duration,
     started_at: Monotonic,

@@ -12,10 +12,10 @@ const SLOT_BYTES: usize = 17;
 
 /// A map from origin and key to a version, in limited memory.
 ///
-/// It has two hash tables. When the newer one is full, it replaces the older one. So the map forgets what was
-/// inserted longest ago.
+/// The map consists of two hash tables. When the newer one fills up, it replaces the older one,
+/// which evicts the oldest insertions.
 ///
-/// It stores only hashes of the keys. So an answer is a hint, which the caller must check against the index.
+/// Only key hashes are stored, so a result is a hint that the caller must check against the index.
 #[derive(Debug, Clone)]
 pub(super) struct RecentEntries {
     newer: HashMap<u64, Version, DefaultHashBuilder>,
@@ -59,7 +59,7 @@ pub(super) fn hash_title(title: &TitleId) -> u64 {
     xxh3_64_with_seed(title.content.as_str().as_bytes(), profile)
 }
 
-/// The same for a key.
+/// A hash of a key that is stable across runs.
 pub(super) fn hash_key(key: &Key) -> u64 {
     xxh3_64_with_seed(&key.slot.id, hash_title(&key.title) ^ u64::from(key.slot.kind))
 }

@@ -1,8 +1,8 @@
 //! Removes index entries that a later one of the same origin and key has replaced.
 //!
-//! Without that, the index would keep an entry for every heartbeat. Each register has the dot of its write, so a
-//! new write usually finds the entry that it replaces there. But behind a load balancer, the heartbeats of one
-//! session alternate between nodes:
+//! Without this cleanup, the index would keep an entry for every heartbeat. Each register has the
+//! dot of its write, so a new write usually finds the entry that it replaces there. But behind a
+//! load balancer, the heartbeats of one session alternate between nodes:
 //!
 //! ```text
 //! write   register   displaced   removed
@@ -37,11 +37,12 @@ pub(super) struct ReplacedEntries {
     /// The slot of tombstones.
     tombstone: Slot,
     displaced: RecentEntries,
-    /// They wait until the vector covers the newer entry (rule 5).
+    /// Replacements that wait until the vector covers the newer entry (rule 5 in
+    /// [`crate::replica`]).
     waiting: BTreeMap<Origin, Vec<Replacement>>,
     // Invariant: the number of replacements in `waiting`.
     waiting_len: usize,
-    /// The last commit has covered these. The next one checks their hints.
+    /// Replacements that the last commit covered. The next commit checks their hints.
     covered: Vec<(Dot, Hint)>,
 }
 
@@ -50,7 +51,7 @@ pub(super) struct ReplacedEntries {
 struct Replacement {
     older: Version,
     newer: Version,
-    /// Set if one of them is known only from [`RecentEntries`].
+    /// Set if one of the two entries is known only from [`RecentEntries`].
     hint: Option<Box<Hint>>,
 }
 
@@ -130,7 +131,8 @@ impl ReplacedEntries {
                 confirmed.push((older, None));
             }
         }
-        // In front, because the check has not seen what the batch does to the same entries.
+        // Prepend the removals, because the check has not seen what the batch does to the same
+        // entries.
         batch.changes.splice(0..0, confirmed);
 
         for (&origin, &up_to) in &batch.vector {
@@ -140,7 +142,8 @@ impl ReplacedEntries {
                 let older = Dot { origin, version: replacement.older };
                 match replacement.hint {
                     None => batch.changes.push((older, None)),
-                    // Its entry can be in this batch, where no read finds it yet.
+                    // Check the hint in the next commit: its entry may be in this batch, which
+                    // reads cannot see yet.
                     Some(hint) => self.covered.push((older, *hint)),
                 }
             }

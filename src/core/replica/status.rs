@@ -131,7 +131,8 @@ impl Statuses {
             number: link.sent,
             received: link.received,
             info: self.info,
-            // Only cells need it, so other clusters save the reads. Earlier builds ignore `may_defer`, but not this.
+            // Only cells need this flag, so other clusters skip the reads. Earlier builds honour
+            // it, although they ignore `may_defer`.
             is_covered: self.info.is_some_and(|info| !info.may_defer) && !core.has_uncovered_writes()?,
         };
         link.unconfirmed.get_or_insert_with(|| status.clone());

@@ -23,7 +23,7 @@ use crate::{
 /// Metadata key of the list of profiles.
 const UNPRUNED_KEY: &str = "unpruned-profiles";
 
-/// Format version of its value.
+/// Format version of the stored list.
 const FORMAT: u8 = 1;
 
 /// The profiles, each with the last title that was pruned. The driver commits each full batch before it stages

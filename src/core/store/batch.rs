@@ -21,7 +21,8 @@ pub struct Batch {
     pub metadata: BTreeMap<String, Vec<u8>>,
     /// Time of the commit. A cache needs it to tell which changes are old. It is not stored.
     pub time: Monotonic,
-    /// Whether it is part of a large copy, which no later commit is likely to replace. It is not stored.
+    /// Whether the batch is part of a bulk copy, which later commits are unlikely to overwrite.
+    /// This flag is not stored.
     pub is_bulk: bool,
 }
 

@@ -34,7 +34,7 @@ use crate::crdt::{ContentId, Dot, Key, ProfileId, Register, Slot, Span, TitleId,
 pub struct TitleRegisters {
     /// The title's id.
     pub title: TitleId,
-    /// Its registers with a valid checksum.
+    /// The title's registers, except those with an invalid checksum.
     pub registers: Vec<(Slot, Register)>,
 }
 
@@ -86,7 +86,8 @@ pub trait Read {
 
     /// The first `limit` entries of the change index in `span`, ordered by version.
     ///
-    /// During a commit, those that it removes can already be missing. The ones that it adds follow.
+    /// During a commit, the entries that it removes may disappear before the ones that it adds
+    /// appear.
     fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, Key)>, StoreError>;
 
     /// The key of one entry of the change index.
@@ -125,10 +126,10 @@ pub trait Store: 'static {
 /// What a commit survives after it has returned.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum CommitMode {
-    /// The end of the process, even by a crash.
+    /// The commit survives a process exit or crash.
     #[default]
     Buffered,
-    /// A power cut.
+    /// The commit also survives a power cut.
     Synced,
 }
 

@@ -56,7 +56,7 @@ impl RecordNumber {
 /// A record of the journal.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record {
-    /// Its index in the journal.
+    /// The record's index in the journal.
     pub number: RecordNumber,
     /// What a commit has changed, [encoded](super::encode_record).
     pub bytes: Vec<u8>,
@@ -72,7 +72,7 @@ pub struct JournalEdit {
 }
 
 impl JournalEdit {
-    /// Returns whether it changes nothing.
+    /// Returns whether the edit changes nothing.
     pub fn is_empty(&self) -> bool {
         self.remove_before.is_none() && self.append.is_none()
     }

@@ -1,9 +1,9 @@
 //! Selects the *card* of each series: the one item that represents it.
 //!
-//! That is the latest item. But the event times of marks say nothing about a show. An app that marks a season sends its
-//! requests in any order, and another store may give all episodes of a day the same time. So all marks since
-//! the viewer last played the series count as simultaneous, and among simultaneous items the furthest episode
-//! wins.
+//! The card is normally the latest item, but the event times of marks say nothing about episode
+//! order. An app that marks a season sends its requests in any order, and another store may give
+//! all of a day's episodes the same time. All marks since the viewer last played the series
+//! therefore count as simultaneous, and among simultaneous items the furthest episode wins.
 //!
 //! Nodes have no catalogue, so "furthest" goes by the ids. If those are opaque, the choice is arbitrary but stable.
 //! It matters only if the marks leave a gap, because a marked episode offers none that is marked too.

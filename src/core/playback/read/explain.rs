@@ -18,7 +18,7 @@ pub struct SessionExplanation {
     pub stamp: Stamp,
     /// The position, unless it was ignored.
     pub position: Option<SessionPosition>,
-    /// Why it won or lost.
+    /// Why the session won or lost.
     pub verdict: Verdict,
 }
 
@@ -34,9 +34,9 @@ pub enum Verdict {
     Start,
     /// The length is that of an advertisement or a trailer.
     Advertisement,
-    /// The viewer has erased it.
+    /// The viewer has erased the position.
     Erased,
-    /// This build cannot decode it.
+    /// This build cannot decode the position.
     Unreadable,
 }
 

@@ -7,9 +7,9 @@ use crate::{crdt::ContentId, playback::Series};
 /// The titles that a list may contain. The default allows all.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TitleFilter {
-    /// The start of their ids, such as `film/`.
+    /// The required prefix of the content id, such as `film/`.
     prefix: String,
-    /// Their series.
+    /// The required series, if any.
     series: Option<Series>,
 }
 
@@ -21,12 +21,12 @@ impl TitleFilter {
         Self { prefix, series }
     }
 
-    /// Whether it allows only one series.
+    /// Whether the filter allows only one series.
     pub const fn has_series(&self) -> bool {
         self.series.is_some()
     }
 
-    /// Whether it allows a title.
+    /// Whether the filter allows a title.
     pub fn allows(&self, content: &ContentId, series: Option<&Series>) -> bool {
         content.as_str().starts_with(&self.prefix)
             && (self.series.is_none() || self.series.as_ref() == series)

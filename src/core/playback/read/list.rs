@@ -72,7 +72,7 @@ pub struct Page<T> {
 
 /// Selects a page from the items of a list, which come in any order.
 ///
-/// It keeps only a few times as many items as the page has.
+/// The builder buffers only a small multiple of the page size.
 #[derive(Debug)]
 pub struct PageBuilder<'a, T> {
     after: Option<&'a PageCursor>,

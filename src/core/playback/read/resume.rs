@@ -16,7 +16,8 @@ use crate::{
 /// recording that was still running.
 const OFFERED_MS: u64 = 2 * 86_400_000;
 
-/// Minimum rest of such a title. A player that resumed closer to the end would end at once.
+/// Minimum remaining time for a title with an uncertain end to resume. Any closer to the end,
+/// playback would finish almost immediately.
 const OFFERED_REST_MS_MIN: u64 = 60_000;
 
 /// Latest position of a session.
@@ -30,7 +31,8 @@ pub struct SessionPosition {
     pub dot: Dot,
     /// The reported sample.
     pub sample: Sample,
-    /// Whether it counts. Otherwise, it is near the start, and any position that counts wins over it.
+    /// Whether the position counts. If not, it is near the start, and loses to any position that
+    /// counts.
     pub counts: bool,
     /// Text that the player stored in this session. If the winning session stored none, it keeps the title's
     /// previous text. An empty text has cleared the earlier ones.
@@ -63,8 +65,8 @@ pub struct ResumePoint {
     pub alternatives: Vec<SessionPosition>,
     /// Whether the viewer has finished the title, or marked it as watched, and has not played it since.
     pub completed: bool,
-    /// Whether the position is spent, so that the title starts at 0. That is so if it is completed, and stays
-    /// so if the viewer has reached its end and then marks it as unwatched.
+    /// Whether the position is spent, so that the title starts at 0. True if the title is
+    /// completed, and still true if the viewer has reached its end and then marks it as unwatched.
     pub starts_over: bool,
     /// Until when a completed title still resumes at the position, because it may go on.
     pub offered_until: Option<WallTime>,
@@ -78,7 +80,8 @@ pub struct ResumePoint {
     pub marked_series: Option<Series>,
     /// When the viewer removed the title from the continue-watching row.
     pub dismissed: Option<Stamp>,
-    /// The last stamp that this covers: its own, or that of a player which only ran on for a moment.
+    /// The last stamp that the dismissal covers: its own, or that of a player that kept running
+    /// briefly.
     pub dismissed_until: Option<Stamp>,
     /// Whether the latest session that said so keeps the title out of the continue-watching row.
     pub hidden: bool,
@@ -113,7 +116,7 @@ impl ResumePoint {
         self.dismissed_until.is_some() && self.dismissed_until >= reported
     }
 
-    /// Whether it wins over a heartbeat of another session.
+    /// Whether the resume point wins over a heartbeat of another session.
     pub fn supersedes(&self, session: SessionId, stamp: Stamp) -> bool {
         self.position.as_ref().is_some_and(|winner| winner.session != session && winner.stamp > stamp)
     }
@@ -134,7 +137,8 @@ struct Title {
 /// Finds where to resume a title among its registers. Ignores those at or below a tombstone, and
 /// those that this build cannot decode.
 pub fn resume(registers: &[(Slot, Register)], profile_tombstone: Option<Stamp>) -> ResumePoint {
-    // As `latest_tombstone`, but without a list of the stamps: a row does this for each of 10,000 titles.
+    // Equivalent to `latest_tombstone`, but avoids collecting the stamps: a row runs this for each
+    // of 10,000 titles.
     let own_tombstone = registers.iter().find(|(slot, _)| *slot == TOMBSTONE);
     let tombstone = own_tombstone.map(|(_, register)| register.stamp).max(profile_tombstone);
     let mut title = Title::default();
@@ -315,7 +319,7 @@ fn find_length_ms<'a>(positions: impl Iterator<Item = &'a SessionPosition> + Clo
 pub(super) fn has_played_since(position: Option<&SessionPosition>, marked: Stamp) -> bool {
     let Some(SessionPosition { stamp, sample, counts, .. }) = position else { return false };
     let is_rewound = sample.position_ms < REWOUND_MS && sample.event != Event::Restarted;
-    // By the time alone, because an end has the event time of its position.
+    // Compare only the times, because an end has the event time of its position.
     *counts && stamp.time > marked.time && !is_rewound
 }
 
@@ -326,7 +330,8 @@ fn is_within_grace(position: &SessionPosition, command: Stamp, stood_at_ms: Opti
     let SessionPosition { stamp, sample, .. } = position;
     let is_soon = stamp.time > command.time && stamp.time.ms_since(command.time) < MARK_GRACE_MS;
     let is_near = stood_at_ms.is_none_or(|at_ms| sample.position_ms.abs_diff(at_ms) < MARK_GRACE_MS);
-    // These need an action of the viewer. A command that sets a position has one of them too.
+    // Seeks and restarts are deliberate. A command that sets a position also uses one of these
+    // events.
     let is_chosen = matches!(sample.event, Event::Seeked | Event::Restarted);
     is_soon && is_near && !is_chosen
 }

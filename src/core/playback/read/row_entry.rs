@@ -1,6 +1,7 @@
 //! What continue watching and a show's page need to know of each title.
 //!
-//! Both depend on several titles, because `next` links each episode to the following one.
+//! Each of the two views depends on several titles, because `next` links an episode to the
+//! following one.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -149,7 +150,8 @@ fn find_next_indexes(entries: &[RowEntry]) -> Vec<Option<usize>> {
 
 /// Follows the links from each entry for as long as `inherit` fills a gap.
 ///
-/// Each gap is filled once. So this takes linear time, and ends in a circle of links too.
+/// Each gap is filled once, so this takes linear time and terminates even if the links form a
+/// cycle.
 fn pass_on(
     entries: &mut [RowEntry],
     previous: &[Option<usize>],
@@ -159,7 +161,7 @@ fn pass_on(
         let mut index = start;
         while let Some(next) = entries[index].next_index
             && previous[next] == Some(index)
-            // It fails for a title that names itself.
+            // `get_disjoint_mut` fails if a title names itself as `next`.
             && let Ok([from, heir]) = entries.get_disjoint_mut([index, next])
             && inherit(from, heir)
         {

@@ -13,9 +13,9 @@ pub struct TitleStatus {
     pub resume_position_ms: u64,
     /// Whether the title gets a check mark.
     pub watched: bool,
-    /// Whether it is watched, and was not played since.
+    /// Whether the title is watched, and has not been played since.
     pub completed: bool,
-    /// Whether it is dismissed, and was not played since.
+    /// Whether the title is dismissed, and has not been played since.
     pub dismissed: bool,
     /// Number of times that the viewer has reached its end.
     pub plays: usize,

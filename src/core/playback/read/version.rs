@@ -15,7 +15,7 @@ use crate::{
 
 /// The rank of an answer for a title. The greater one wins, and earlier fields count more.
 ///
-/// Its text has a fixed length, and compares in the same way.
+/// The text form has a fixed length, and sorts in the same order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct AnswerVersion {
     /// The event time of the deciding report or mark. If an erasure is later, the first time that it does not cover.

@@ -30,7 +30,7 @@ pub struct Rights {
 }
 
 impl Rights {
-    /// Both permissions, as players need them.
+    /// Read and write permission, which a player needs.
     pub const ALL: Self = Self { read: true, write: true };
 }
 

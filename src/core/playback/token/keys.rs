@@ -49,16 +49,16 @@ pub struct TokenKeys {
 #[derive(Clone)]
 struct Secret {
     root: Hkdf<Sha256>,
-    /// For an even and an odd day, because sessions last beyond midnight. To derive a key takes as long as to
-    /// verify a token.
+    /// Cached keys for an even and an odd day, because sessions last beyond midnight. Deriving a
+    /// key takes as long as verifying a token.
     days: Arc<[ArcSwapOption<DayKey>; 2]>,
-    /// For the requests between nodes.
+    /// Signs requests that nodes forward to each other.
     forwarding: Hmac<Sha256>,
 }
 
 struct DayKey {
     epoch: u32,
-    /// It has read the key and [`PREFIX`].
+    /// The HMAC state, already keyed and updated with [`PREFIX`].
     mac: Hmac<Sha256>,
 }
 
@@ -135,7 +135,8 @@ impl TokenKeys {
         Some(wire.profile)
     }
 
-    /// Signs what a node asserts about a request that it forwards. The signature is valid for no token.
+    /// Signs what a node asserts about a request that it forwards. The signature is never valid for
+    /// a token.
     pub fn sign_forwarding(&self, text: &str) -> [u8; MAC_BYTES] {
         self.secrets[0].forwarding.clone().chain_update(text).finalize().into_bytes().into()
     }

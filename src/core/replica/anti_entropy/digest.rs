@@ -140,7 +140,7 @@ impl ShardDigests {
         (0..SHARDS).filter(|&shard| !excluded.contains(shard)).map(|shard| self.shard(shard)).sum()
     }
 
-    /// The same for each group.
+    /// The sum of each group's shards, without the excluded ones.
     pub(super) fn groups(&self, excluded: &ShardSet) -> Vec<SetDigest> {
         (0..SHARDS / SHARDS_PER_GROUP).map(|group| self.group(group, excluded).into_iter().sum()).collect()
     }

@@ -20,7 +20,7 @@ impl Leaf {
         Self { shard, leaf, after, up_to: None, items: Vec::new() }
     }
 
-    /// The same range, without its registers.
+    /// Returns an empty leaf with the same key range.
     pub(super) fn range(&self) -> Self {
         Self { up_to: self.up_to.clone(), ..Self::new(self.shard, self.leaf, self.after.clone()) }
     }

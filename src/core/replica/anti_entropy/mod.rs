@@ -1,8 +1,8 @@
 //! Anti-entropy: compares the registers of replicas, and repairs differences.
 //!
-//! A version vector shows what a replica believes to hold. It does not reveal a lost row, a corrupt
-//! value, a missing index entry or a wrong restore, and feeds do not repair them. So replicas
-//! compare digests of their registers (Merkle trees in Dynamo, 2007).
+//! A version vector shows what a replica believes it holds. It does not reveal a lost row, a
+//! corrupt value, a missing index entry or a bad restore, and feeds do not repair these faults.
+//! Replicas therefore compare digests of their registers (Merkle trees in Dynamo, 2007).
 //!
 //! The comparison is correct while both sides write. It covers a shard only if neither side holds
 //! writes there that the other's vector does not cover. So replication lag never appears as a
@@ -64,7 +64,7 @@ const REISSUED_PER_TURN_MAX: usize = 512;
 pub struct AntiEntropyStats {
     /// Completed comparisons.
     pub rounds: u64,
-    /// Those that had something to compare and found no difference.
+    /// Comparisons that had something to compare and found no difference.
     pub equal_rounds: u64,
     /// Registers that differed from a peer's although nothing was in flight. They are repaired.
     pub mismatches: u64,
@@ -87,8 +87,8 @@ pub(super) struct AntiEntropy {
     truncated: BTreeMap<(ReplicaId, u16), Key>,
     /// Whether any comparison has found leaves that differ. The first scrub then hurries.
     has_found_difference: bool,
-    /// Only peers with a greater id. Of each pair, the lesser id starts, so that there is one
-    /// comparison at a time.
+    /// When to compare with each peer that has a greater id. The lesser id initiates, so that a
+    /// pair runs one comparison at a time.
     schedules: BTreeMap<ReplicaId, Schedule>,
     rounds: BTreeMap<ReplicaId, Round>,
     rounds_started: u64,
@@ -254,7 +254,7 @@ impl AntiEntropy {
         Ok(())
     }
 
-    /// Continues the scrub, and returns the next step of a comparison.
+    /// Returns the next step of a comparison.
     pub(super) fn poll(
         &mut self,
         core: &mut Core,

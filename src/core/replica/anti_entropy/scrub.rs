@@ -21,7 +21,8 @@ use crate::{
 /// compared.
 const SCRUB_INTERVAL_MIN: Duration = Duration::from_millis(20);
 
-/// The same after a comparison has found a difference, because the other shards may differ, too.
+/// Pause between two reads of the first scrub once a comparison has found a difference. Shorter,
+/// because the remaining shards may differ too.
 const SCRUB_INTERVAL_REPAIRING: Duration = Duration::from_millis(3);
 
 /// Pause between two reads of later scrubs, if there are few registers.

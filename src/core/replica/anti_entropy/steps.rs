@@ -23,7 +23,7 @@ use crate::{
 /// others.
 const GROUPS_MAX: usize = 16;
 
-/// Maximum number of shards in them that it narrows down: 180 KiB of digests.
+/// Maximum number of shards that one comparison narrows down: 180 KiB of digests.
 const SHARDS_MAX: usize = 128;
 
 /// A comparison adds no further shard if its shards have this many registers. Both sides read all of
@@ -34,10 +34,11 @@ const REGISTERS_READ_MAX: u64 = 32_768;
 /// registers, half of the largest message, and four seconds on a link of 1 Mbit/s.
 const ITEMS_BYTES_MAX: usize = 512 * 1024;
 
-/// Maximum size of the keys and stamps that the receiver compares with them.
+/// Maximum size of the local keys and stamps that the receiver reads for a comparison.
 ///
-/// It is greater, so that a peer that has lost many registers gets them back sooner. It holds fewer
-/// than [`PENDING_REPAIRS_MAX`](super::PENDING_REPAIRS_MAX) registers.
+/// The limit exceeds [`ITEMS_BYTES_MAX`], so that a peer that has lost many registers gets them
+/// back sooner. It still amounts to fewer than [`PENDING_REPAIRS_MAX`](super::PENDING_REPAIRS_MAX)
+/// registers.
 const READ_BYTES_MAX: usize = 768 * 1024;
 
 /// Number of differing leaves from which the next comparison follows immediately.

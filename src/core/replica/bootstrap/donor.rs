@@ -17,7 +17,7 @@ const CHUNK_ENTRIES_MAX: usize = 512;
 
 /// Reads a chunk from committed state.
 ///
-/// It needs only the store, so a node can run it concurrently with the replica's turns.
+/// Reading needs only the store, so a node can run it concurrently with the replica's turns.
 ///
 /// # Errors
 /// The store cannot be read.

@@ -1,11 +1,11 @@
 //! Bootstrap: fills an empty replica with bulk chunks from several peers.
 //!
-//! A feed answers one index entry after another, in the order of writes. That is the least work for
-//! a replica that lacks little. For an empty one, both sides would look up every register
-//! separately, and only one peer could feed each origin. So an empty replica requests *chunks* in
-//! storage order, from any number of stateless donors, as `docs/design/replication.md` describes.
+//! A feed answers index entries one by one, in write order, which is cheapest for a replica that is
+//! slightly behind. For an empty replica, both sides would look up every register separately, and
+//! only one peer could feed each origin. An empty replica therefore requests *chunks* in storage
+//! order from any number of stateless donors, as `docs/design/replication.md` describes.
 //!
-//! The progress is saved in the same batch as the data, so the next process continues.
+//! Progress is saved in the same batch as the data, so a bootstrap resumes after a restart.
 //!
 //! Rejected: a snapshot of one peer's files, because it has a single source and copies its
 //! corruption. Also rejected: an index that starts at the time of the copy, because it could not
@@ -40,15 +40,16 @@ use queue::{ChunkQueue, InFlight, Sequence};
 /// Metadata key of the remaining work.
 const BOOTSTRAP_KEY: &str = "bootstrap";
 
-/// Format version of its value.
+/// Format version of the value under [`BOOTSTRAP_KEY`].
 const FORMAT: u8 = 1;
 
 /// Maximum number of concurrent requests to a donor: 1.3 MB of chunks in flight. A donor queues no
 /// more.
 pub const CHUNKS_IN_FLIGHT_MAX: usize = 32;
 
-/// The same for a donor in this region, whose round trips are short. Each request is for another range of keys.
-/// The more ranges are written at once, the more often compactions rewrite them.
+/// Maximum number of concurrent requests to a donor in this region, where the RTT is short. Each
+/// request covers a different key range, and the more ranges are written at once, the more often
+/// compactions rewrite them.
 const LOCAL_CHUNKS_IN_FLIGHT_MAX: usize = 8;
 
 /// Initial number of concurrent requests to a donor. Each chunk adds one (slow start, Jacobson
@@ -81,7 +82,7 @@ pub(super) struct Bootstrap {
     requests: VecDeque<(ReplicaId, ChunkRequest)>,
 }
 
-/// What the next process must know.
+/// The state needed to resume after a restart.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct State {
     origins: BTreeMap<Origin, OriginProgress>,
@@ -173,8 +174,8 @@ impl Bootstrap {
 
     /// Handles the end of an origin's span. Returns whether the vector may advance to it.
     ///
-    /// It may not if a donor's version was beyond that end: a key that had moved there is missing
-    /// below. The feed continues, and ends another span.
+    /// The vector must wait if a donor's version was beyond `up_to`, because a key whose entry had
+    /// moved there is missing from the span. The feed then continues to the end of another span.
     pub(super) fn handle_span_end(&mut self, origin: Origin, up_to: Version) -> bool {
         let is_copied = !self.is_active();
         let Some(progress) = self.state.origins.get_mut(&origin) else { return true };

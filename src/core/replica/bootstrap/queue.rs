@@ -12,8 +12,8 @@ use crate::{
     replica::wire::{Chunk, ChunkRange},
 };
 
-/// Intended number of chunks in a range. More wastes fewer half-empty chunks, less keeps writes
-/// closer together.
+/// Target number of chunks per range. Larger ranges produce fewer half-empty chunks; smaller ones
+/// keep writes closer together.
 const CHUNKS_PER_RANGE: u64 = 4;
 
 /// Maximum number of active ranges. Their progress is saved with each commit.
@@ -66,7 +66,7 @@ pub(super) struct InFlight {
 /// Everything that is left to copy.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct ChunkQueue {
-    /// In processing order. Those of a sequence ascend.
+    /// Pending ranges in processing order, ascending within each sequence.
     pending_ranges: Vec<PendingRange>,
     pub(super) active_ranges: Vec<ActiveRange>,
 }

@@ -4,10 +4,10 @@
 //! keys without an answer are written again, and their entries move beyond any end that was fixed
 //! before. If the end moved along, a feed slower than the writers would never reach it.
 //!
-//! So entries are *listed* before they are answered. That needs no network, and is faster than any
-//! writer. When the list reaches the vector, the end is fixed. Every key with a write below it is
-//! then on the list. It is answered with its current register when its turn comes, even if its
-//! entry has moved.
+//! To avoid both problems, entries are *listed* before they are answered. Listing needs no network,
+//! and outpaces any writer. When the list reaches the vector, the end is fixed, and every key with
+//! a write below that end is on the list. Each key is later answered with its current register,
+//! even if its entry has moved.
 
 use std::collections::VecDeque;
 
@@ -37,7 +37,7 @@ pub(super) struct IndexCursor {
     listed_up_to: Version,
     /// Listed entries without an answer.
     pending: VecDeque<(Version, Key)>,
-    // Invariant: the memory of their keys.
+    // Invariant: equals the memory used by the keys in `pending`.
     pending_bytes: usize,
     /// End of the span, once the list has reached it.
     up_to: Option<Version>,
@@ -96,8 +96,9 @@ impl IndexCursor {
 
     /// Lists entries until the list reaches the vector, and fixes the end of the span there.
     ///
-    /// Both come from one committed state. An entry that has moved since it was listed has its key
-    /// on the list. One that moved before is found at its new version.
+    /// The last entries and the vector come from the same committed state. An entry that has moved
+    /// since it was listed has its key on the list. One that moved before is found at its new
+    /// version.
     fn list_entries(&mut self, core: &Core, origin: Origin) -> Result<(), StoreError> {
         let limit = LISTED_MAX.saturating_sub(self.pending.len()).min(LISTED_PER_PART_MAX);
         if self.up_to.is_some() || limit == 0 || self.pending_bytes >= LISTED_BYTES_MAX {

@@ -42,7 +42,7 @@ use sender::FeedSender;
 #[derive(Debug, Default, Clone)]
 pub(super) struct Feeds {
     senders: BTreeMap<ReplicaId, FeedSender>,
-    /// One for each peer. Those that feed nothing here need acks too.
+    /// One receiver per peer, because even peers that feed nothing to this replica need acks.
     receivers: BTreeMap<ReplicaId, FeedReceiver>,
     plan: FeedPlan,
     linger: AdaptiveLinger,

@@ -26,10 +26,10 @@ use crate::{
 /// Maximum time without progress of a feed whose origin is ahead: two statuses and a long path.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The same for a bridgehead that does not have the writes itself yet.
+/// Replaces [`STALL_TIMEOUT`] for a bridgehead that has not received the writes itself yet.
 ///
-/// Its cross-region path may be slow and busy with other origins, which only the bridgehead sees.
-/// Replacing it too soon doubles the load on that path.
+/// The cross-region path may be slow and busy with other origins, which only the bridgehead can
+/// see. Replacing the bridgehead too soon doubles the load on that path.
 const BRIDGEHEAD_STALL_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// How long a peer with a stalled feed is avoided, if there is another one. Longer while it lags.
@@ -128,7 +128,8 @@ impl FeedPlan {
     }
 }
 
-/// Whether a peer is far behind in an origin. One with a stuck store is, although it keeps its links.
+/// Whether a peer is far behind in an origin, as happens when its store hangs but its links stay
+/// up.
 fn lags_behind(core: &Core, peer: &RemoteReplica, origin: Origin) -> bool {
     let behind_ms = core.vector().get(origin).wall().ms_since(peer.vector.get(origin).wall());
     u128::from(behind_ms) > AVOID_TIMEOUT.as_millis()

@@ -149,8 +149,9 @@ pub(in crate::replica) fn merge_delta(
                 core.log_uncovered(register.dot, &key, logged.unwrap_or_default());
             }
         }
-        // Also if nothing has changed: this replica must be able to answer the same entry for its own peers.
-        // But a covered entry has been logged before, and may have been replaced or purged since.
+        // Log the entry even if nothing changed, so that this replica can answer it for its own
+        // peers. Skip covered entries: they were logged before, and may have been replaced or
+        // purged since.
         if item.version > covered {
             core.stage.log(Dot { origin: delta.origin, version: item.version }, &item.key);
         }

@@ -30,7 +30,7 @@ pub(super) struct SourceSelector<'a> {
     pub(super) origin: Origin,
     pub(super) core: &'a Core,
     pub(super) peers: &'a Peers,
-    /// A replica that is catching up is no bridgehead, if another member can be.
+    /// A replica that is catching up becomes the bridgehead only if no other member can.
     pub(super) readiness: Readiness,
     /// The previous plan, with the peers to avoid.
     pub(super) plan: &'a FeedPlan,
@@ -88,7 +88,8 @@ impl SourceSelector<'_> {
 
     /// A peer that is ahead in an origin whose owner is not available.
     ///
-    /// It is in the same region, or in another one by way of one member of this region.
+    /// Prefers a peer in this region. Otherwise one member of this region relays from another
+    /// region.
     fn relay(&self, owner: Option<ReplicaId>) -> Option<ReplicaId> {
         let local_version = self.core.vector().get(self.origin);
         let mut ahead = Vec::new();

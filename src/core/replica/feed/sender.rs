@@ -18,7 +18,7 @@ pub const PART_BYTES_MAX: usize = 16 * 1024;
 
 /// Maximum number of unacknowledged parts of a subscription.
 ///
-/// That is 2 MiB with full frames, enough to fill a path of 80 Mbit/s and 200 ms. An unresponsive
+/// A window of full parts is 2 MiB, enough to saturate 80 Mbit/s at 200 ms RTT. An unresponsive
 /// subscriber costs no more than this.
 pub const WINDOW_PARTS: u64 = 128;
 

@@ -14,9 +14,9 @@
 //! [`IndexPurge`] searches, and needs only a reader of the store. So a node runs it beside the driver. The replica
 //! then checks each [`Suspect`] again, and changes the index.
 //!
-//! To look up the title of each entry would cost a random read for each, and take a day in a large store. So the
-//! search first reads the titles in their order, and keeps a set of hashes. If that set is full, it takes several
-//! *passes*, each for a range of titles.
+//! Looking up each entry's title would cost one random read per entry, and take a day in a large
+//! store. Instead, the search first scans the titles in order, and keeps a set of hashes. If that
+//! set fills up, the search takes several *passes*, each over a range of titles.
 
 use std::ops::ControlFlow;
 
@@ -40,12 +40,13 @@ const CROWDED_FROM: usize = 8;
 #[derive(Clone, Debug)]
 pub struct IndexPurge {
     tombstone: Slot,
-    /// It searches the entries that this vector covers.
+    /// The search is limited to the entries that this vector covers.
     vector: VersionVector,
     titles: TitleSet,
     /// The last entries of stored registers.
     stored: RecentEntries,
-    /// The same for deleted and pruned ones. They are fewer, but those of one key can be years apart.
+    /// The last entries of deleted and pruned registers. There are fewer of these, but two entries
+    /// for one key can be years apart.
     removed: RecentEntries,
     phase: Phase,
     entries: u64,
@@ -93,7 +94,7 @@ impl IndexPurge {
         matches!(self.phase, Phase::Done)
     }
 
-    /// Number of index entries that it has examined.
+    /// Number of index entries examined so far.
     pub fn entries(&self) -> u64 {
         self.entries
     }
@@ -150,7 +151,7 @@ impl IndexPurge {
 
 /// Tells which registers of a pass may be gone, without a read.
 ///
-/// It has hashes of titles, and of all keys of the crowded ones.
+/// The set holds title hashes, plus the hash of every key in a crowded title.
 #[derive(Clone, Debug)]
 struct TitleSet {
     members: Members,
@@ -167,9 +168,11 @@ struct TitleSet {
 /// The titles that a [`TitleSet`] contains.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Members {
-    /// Those that may lack registers: crowded or deleted titles, and profiles with a tombstone. They are few.
+    /// Titles that may lack registers: crowded or deleted titles, and profiles with a tombstone.
+    /// Such titles are rare.
     Incomplete,
-    /// All others. An expired title leaves no trace, so only its absence shows it.
+    /// Titles that lack no registers. An expired title leaves no trace, so it can be detected only
+    /// by its absence.
     Complete,
 }
 
@@ -251,7 +254,7 @@ impl TitleSet {
 /// Stages the changes that a suspect needs. Commits may have changed the index since the search.
 pub(in crate::replica) fn purge_entry(core: &mut Core, suspect: Suspect) -> Result<(), StoreError> {
     let Suspect { entry, repeats } = suspect;
-    // The entries above the vector are all that leads to uncovered writes.
+    // Keep entries above the vector: they are the only way to find uncovered writes.
     if !core.vector().covers(entry) {
         return Ok(());
     }

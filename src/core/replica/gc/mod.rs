@@ -39,7 +39,7 @@ pub use index_purge::{IndexPurge, Suspect, WHOLE_TITLE};
 /// Metadata key of [`GcState`].
 const GC_STATE_KEY: &str = "gc";
 
-/// Format version of its value.
+/// Format version of the stored [`GcState`].
 const FORMAT: u8 = 1;
 
 /// Interval between two advances of GC time.

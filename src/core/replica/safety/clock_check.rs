@@ -32,8 +32,8 @@ pub const AGREEMENT_TOLERANCE: Duration = Duration::from_secs(1);
 pub const OFFSET_MAX: Duration = Duration::from_secs(2);
 
 /// Maximum number of readings kept for each peer. Only the least delayed one counts, because a
-/// delay makes the peer's clock seem slow. A node that was paused can read one for each second until
-/// its links ended, which are fewer.
+/// delay makes the peer's clock seem slow. A paused node's backlog is smaller than this limit: one
+/// reading per second until its links ended.
 const READINGS_MAX: usize = 8;
 
 /// Compares this node's clock with its peers' clocks.

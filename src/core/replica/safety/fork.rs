@@ -7,10 +7,10 @@
 //! cover 11 to 20. It would never request them, and no peer could notice, because none claims more
 //! than 30.
 //!
-//! So after a start, the origin is *in doubt* until every other member has reported its vector. If a
-//! member claims more than the disk has, or the replica must write while one is still silent, it
-//! continues under a new origin. The old one is then like any other, and peers feed what it lacks.
-//! One member is not enough, because the later writes may have reached only another one.
+//! After a start, the origin is therefore *in doubt* until every other member has reported its
+//! vector. If a member claims more than the disk has, or the replica must write while one is still
+//! silent, it continues under a new origin. The old one is then like any other, and peers feed what
+//! it lacks. One member is not enough, because the later writes may have reached only another one.
 //!
 //! # A machine that was restored with its memory
 //!
@@ -22,8 +22,8 @@
 //!   this way. Its new versions are then greater than all that peers hold, and the first comparison
 //!   would find nothing.
 //!
-//! Then the replica continues under a new origin. It also reissues all writes under the old one
-//! that no peer has confirmed, and peers feed it what the other run wrote later.
+//! In either case, the replica continues under a new origin. It also reissues all writes under the
+//! old one that no peer has confirmed, and peers feed it what the other run wrote later.
 //!
 //! A clock step by a time service looks the same. That costs an entry in the version vector, and
 //! another copy of the writes that no peer has confirmed.
@@ -49,10 +49,11 @@ const UNCONFIRMED_KEY: &str = "fork-unconfirmed";
 /// Metadata key: a write up to which a peer has confirmed the current origin.
 const CONFIRMED_KEY: &str = "origin-confirmed";
 
-/// Interval at which that is saved, in the time of the versions. A fork may reissue that much more.
+/// Interval at which the confirmed version is saved, measured by the versions' timestamps. A fork
+/// may reissue that much more.
 const CONFIRMED_INTERVAL_MS: u64 = 1_000;
 
-/// Format of both.
+/// Format version of the values under [`UNCONFIRMED_KEY`] and [`CONFIRMED_KEY`].
 const FORMAT: u8 = 1;
 
 /// Maximum number of writes that are reissued in one turn. The rest follows in the next turns.
@@ -219,7 +220,7 @@ impl ForkDetector {
         self.save_confirmed(core);
         let Some(span) = self.unconfirmed.last_mut() else { return Ok(()) };
         if core.vector().get(span.origin) < span.up_to {
-            // Its last writes are not in the change index before this commit.
+            // The old origin's last writes reach the change index only with this commit.
             return Ok(());
         }
         let entries = core.store.reader().changes(*span, REISSUED_PER_TURN_MAX)?;
@@ -241,7 +242,7 @@ impl ForkDetector {
         let is_due = self
             .saved
             .is_none_or(|saved| self.confirmed.wall().ms_since(saved.wall()) >= CONFIRMED_INTERVAL_MS);
-        // Only beside other changes, so that it costs no commit.
+        // Piggyback on other changes, so that saving never costs an extra commit.
         if self.has_claim && is_due && !core.stage.is_empty() {
             let dot = Dot { origin: core.options.origin, version: self.confirmed };
             core.stage.set_metadata(CONFIRMED_KEY, encode(FORMAT, &dot));

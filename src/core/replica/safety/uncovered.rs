@@ -6,10 +6,11 @@
 //! sent but not synced. Then no vector ever covers those dots, no replica requests them, and the
 //! replicas that hold them differ from the others permanently.
 //!
-//! So each uncovered write is logged under its own dot, above the vector, where it claims nothing.
-//! If for a while no peer is ahead in its origin or runs it, the write is *reissued*. Its key is
-//! logged under a new dot of this replica, the register stays as it is, and feeds send it like
-//! any other write. If the origin returns after all, the register was sent once too often.
+//! To prevent this divergence, each uncovered write is logged under its own dot, above the vector,
+//! where it claims nothing. If for a while no peer is ahead in its origin or runs it, the write is
+//! *reissued*. Its key is logged under a new dot of this replica, the register stays as it is, and
+//! feeds send it like any other write. If the origin returns after all, the register was sent once
+//! too often.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,8 +25,8 @@ use crate::{
 
 /// How long no peer may be able to complete an origin before its uncovered writes are reissued.
 ///
-/// More saves duplicates if a writer is only partitioned. Less shortens the time for which replicas
-/// differ after a loss.
+/// A longer wait avoids duplicates if the writer is merely partitioned. A shorter one lets replicas
+/// converge sooner after a loss.
 pub const REISSUE_AFTER: Duration = Duration::from_secs(5);
 
 /// Maximum number of writes that are reissued in one turn. The rest follows in the next turns.
@@ -90,8 +91,8 @@ impl UncoveredWrites {
 
 /// Reissues at most `limit` uncovered writes of an origin, and returns their number.
 ///
-/// Their old entries are removed. If the origin returns, its spans must be complete without them,
-/// so its sender starts again from the vector.
+/// Removes the old index entries of these writes. If the origin returns, its spans must be complete
+/// without them, so its sender starts again from the vector.
 fn reissue_origin(core: &mut Core, origin: Origin, limit: usize, now: Now) -> Result<usize, StoreError> {
     let entries = core.entries_after(Dot { origin, version: core.version(origin) }, limit)?;
     for (version, key) in &entries {

@@ -8,7 +8,7 @@ use crate::crdt::{Origin, TitleId, Version, WallTime};
 /// Requests a chunk. The donor sends one [`Chunk`], and keeps no state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ChunkRequest {
-    /// Number of the request. It increases with each one of the sender.
+    /// The request's sequence number, which increases with each request from the same sender.
     #[serde(rename = "1")]
     pub number: u64,
     /// The requested range.

@@ -21,7 +21,7 @@ const INITIAL_CAPACITY: usize = 512;
 /// Encodes a message.
 ///
 /// # Panics
-/// Never: a vector takes all bytes.
+/// Never: writing to a `Vec` cannot fail.
 pub fn encode(message: &Message) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(INITIAL_CAPACITY);
     let mut serializer = rmp_serde::Serializer::new(&mut bytes).with_struct_map();

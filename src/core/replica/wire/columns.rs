@@ -25,7 +25,8 @@ type Id = ByteArray<16>;
 
 /// The columns of some items. Texts and values are borrowed from them or from the frame.
 ///
-/// It and its parts are encoded as arrays, so the order of their fields belongs to the wire format.
+/// This struct and the structs within it are encoded as arrays, so their field order is part of the
+/// wire format.
 #[derive(Deserialize, Default)]
 struct Columns<'a> {
     /// For each item, its version minus that of the item before it.
@@ -54,7 +55,7 @@ struct SharedByItem<'a> {
     registers: Vec<SharedByRegister>,
 }
 
-/// The same for a register.
+/// The fields of a register that the next heartbeat of its session repeats.
 #[derive(Deserialize)]
 struct SharedByRegister {
     slot_kind: u8,
@@ -63,7 +64,8 @@ struct SharedByRegister {
     origin: Origin,
 }
 
-// As tuples. The codec would write a struct as a map, with its names for each item.
+// Serialize as tuples. The codec would write a struct as a map, repeating the field names for each
+// item.
 impl Serialize for Columns<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Self { item_versions, shared, times, counters, versions, values, checksums } = self;

@@ -16,7 +16,7 @@ pub struct Comparison {
     /// Number of the comparison, assigned by the replica that started it.
     #[serde(rename = "1")]
     pub round: u64,
-    /// Whether the sender started it.
+    /// Whether the sender started the comparison.
     #[serde(rename = "2")]
     pub is_initiator: bool,
     /// The step.
@@ -70,13 +70,13 @@ pub enum Step {
     /// The totals differ: a sum for each group of shards.
     #[serde(rename = "6")]
     Groups(Vec<SetDigest>),
-    /// These groups differ: a sum for each of their shards.
+    /// The groups that differ, with a sum for each of their shards.
     #[serde(rename = "7")]
     Shards(Vec<(u16, Vec<SetDigest>)>),
-    /// These shards differ: a sum for each of their leaves.
+    /// The shards that differ, with a sum for each of their leaves.
     #[serde(rename = "8")]
     Leaves(Vec<(u16, Vec<SetDigest>)>),
-    /// These leaves differ: all their registers.
+    /// The leaves that differ, with all their registers.
     #[serde(rename = "9")]
     Items(Vec<Leaf>),
     /// Keys in which the receiver is ahead.

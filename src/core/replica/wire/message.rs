@@ -88,23 +88,23 @@ pub struct Status {
 /// What a member of a cell tells the others, so that each of them can speak for all. Replicas only carry it.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub struct MemberInfo {
-    /// The fingerprint of its list of cells.
+    /// The fingerprint of the member's list of cells.
     #[serde(rename = "1")]
     pub layout: u64,
-    /// The heartbeats that it has accepted in the last second.
+    /// Number of heartbeats that the member accepted in the last second.
     #[serde(rename = "2")]
     pub heartbeats_per_s: u64,
-    /// The share of the last second for which its driver was busy.
+    /// The share of the last second for which the member's driver was busy.
     #[serde(rename = "3")]
     pub driver_percent: u64,
-    /// Whether a cell that replaces its own fails its health checks.
+    /// Whether a successor of the member's cell is failing the member's health checks.
     #[serde(rename = "4")]
     pub misses_successor: bool,
-    /// Whether its disk is full, so that it stores nothing that others send.
+    /// Whether the member's disk is full, so that it stores nothing that others send.
     #[serde(rename = "5", default, skip_serializing_if = "std::ops::Not::not")]
     pub is_disk_full: bool,
-    /// Whether it may have acknowledged heartbeats that it has not committed. False only if its table of
-    /// deferred heartbeats is closed and empty.
+    /// Whether the member may have acknowledged heartbeats that it has not committed. False only if
+    /// its table of deferred heartbeats is closed and empty.
     #[serde(rename = "6", default, skip_serializing_if = "std::ops::Not::not")]
     pub may_defer: bool,
 }
@@ -123,10 +123,10 @@ impl Status {
 
 /// Requests the writes of some origins after given versions, and all later ones.
 ///
-/// It replaces every earlier subscription of its sender.
+/// A subscription replaces all earlier ones from the same sender.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Subscribe {
-    /// Number of the subscription. It increases with each one of the sender.
+    /// The subscription's sequence number, which increases with each one from the same sender.
     #[serde(rename = "1")]
     pub subscription: u64,
     /// The requested origins, each with the subscriber's version.
@@ -134,8 +134,8 @@ pub struct Subscribe {
     pub after: BTreeMap<Origin, Version>,
     /// Versions beyond `after` up to which the subscriber needs no answers.
     ///
-    /// They come from earlier parts of an unfinished span on the same link, or from a bootstrap.
-    /// Other peers must not use them.
+    /// The versions come from earlier parts of an unfinished span on the same link, or from a
+    /// bootstrap. Other peers must not use them.
     #[serde(rename = "3")]
     pub answered: BTreeMap<Origin, Version>,
 }
@@ -143,7 +143,7 @@ pub struct Subscribe {
 /// A part of a feed. It is full once it contains [`PART_BYTES_MAX`](crate::replica::PART_BYTES_MAX).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Part {
-    /// The subscription that it belongs to.
+    /// The subscription that this part belongs to.
     #[serde(rename = "1")]
     pub subscription: u64,
     /// Index in the subscription, from zero. A gap shows that a part was lost.
