@@ -59,7 +59,7 @@ pub(super) fn check_exists(directory: &Path) -> Result<(), StoreError> {
     check_is_store(directory)
 }
 
-/// As [`check_exists`], for stores whose other files may be missing.
+/// Like [`check_exists`], but checks only `FORMAT`, because a damaged store may lack other files.
 pub(super) fn check_is_store(directory: &Path) -> Result<(), StoreError> {
     let format = fs::read_to_string(directory.join(FORMAT_FILE));
     check_format(directory, &format.map_err(|error| io_error(directory, &error))?)
@@ -81,7 +81,7 @@ fn check_format(directory: &Path, format: &str) -> Result<(), StoreError> {
 pub(super) fn find_wal_damage(directory: &Path) -> Option<String> {
     let events = fs::read_to_string(directory.join("LOG")).ok()?;
     for line in events.lines() {
-        // A power cut ends the log within a record. That is no damage.
+        // A power cut can truncate the log mid-record, which does not count as damage.
         let is_truncated = line.contains("truncated ") || line.contains("trailing data");
         if line.contains(".log: dropping ") && !is_truncated {
             return line.rsplit('/').next().map(str::to_owned);

@@ -1,6 +1,6 @@
 //! The column families of a store.
 
-/// A column family. The page of this module's parent shows the keys and values of each.
+/// A column family. The crate documentation lists the keys and values of each.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
 #[strum(serialize_all = "lowercase")]
 pub(super) enum Family {

@@ -1,9 +1,10 @@
-//! Writes the changes that a start recovers from the journal.
+//! Bulk-loads the changes recovered from the journal at startup.
 //!
-//! A node serves only after that, and there can be millions. So they are sorted first, which makes each insertion
-//! into a write buffer cheap, and they bypass the write-ahead log.
+//! A node cannot serve until recovery ends, and there can be millions of changes. They are
+//! therefore sorted first, which makes inserting them into a write buffer cheap, and they bypass
+//! the write-ahead log.
 //!
-//! Rejected: to write table files outside of the database, and let it ingest them. Such a file does not name its
+//! Rejected: writing external table files for RocksDB to ingest. Such a file does not name its
 //! column family, so the repair of a damaged store would drop it.
 
 use playmark_core::store::{Batch, StoreError};
@@ -11,7 +12,7 @@ use rocksdb::{WriteBatch, WriteOptions};
 
 use crate::{RocksReader, error::store_error, family::Family, keys, values};
 
-/// Size of a write. A write buffer can exceed its limit by so much.
+/// Size of one write batch. A write buffer can exceed its limit by this much.
 const WRITE_BYTES: usize = 1024 * 1024;
 
 /// A key with its value, or its deletion.
@@ -32,7 +33,7 @@ pub(super) fn load(reader: &RocksReader, batch: &Batch) -> Result<(), StoreError
         value: key.as_ref().map(values::encode_change),
     });
     write_sorted(reader, Family::Changes, entries.collect())?;
-    // The log lacks them, so no sync would make them durable.
+    // The rows bypassed the write-ahead log, so only a flush makes them durable.
     for family in [Family::Registers, Family::Changes] {
         reader.db().flush_cf(reader.family(family)).map_err(store_error)?;
     }

@@ -12,25 +12,25 @@ use crate::{family::Family, keys};
 pub struct RocksOptions {
     /// Size of the block cache, which also holds indexes and filters.
     ///
-    /// More saves reads from the device. Less leaves memory to the page cache, which holds the same
-    /// blocks compressed. Rule of thumb: at least 16 MiB.
+    /// A larger cache saves disk reads. A smaller one leaves memory to the page cache, which holds
+    /// the same blocks compressed. Rule of thumb: at least 16 MiB.
     pub block_cache_bytes: usize,
     /// Total size of the write buffers at which the oldest are flushed.
     ///
-    /// With more, RocksDB writes fewer and larger files. With less, memory use is lower.
-    /// If the device is too slow, writes stall before four times this size is in use.
+    /// Larger buffers produce fewer and larger files, but use more memory. If the device is too
+    /// slow, writes stall before four times this size is in use.
     pub write_buffer_bytes: usize,
     /// Size of the write-ahead log at which the column families with its oldest records are
     /// flushed.
     ///
-    /// It limits the time to open the store, and flushes families that rarely fill a buffer. Rule
-    /// of thumb: the size of the write buffers or a little more.
+    /// The limit bounds the time to open the store, and flushes families that rarely fill a buffer.
+    /// Rule of thumb: the size of the write buffers or a little more.
     pub wal_bytes: u64,
-    /// Size of the changes that a start after a crash collects from the journal before it writes them. Writing
-    /// takes as much again.
+    /// Size of the buffer in which crash recovery collects changes from the journal. Writing them
+    /// out takes as much memory again.
     ///
-    /// With less, it writes more of those that later ones replace. Rule of thumb: half of the title cache, which is
-    /// still empty then.
+    /// A smaller buffer writes more changes that later ones overwrite. Rule of thumb: half of the
+    /// title cache, which is still empty during recovery.
     pub recovery_bytes: usize,
     /// Maximum number of open files.
     ///
@@ -60,8 +60,8 @@ impl Default for RocksOptions {
 /// Write buffers of a family: one to fill, one to flush, and two spare ones so that a slow device does
 /// not stall writes immediately.
 ///
-/// Each is flushed alone. If RocksDB waits for a second one to merge them, it can lose a checkpoint's
-/// request for a flush, and the backup of a quiet node never ends.
+/// Each buffer is flushed separately. If RocksDB waits for a second one to merge them, it can lose
+/// a checkpoint's request for a flush, and the backup of a quiet node never ends.
 const WRITE_BUFFERS: i32 = 4;
 
 /// Each family's buffer is this fraction of the total, so that one family alone never reaches it.
@@ -75,7 +75,7 @@ const EVENT_LOG_BYTES: usize = 1024 * 1024;
 /// read of one title decompresses a whole block.
 const REGISTER_BLOCK_BYTES: usize = 32 * 1024;
 
-/// The same for the change index, which is mostly scanned.
+/// Size of a change index block before compression. Larger, because the index is mostly scanned.
 const CHANGE_BLOCK_BYTES: usize = 64 * 1024;
 
 /// Zstandard's fastest regular level. Most of the gain comes from its entropy coder, which halves hexadecimal ids.
@@ -119,8 +119,8 @@ const NO_DELETION_RATIO: f64 = 0.0;
 /// A write buffer remembers where it last inserted a key with such a prefix, and searches from there.
 /// That saves a sixth of the instructions of a commit that writes to the tables.
 ///
-/// For registers it is the shard. For index entries it is the origin, and the version without its last
-/// quarter of a second.
+/// For registers, the prefix is the shard. For index entries it is the origin, and the version
+/// without its last quarter of a second.
 const REGISTER_HINT: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.2";
 const CHANGE_HINT: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.21";
 
@@ -141,7 +141,8 @@ pub(super) fn database_options(options: RocksOptions) -> Options {
     database.set_wal_recovery_mode(DBRecoveryMode::PointInTime);
     database.set_db_write_buffer_size(options.write_buffer_bytes);
     database.set_max_total_wal_size(options.wal_bytes);
-    // These jobs keep the normal CPU priority. Writes stall behind them, so a busy machine must not starve them.
+    // Flushes and compactions keep the normal CPU priority. Writes stall behind them, so a busy
+    // machine must not starve them.
     database.set_max_background_jobs(options.background_jobs.into());
     database.set_max_open_files(options.open_files.into());
     database.set_keep_log_file_num(EVENT_LOG_FILES);
@@ -182,7 +183,7 @@ fn family_options(family: Family, options: RocksOptions, cache: &Cache) -> Optio
         Family::Changes => &[COMPRESSION, CHANGE_HINT],
         Family::Vector | Family::Metadata | Family::Journal => &[COMPRESSION],
     };
-    // The library has no methods for these.
+    // The Rust bindings have no setters for these options.
     let mut family_options =
         Options::default().get_options_from_string(settings.join(";")).expect("RocksDB knows the options");
     family_options.set_write_buffer_size(options.write_buffer_bytes / WRITE_BUFFER_DIVISOR);
@@ -208,10 +209,10 @@ fn family_options(family: Family, options: RocksOptions, cache: &Cache) -> Optio
             blocks.set_block_restart_interval(CHANGE_RESTART_INTERVAL);
             family_options.set_level_zero_file_num_compaction_trigger(CHANGE_FLUSHES_PER_COMPACTION);
         }
-        // Its records are deleted soon. To compress them was the largest part of their flush, during which a core
-        // serves no heartbeats.
+        // Journal records are short-lived. Compressing them would dominate their flush, during
+        // which a core serves no heartbeats.
         Family::Journal => family_options.set_compression_type(DBCompressionType::None),
-        // These are too small to matter.
+        // The vector and the metadata are too small to need tuning.
         Family::Vector | Family::Metadata => {}
     }
     family_options.set_block_based_table_factory(&blocks);

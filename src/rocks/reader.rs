@@ -264,7 +264,7 @@ impl RocksReader {
             return Some(register);
         }
         self.shared.corrupt_registers.fetch_add(1, Ordering::Relaxed);
-        // Without the ids, which no erasure could remove from the log.
+        // Omit the ids, because no erasure could remove them from the log.
         tracing::error!(shard = key.title.profile.shard(), dot = %register.dot, "corrupt register ignored");
         None
     }

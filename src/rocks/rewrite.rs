@@ -140,7 +140,7 @@ impl Rewrite {
             };
             self.steps.push_back(KeyRange { family, first: start_key, last: end_key });
         }
-        // For a new `MANIFEST`.
+        // One more compaction forces a new `MANIFEST`.
         self.steps.push_back(KeyRange { family: Family::Metadata, first: None, last: None });
         Ok(())
     }
@@ -206,7 +206,7 @@ mod tests {
             store.db().put_cf(family, key, "old").expect("there is space");
             store.db().compact_range_cf(family, Some(key), Some(key));
         }
-        // So a new table lies between old ones.
+        // Overwrite one key, so that a new table lies between old ones.
         store.db().put_cf(family, 1_usize.to_be_bytes(), "new").expect("there is space");
 
         let reader = store.db().raw_iterator_cf(family);
@@ -246,7 +246,7 @@ mod tests {
         let directory = tempfile::TempDir::new().expect("a directory can be made");
         let store =
             RocksStore::open(directory.path(), RocksOptions::default()).expect("it is new").share_reader();
-        // It is not compressed.
+        // Use the journal family, because it is not compressed.
         let family = store.family(Family::Journal);
         for key in 1..=TABLES {
             store.db().put_cf(family, [key], vec![key; TABLE_BYTES]).expect("there is space");

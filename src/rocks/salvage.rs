@@ -24,7 +24,7 @@ impl RocksReader {
         // A missing disk is not an empty store.
         directory::check_is_store(directory)?;
         let mut database = options::database_options(options);
-        // Otherwise, one unreadable table keeps RocksDB from opening the others.
+        // With paranoid checks, one unreadable table keeps RocksDB from opening the others.
         database.set_paranoid_checks(false);
         database.set_wal_recovery_mode(DBRecoveryMode::SkipAnyCorruptedRecord);
         let mut opened = DB::open_cf_descriptors(&database, directory, options::family_descriptors(options));
@@ -124,7 +124,7 @@ fn visit_from_both_ends<'a>(
     let mut forward = iterate();
     forward.seek_to_first();
     let is_complete = visit_until_corrupt(&mut forward, DBRawIterator::next, visit)?;
-    // Without a damaged block, it has reached the end.
+    // If no block was damaged, the forward scan has reached the end.
     if forward.status().is_ok() {
         return Ok(is_complete);
     }

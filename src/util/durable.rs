@@ -1,4 +1,4 @@
-//! Changes of files that survive a power cut once they have returned.
+//! File operations whose effects survive a power cut once they return.
 
 use std::{
     fs::{self, File},
@@ -6,7 +6,8 @@ use std::{
     path::Path,
 };
 
-/// Replaces the content of a file. Readers and a power cut find all of the old content, or all of the new.
+/// Atomically replaces a file. Readers see either the old or the new contents, even after a power
+/// cut.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let unfinished = path.with_added_extension("new");
     let mut file = File::create(&unfinished)?;

@@ -59,7 +59,8 @@ pub async fn run_as_slice<T>(work: impl Future<Output = T>) -> T {
 
 /// The slice of a request that works through a list.
 ///
-/// It ends by time, because an item takes a microsecond if its title is in memory, and a hundred if not.
+/// A slice is limited by time rather than by count, because an item takes 1 µs if its title is
+/// cached, and 100 µs if not.
 #[derive(Debug)]
 pub struct Slice {
     /// `None` before the first slice of a long list.

@@ -55,7 +55,7 @@ type FileVersion = (i64, i64, u64);
 /// The content of files, as of their last valid version.
 #[derive(Clone, Debug)]
 pub struct Reloaded<T> {
-    /// Requests read it without a lock.
+    /// The current content, which requests read without a lock.
     loaded: Arc<Loaded<T>>,
     reloads: watch::Receiver<()>,
 }
@@ -84,7 +84,7 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
         paths: impl IntoIterator<Item = &'a Path>,
         read: impl Fn(Option<&T>) -> Result<T, E> + Send + 'static,
     ) -> Result<Self, E> {
-        // Before reading them, so that no change is missed.
+        // Record the versions before reading the files, so that no change is missed.
         let mut files: Vec<_> = paths.into_iter().map(|path| (path.to_owned(), file_version(path))).collect();
         let loaded = Loaded::new(read(None)?);
         let (sender, reloads) = watch::channel(());
@@ -104,14 +104,16 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
                         loaded.content.store(Arc::new(latest));
                         loaded.revision.fetch_add(1, SeqCst);
                         sender.send_replace(());
-                        // Last, because scripts wait for these and then use the new content.
+                        // Report success last, because scripts wait for it and then rely on the new
+                        // content.
                         RELOAD_ERRORS.lock().remove(first);
                         LAST_SUCCESS_MS.store(Clock::wall().as_ms(), Relaxed);
                         for (path, _) in &files {
                             tracing::info!(file = %path.display(), "file reloaded");
                         }
                     }
-                    // As between two replacements of a set.
+                    // A reload can fail temporarily, for example when only some files of a set have
+                    // been replaced.
                     Err(error) => {
                         RELOAD_ERRORS.lock().insert(first.clone(), error.to_string());
                         tracing::warn!(%error, "cannot reload file: keeping its last valid content");
@@ -140,16 +142,17 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
         self.loaded.content.load_full()
     }
 
-    /// The same for a short use. It changes no reference count that threads share.
+    /// Like [`Self::current`], but for short-lived access: avoids updating the shared reference
+    /// count.
     pub fn load(&self) -> Guard<Arc<T>> {
         self.loaded.content.load()
     }
 
-    /// Waits until the current content is another than this one.
+    /// Waits until a reload has replaced `content`.
     pub async fn wait_until_replaced(&self, content: &Arc<T>) {
         let mut receiver = self.reloads.clone();
         if receiver.wait_for(|()| !Arc::ptr_eq(&self.load(), content)).await.is_err() {
-            // It never changes.
+            // No reload task is running, so the content will never change.
             std::future::pending::<()>().await;
         }
     }

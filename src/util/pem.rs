@@ -41,7 +41,7 @@ pub fn read_key(path: &Path) -> Result<PrivateKeyDer<'static>, PemError> {
         Ok(key) => return Ok(key),
         Err(error) => error,
     };
-    // In the type of the key, or in a header of older formats.
+    // `ENCRYPTED` appears in the PEM label or, in older formats, in a header.
     if fs::read_to_string(path).is_ok_and(|text| text.contains("ENCRYPTED")) {
         let hint = "the key has a passphrase: remove it with `openssl pkey -in FILE -out FILE`";
         return Err(PemError::new(path, hint));

@@ -1,7 +1,7 @@
-//! State of which each thread has its own copy.
+//! Per-thread state, which avoids contention between cores.
 //!
-//! A lock or a counter that all threads write moves between their cores each time. With many cores, that limits
-//! the requests of the whole node.
+//! A lock or counter that all threads write bounces its cache line between cores. With many cores,
+//! that limits the throughput of the whole node.
 
 use std::{ops::Deref, sync::Arc};
 
