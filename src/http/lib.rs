@@ -1,17 +1,17 @@
-//! Everything that a node says over HTTP.
+//! A node's HTTP server: the API for players and services, and the endpoints for operators.
 //!
-//! The program `playmark` serves a node with this crate. You need it to add or change an endpoint. Start with
-//! [`Routes`](routes::Routes), which responds to each request, and [`App`](server::App), the state that all
-//! handlers share.
+//! The `playmark` binary uses this crate to serve a node. To add or change an endpoint, start with
+//! [`Routes`](routes::Routes), which responds to each request, and [`App`](server::App), the state
+//! that all handlers share.
 //!
-//! A request passes these modules in this order:
+//! A request passes through these modules in order:
 //!
-//! 1. [`listener`] accepts its connection. It knows nothing of Playmark's routes.
+//! 1. [`listener`] accepts the connection, and knows nothing of Playmark's routes.
 //! 2. [`routes`] finds its route in the list of all routes, which also says who may use it.
 //! 3. [`server`] admits, runs and records it. [`auth`] checks its credential.
 //! 4. A handler in [`api`], [`admin`] or `sdk` responds, or returns one of the [`problems`].
 
-// These macros panic if their write fails.
+// `println!` and `eprintln!` panic if the write fails.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod admin;

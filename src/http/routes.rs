@@ -157,7 +157,8 @@ fn documented<D: utoipa::OpenApi>() -> UtoipaMethodRouter<App> {
 pub struct Routes {
     app: App,
     listener: Listener,
-    /// Not axum's router, because the checks need a request's route before any handler runs.
+    /// Matches paths to endpoints. axum's router does not fit, because the checks need a request's
+    /// route before any handler runs.
     router: matchit::Router<Endpoint>,
 }
 
@@ -204,7 +205,7 @@ impl Respond for Routes {
 /// The `OpenAPI` document, as it is checked in and served.
 ///
 /// # Panics
-/// Never: a test generates it.
+/// If the document cannot be encoded as JSON, which a test rules out.
 pub fn openapi_json() -> &'static str {
     static TEXT: LazyLock<String> = LazyLock::new(|| {
         let json = document().to_pretty_json().expect("a document can be encoded as JSON");

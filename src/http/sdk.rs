@@ -106,7 +106,8 @@ mod tests {
     fn the_checked_in_module_is_up_to_date() {
         let expected = format!("// {}", hash_sources());
         let fix = "npm install --prefix src/clients/javascript --no-package-lock && npm run --prefix src/clients/javascript build";
-        // Not `assert_eq`, which would print the whole bundle if it lacked the line with the hash.
+        // Avoid `assert_eq`, which would print the whole bundle if it lacked the line with the
+        // hash.
         assert!(
             MODULE.lines().next() == Some(expected.as_str()),
             "src/clients/javascript/playmark.min.js is out of date; update it with: {fix}"

@@ -55,7 +55,7 @@ pub struct CellsView {
 pub struct CellView {
     /// The name of its cluster.
     pub name: String,
-    /// Its first and last shard, such as `0-2047`.
+    /// The cell's first and last shard, such as `0-2047`.
     #[schema(value_type = String)]
     pub shards: ShardRange,
     /// `filling`, `serving` or `retired`. Absent if the cell has not answered.
@@ -67,7 +67,7 @@ pub struct CellView {
     pub nodes: usize,
     /// Number of members that are linked, and have caught up.
     pub nodes_up: usize,
-    /// Those of them that have no `cells_file`, or list other cells than this node.
+    /// The members that are up, but have no `cells_file` or list other cells than this node.
     pub nodes_with_other_file: Vec<String>,
     /// The critical alarms of its members, each after the member's name. Empty for the cell of this node, whose
     /// status has them.
@@ -113,7 +113,7 @@ async fn fetch_status(
 ) -> Result<CellStatus, String> {
     let writes = VersionVector::default();
     if cell.name == app.node.name().cluster() {
-        // Before that, the node may lack the descriptor.
+        // A node that has not caught up may lack the descriptor.
         check_caught_up(&app.node).and_then(|()| app.check_cell()).map_err(|problem| problem.to_string())?;
         return app.node.cell().status(writes).await.map_err(|error| error.to_string());
     }

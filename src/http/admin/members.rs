@@ -23,7 +23,8 @@ use crate::server::{App, metrics::RequestMetrics};
 /// Interval at which a node tells its peers about its health.
 const SHARE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The same while the node is not ready. An upgrade waits until all peers know that it is.
+/// Replaces [`SHARE_INTERVAL`] while the node is not ready. Shorter, because an upgrade waits until
+/// all peers know that the node is ready.
 const UNREADY_SHARE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Maximum number of alarms of a member, and of characters in each. They bound the message to the peers.
@@ -36,7 +37,7 @@ const CERTIFICATE_WARNING: Duration = Duration::from_hours(30 * 24);
 /// Lag from which a viewer who changes the region notices it.
 const LAG_WARNING: Duration = Duration::from_secs(10);
 
-/// Share of failed requests that raises a warning, also if they are few or were forwarded.
+/// Share of failed requests that raises a warning, even if they are few or were forwarded.
 const ERROR_SHARE_WARNING: f64 = 0.01;
 
 /// Age of the last upload at which `PlaymarkUploadOverdue` fires.
@@ -46,11 +47,11 @@ const UPLOAD_WARNING: Duration = Duration::from_mins(65);
 #[derive(Clone, Debug, Serialize, Deserialize, utoipa::ToSchema)]
 #[schema(as = Member)]
 pub struct MemberView {
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// Its region.
+    /// The member's region.
     pub region: String,
-    /// Its health.
+    /// The member's health.
     pub health: HealthView,
 }
 
@@ -73,7 +74,7 @@ pub struct HealthView {
     pub disk_free_bytes: Option<u64>,
     /// Estimated number of registers and index entries in its store. A new node measures its progress by them.
     pub stored_keys: Option<u64>,
-    /// Its largest lag behind another member.
+    /// The member's largest lag behind another member.
     pub lag_ms: Option<u64>,
     /// The time of its latest backup.
     pub last_backup_ms: Option<u64>,
@@ -143,7 +144,8 @@ pub(super) fn estimate_copied_percent(app: &App, peers: &[PeerStatus]) -> Option
     }
     let ready = peers.iter().filter_map(reported_health).filter(|health| health.is_ready == Some(true));
     let total = ready.filter_map(|health| health.stored_keys).max()?;
-    // Both numbers are estimates, and only the version vector knows when the copy is complete.
+    // Cap at 99%: the key counts are estimates, and only the version vector shows when the copy is
+    // complete.
     Some((100 * app.node.operator().stored_keys()?).checked_div(total)?.min(99))
 }
 

@@ -1,7 +1,7 @@
 //! `GET /metrics`: the metrics of the node, for Prometheus.
 //!
-//! They are created from the [status](super::status) on request. So the two always agree, and
-//! heartbeats need no second set of counters.
+//! The metrics are derived from the [status](super::status) on each scrape, so the two always
+//! agree, and heartbeats need no second set of counters.
 
 use std::{
     fmt::Write,

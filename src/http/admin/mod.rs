@@ -1,7 +1,8 @@
 //! Endpoints for operators: health, metrics, backups, administration, and a console.
 //!
-//! They also work on a node that serves no players yet, because operators need them to find out why.
-//! The status, the metrics and the overview share the code of `status`, so the three always agree.
+//! The endpoints work even on a node that is not serving players yet, because operators need them
+//! to find out why. The status, the metrics and the overview share the code of `status`, so the
+//! three always agree.
 
 pub(crate) mod backups;
 pub(crate) mod cells;

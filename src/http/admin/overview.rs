@@ -66,15 +66,15 @@ struct NodeOverview {
     state: String,
     /// `caught-up`, or why it does not serve players. `unknown` for peers.
     readiness: String,
-    /// Its health.
+    /// The node's health.
     health: HealthView,
-    /// Whether it has never stored a write.
+    /// Whether the node has never stored a write.
     is_empty: Option<bool>,
     /// Equal on nodes with the same data.
     digest: Option<String>,
     /// The latest metrics of its requests.
     metrics: Option<MetricsSnapshot>,
-    /// Its lag behind other nodes.
+    /// The node's lag behind other nodes.
     lag: Vec<Lag>,
 }
 
@@ -93,7 +93,7 @@ struct Lag {
 struct LinkOverview {
     /// The reporting node.
     from: String,
-    /// Its peer.
+    /// The peer at the other end.
     to: String,
     /// `up`, `dialing` or `down`.
     state: String,

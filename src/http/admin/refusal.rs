@@ -11,25 +11,26 @@ use crate::{problems::Problem, server::App};
 /// Why a node is not ready.
 #[derive(Clone, Debug)]
 pub(super) enum Refusal {
-    /// It is empty, and a peer has refused it for this reason.
+    /// The node is empty, and a peer has refused it for this reason.
     RefusedByPeer(String),
-    /// It lacks the data of its peers.
+    /// The node lacks the data of its peers.
     NotCaughtUp(Readiness),
-    /// Its store has failed.
+    /// The node's store has failed.
     Reopening,
-    /// Its file of cells is missing, or contradicts its data.
+    /// The cells file is missing, or contradicts the node's data.
     WrongCells(Problem),
-    /// Its address for players is still closed.
+    /// The node's address for players is still closed.
     Starting,
-    /// It drains, or shuts down.
+    /// The node is draining or shutting down.
     ShuttingDown,
-    /// It cannot verify the tokens of the issuer.
+    /// The node cannot verify the tokens of the issuer.
     NoIssuerKeys,
-    /// Its peers agree that its clock is off by this number of milliseconds.
+    /// The node's peers agree that its clock is off by this number of milliseconds.
     WrongClock(i64),
-    /// It accepts no writes but erasures.
+    /// The disk is full, so the node accepts no writes except erasures.
     DiskFull,
-    /// A commit or a sync hangs. It still tries all writes, but those that need a sync time out.
+    /// A commit or a sync hangs. The node still attempts all writes, but those that need a sync
+    /// time out.
     Stalled,
 }
 
@@ -59,7 +60,8 @@ impl Refusal {
             None if node.is_shutting_down() => return Some(Self::ShuttingDown),
             None => return Some(Self::Reopening),
         }
-        // Only the own cell counts. Otherwise one failed cell would take all nodes out of the load balancer.
+        // Only this node's cell counts. Otherwise one failed cell would take all nodes out of the
+        // load balancer.
         if let Err(problem) = app.check_cell() {
             return Some(Self::WrongCells(problem));
         }

@@ -88,7 +88,7 @@ pub struct ShardRegisterView {
     pub writer: String,
     /// The incarnation that accepted it.
     pub origin: String,
-    /// Its version at that incarnation.
+    /// The write's version at that incarnation.
     pub version: u64,
     /// Checksum of key, stamp and value.
     pub checksum: String,

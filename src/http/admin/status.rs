@@ -24,7 +24,7 @@ use crate::{
 pub struct StatusView {
     /// The node's name.
     pub name: String,
-    /// Its region.
+    /// The node's region.
     pub region: String,
     /// The cluster's name.
     pub cluster: String,
@@ -207,15 +207,15 @@ pub struct OriginStatus {
 #[derive(Clone, Debug, Serialize, Deserialize, utoipa::ToSchema)]
 #[schema(as = PeerStatus)]
 pub struct PeerStatusView {
-    /// Its name.
+    /// The peer's name.
     pub name: String,
-    /// Its region.
+    /// The peer's region.
     pub region: String,
     /// The address to dial. Absent if only the peer dials.
     pub address: Option<String>,
-    /// Its replica.
+    /// The peer's replica.
     pub replica: Option<String>,
-    /// Its current incarnation.
+    /// The peer's current incarnation.
     pub origin: Option<String>,
     /// `up`, `down` or `dialing`.
     pub state: String,

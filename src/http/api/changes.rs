@@ -100,7 +100,8 @@ fn check_cell(app: &App, cell: Option<&str>) -> Result<(), Problem> {
     match descriptor.state {
         CellState::Serving => Ok(()),
         CellState::Retired => Err(Problem::CELL_RETIRED.with("cells", descriptor.successors.clone())),
-        // It may list a title whose erasure the consumer has already received from the old cell.
+        // A cell that is still filling may list a title whose erasure the consumer has already
+        // received from the old cell.
         CellState::Filling => Err(Problem::UNAVAILABLE.expected().because(format!(
             "the cell {own} does not have all its data until `playmark reshard` is done; retry later"
         ))),

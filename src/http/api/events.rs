@@ -1,9 +1,9 @@
 //! `GET /v1/profiles/{profile}/events`: streams the changes of a profile.
 //!
-//! These are server-sent events (HTML standard, 9.2). `resume` contains the state of a title. Its
-//! `id` is a cursor, from which any node can continue. `stale` means that this node lacks data that
-//! the client has seen. `reset` tells it to read everything again. On a quiet stream, comments
-//! advance the cursor and keep proxies from closing it.
+//! The stream consists of server-sent events (HTML standard, 9.2). `resume` contains the state of a
+//! title. Its `id` is a cursor, from which any node can continue. `stale` means that this node
+//! lacks data that the client has seen. `reset` tells it to read everything again. On a quiet
+//! stream, comments advance the cursor and keep proxies from closing it.
 
 use std::{sync::Arc, time::Duration};
 

@@ -63,7 +63,8 @@ pub(crate) async fn send_heartbeats(
     let bytes = body::read_bytes(app, auth, request.into_body()).await?;
     let texts = ingest::split_heartbeats(media_type, &bytes)?;
     let parsing = app.guard.limits.locks.parse_list(auth, texts.count()).await?;
-    // Only a check, so that an overloaded node rejects a list before it parses the items.
+    // Check for queue capacity without keeping it, so that an overloaded node rejects a list before
+    // parsing its items.
     drop(app.ingest().reserve(texts.count())?);
     let Heartbeats { mut items, form } = ingest::parse_heartbeats(texts, seqs).await;
     let ignored: Vec<_> = items.iter().flatten().flat_map(|item| item.ignored.clone()).collect();
@@ -74,7 +75,7 @@ pub(crate) async fn send_heartbeats(
     drop(parsing);
     let Submitted { results, durability: achieved } = ingest::submit(app, identified, durability).await?;
 
-    // To encode hundreds of results takes a slice of its own.
+    // Encoding hundreds of results takes a time slice of its own.
     Slice::for_list(results.len()).renew_if_over().await;
     let mut dot = None;
     let mut has_body = true;
@@ -83,8 +84,8 @@ pub(crate) async fn send_heartbeats(
     {
         let result = result.as_ref().map_err(Refusal::to_problem)?;
         dot = result.dot;
-        // Players without a token are simple ones that read only the status, so they get the short response.
-        // But the developer of any player must see a mistake.
+        // Players without a token are simple clients that read only the status, so they get an
+        // empty response. Advice about a mistake is always sent, so that the developer sees it.
         has_body = (has_token && result.must_react()) || result.has_advice();
     }
     let mut response = if has_body {
@@ -100,7 +101,7 @@ pub(crate) async fn send_heartbeats(
     Ok(response)
 }
 
-/// A text that is the same in all heartbeats of a player.
+/// Returns a string that identifies a player across its heartbeats: the token, or else the profile.
 fn name_player(heartbeat: &Heartbeat) -> &str {
     heartbeat.token.as_deref().or_else(|| Some(heartbeat.profile.as_ref()?.as_str())).unwrap_or_default()
 }

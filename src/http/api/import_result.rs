@@ -22,7 +22,7 @@ pub struct ImportResult {
 /// A row that the node has not stored.
 #[derive(Serialize, Deserialize, Debug, utoipa::ToSchema)]
 pub struct RejectedRow {
-    /// Its line in the request, from 1.
+    /// The row's line in the request, from 1.
     pub line: usize,
     /// The reason.
     #[schema(value_type = ProblemDocument)]

@@ -4,10 +4,11 @@
 //! Handlers check the credential, read through the node's [`ProfileReader`](playmark_node::ProfileReader), and hand
 //! whatever stores something to its [`Ingest`](playmark_node::Ingest). They decide nothing about what is stored.
 //!
-//! A file has either routes or code that several endpoints share. So handlers never import each
-//! other, and each can be read on its own. `tests/docs/tidy.rs` checks that.
+//! A file contains either routes or code that several endpoints share, so handlers never import
+//! each other and each can be read on its own. `tests/docs/tidy.rs` enforces this.
 //!
-//! We rejected responses before the commit, and a session table: the token carries the session.
+//! We rejected responding before the commit. We also rejected a session table, because the token
+//! carries the session.
 
 // Endpoints.
 pub(crate) mod changes;

@@ -150,7 +150,7 @@ impl From<UpdateSettings> for playback::Settings {
     }
 }
 
-// Its items are parsed one by one, so that each can have an error.
+// The request's items are parsed one by one, so that each can fail individually.
 /// What a device did while it was offline, and the cursor from which it needs changes.
 #[derive(Deserialize, ToSchema)]
 #[schema(example = json!({

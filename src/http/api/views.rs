@@ -28,7 +28,7 @@ pub(super) struct StampView {
 #[derive(Serialize, utoipa::ToSchema)]
 #[schema(as = Position)]
 pub(super) struct PositionView {
-    /// Its session.
+    /// The session that reported the position.
     session: String,
     device: Option<String>,
     /// Position of the last activity.

@@ -155,7 +155,7 @@ impl JwksClient {
         state.error.clone()
     }
 
-    /// Waits until the first fetch has ended, also if it has failed.
+    /// Waits until the first fetch has succeeded or failed.
     pub(super) async fn wait_for_first_fetch(&self) {
         let _ = self.state.subscribe().wait_for(|state| state.keys.is_some() || state.error.is_some()).await;
     }
@@ -243,7 +243,8 @@ impl JwksClient {
         let hash = set.as_ref().map(|set| set.hash);
         let is_empty = set.as_ref().is_some_and(KeySet::is_empty);
         let previous = self.state.send_replace(State { keys: set.map(Arc::new), error });
-        // Otherwise the node would verify all access tokens again after each fetch, which any client can cause.
+        // Count only real changes. Otherwise the node would verify all access tokens again after
+        // each fetch, which any client can trigger.
         if previous.keys.map(|keys| keys.hash) != hash {
             self.changes.fetch_add(1, Ordering::Release);
             if is_empty {

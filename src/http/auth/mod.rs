@@ -7,10 +7,11 @@
 //! A player that is being closed can send only one request without headers. So a heartbeat can do
 //! without `Authorization`: its session token, signed by the cluster, authorizes it.
 //!
-//! Streams outlive this check, so `recheck` ends them with their credential.
+//! Streams outlive this check, so `recheck` ends them when their credential stops being valid.
 //!
-//! Rejected: own accounts and passwords, since operators with viewers have an issuer. Calling the
-//! issuer during a request. Letting the token choose the algorithm.
+//! We rejected built-in accounts and passwords, since operators with viewers already have an
+//! issuer. We also rejected calling the issuer during a request, and letting the token choose the
+//! algorithm.
 
 mod access;
 mod claims;
@@ -114,7 +115,7 @@ struct Revision(u64);
 impl Auth {
     /// Reads all files, and starts to watch them on the current runtime.
     ///
-    /// It remembers verified tokens in up to `cache_bytes` of memory.
+    /// Verified tokens are cached in up to `cache_bytes` of memory.
     pub fn start(options: &AuthOptions, cache_bytes: u64) -> Result<Self, String> {
         signatures::install();
         let mut keys = None;

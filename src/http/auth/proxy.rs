@@ -27,7 +27,7 @@ impl ForwardProxy {
     }
 
     fn new(url: &str, exceptions: &str) -> Result<Self, &'static str> {
-        // Without the value, which may have a password.
+        // The error omits the URL, which may contain a password.
         let invalid = "HTTPS_PROXY must be a URL such as http://proxy.example.net:3128";
         let proxy = Proxy::new(url).map_err(|_| invalid)?;
         if !matches!(proxy.protocol(), ProxyProtocol::Http | ProxyProtocol::Https) {

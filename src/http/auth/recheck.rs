@@ -46,7 +46,7 @@ impl Recheck {
         if self.credential.expires.is_some_and(|expires| now >= expires) {
             return false;
         }
-        // Before the verification, so that no change is missed.
+        // Read the revision before verifying, so that no change is missed.
         let revision = self.auth.revision();
         if self.verified_by == Some(revision) {
             return true;

@@ -1,4 +1,4 @@
-//! The network address by which limits count clients.
+//! The network address that identifies a client for rate and connection limits.
 
 use std::{
     fmt,

@@ -1,12 +1,13 @@
 //! Limits on open connections: in total, and for each client address.
 //!
-//! A client with many connections must not keep out other clients or health checks. So the server
-//! accepts every new connection. At a limit, it closes the one that has been quiet for the longest
-//! time. At the limit for addresses, that is a connection of the same address. If the server is
-//! full, it is one of the address with the most connections.
+//! A client with many connections must not lock out other clients or health checks, so the server
+//! accepts every new connection. When it reaches a limit, it evicts the connection that has been
+//! idle the longest. At the per-address limit, it picks among that address's connections. If the
+//! server is full, it picks among those of the address with the most connections.
 //!
-//! A trusted proxy speaks for many clients, so each of its connections counts as a client. So does that of
-//! another cell, from its first signed request. The limit for addresses does not apply to loopback either, where a proxy or a sidecar may run.
+//! A trusted proxy carries many clients, so each of its connections counts as a separate client. A
+//! connection from another cell is treated the same way after its first signed request. Loopback is
+//! also exempt from the per-address limit, because a proxy or a sidecar may run there.
 
 use std::{
     collections::BTreeMap,
@@ -30,14 +31,15 @@ use tokio::{
 
 use crate::listener::client_network::{ClientNetwork, is_in_any};
 
-/// Maximum number of open connections, if the process may open as many files. Beyond it, a new one
-/// replaces another. At most [`STREAMS_MAX`](crate::server::STREAMS_MAX) are event streams.
+/// Maximum number of open connections, if the file descriptor limit allows. Beyond it, each new
+/// connection evicts an old one. At most [`STREAMS_MAX`](crate::server::STREAMS_MAX) are event
+/// streams.
 pub const CONNECTIONS_MAX: usize = 16_384;
 
 /// Share of all connections that one client address may hold: one in four.
 const ADDRESS_SHARE: usize = 4;
 
-/// Maximum number of replaced connections that are still closing, perhaps due to a slow disk.
+/// Maximum number of evicted connections that are still closing, perhaps due to a slow disk.
 pub const CLOSING_MAX: usize = 64;
 
 /// Minimum time between two log lines about a limit.
@@ -62,11 +64,11 @@ struct ConnectionsInner {
 /// Connections that the server has closed since it started.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
-    /// Replaced because their address was at its limit.
+    /// Connections evicted because their address was at its limit.
     pub(crate) over_address: Counter,
-    /// Replaced because the server was full.
+    /// Connections evicted because the server was full.
     pub(crate) over_server: Counter,
-    /// Closed because the client accepted no data.
+    /// Connections closed because the client accepted no data.
     pub(crate) stalled: Counter,
 }
 
@@ -85,7 +87,7 @@ struct OpenConnection {
     task: Option<AbortHandle>,
 }
 
-/// The client by which a connection is counted.
+/// The client that a connection counts against.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Client {
     Address(ClientNetwork),
@@ -97,7 +99,7 @@ enum Client {
 #[derive(Debug)]
 pub(super) struct Activity {
     id: u64,
-    /// The client at the time of the connection. It can become [`Client::Proxied`] later.
+    /// The client as identified on accept. The connection can become [`Client::Proxied`] later.
     first_client: Client,
     is_from_node: AtomicBool,
     last_ns: AtomicU64,
@@ -123,8 +125,8 @@ impl Connections {
         Self(Arc::new(ConnectionsInner { max, trusted, permits, table, started, counts, is_draining }))
     }
 
-    /// Closes each connection after its next response, and fails health checks. So clients and load
-    /// balancers go to other nodes, while the server still accepts connections.
+    /// Closes each connection after its next response, and fails health checks, so that clients and
+    /// load balancers move to other nodes while the server still accepts connections.
     pub fn start_draining(&self) {
         self.0.is_draining.store(true, Relaxed);
     }
@@ -187,7 +189,8 @@ impl Connections {
 }
 
 impl Table {
-    /// The quietest connection of a client, or else of the clients with the most connections.
+    /// Finds the longest-idle connection of the client `of`, or, if that is `None`, of the clients
+    /// with the most connections.
     ///
     /// Scans all clients. That takes 0.1 ms for 16,384 connections, and only happens at a limit.
     fn quietest(&self, of: Option<Client>) -> Option<(Client, u64)> {
@@ -268,12 +271,12 @@ impl Drop for ConnectionGuard {
 }
 
 impl Activity {
-    /// The client under which the table has the connection. Call it with the lock of the table.
+    /// Returns the connection's key in the table of clients. The caller must hold the table's lock.
     fn client(&self) -> Client {
         if self.is_from_node.load(Relaxed) { Client::Proxied(self.id) } else { self.first_client }
     }
 
-    /// Records that the client is a node of another cell, which speaks for many viewers.
+    /// Records that the client is a node of another cell, which forwards requests for many viewers.
     pub(super) fn record_node(&self) {
         if self.is_from_node.load(Relaxed) {
             return;

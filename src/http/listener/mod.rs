@@ -1,9 +1,9 @@
-//! Accepts connections, and limits what each may cost. It knows no route.
+//! Accepts connections and limits the resources that each can use, independently of any route.
 //!
 //! [`serve()`] accepts a connection. One worker thread serves it until it closes.
 //!
-//! We rejected the default limits of libraries. They do not limit the number of connections, or the
-//! size and duration of a request head.
+//! We rejected the libraries' defaults, which limit neither the number of connections nor the size
+//! and duration of a request head.
 
 pub(crate) mod client_network;
 pub(crate) mod connections;
@@ -18,9 +18,9 @@ pub use connections::{CLOSING_MAX, CONNECTIONS_MAX, Connections};
 pub use serve::{HEAD_BYTES_MAX, HEADERS_MAX, Respond, serve};
 pub use workers::Workers;
 
-/// Maximum size of a body: what browsers let a page send while it closes.
+/// Maximum size of a request body: the most that browsers let a closing page send.
 pub const BODY_BYTES_MAX: usize = 64 * 1024;
 
-/// Marks the response to a request that another node has signed, as an extension.
+/// A response extension that marks the reply to a request signed by another node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ToNode;

@@ -43,11 +43,12 @@ use crate::listener::{
 /// Timeout for a request head, and for idle connections. HTTP/2 connections are pinged at this
 /// interval instead, and stay open while the client responds.
 ///
-/// Longer than the minute after which common proxies close idle connections. Otherwise they send a
-/// request while the node closes.
+/// The timeout exceeds the minute after which common proxies close idle connections. Otherwise a
+/// proxy could send a request just as the node closes the connection.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(75);
 
-/// The same for trusted proxies. Google's load balancers keep connections for 10 minutes.
+/// Replaces [`HEAD_TIMEOUT`] for HTTP/1 connections from trusted proxies. Google's load balancers
+/// keep connections for 10 minutes.
 const PROXY_HEAD_TIMEOUT: Duration = Duration::from_secs(620);
 
 /// Maximum size of a request head: the longest path, a token, and ample browser headers.
@@ -66,13 +67,14 @@ const GRACEFUL_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(4);
 /// Pause after a failed `accept`, usually because too many files are open.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Bytes of a body that are sent in one [slice](next_slice). They cost as much as a heartbeat.
+/// Bytes of a response body sent per [slice](next_slice). Sending them costs as much as handling a
+/// heartbeat.
 const PIECE_BYTES: usize = 32 * 1024;
 
 /// Length of the preface that starts an HTTP/2 connection.
 const PREFACE_BYTES: usize = 24;
 
-/// Time for which the kernel waits until a client acknowledges data.
+/// `TCP_USER_TIMEOUT`: how long the kernel waits for a client to acknowledge data.
 const USER_TIMEOUT_MS: u32 = 30_000;
 
 const _: () = assert!(USER_TIMEOUT_MS as u128 == WRITE_TIMEOUT.as_millis());
@@ -128,7 +130,7 @@ struct Service<R> {
     routes: Arc<R>,
     tls: Option<Tls>,
     http1: http1::Builder,
-    /// For trusted proxies.
+    /// The HTTP/1 settings for trusted proxies, which get a longer idle timeout.
     proxied_http1: http1::Builder,
     http2: http2::Builder<TokioExecutor>,
 }
@@ -171,7 +173,7 @@ impl<R: Respond> Service<R> {
         let http1 = if guard.is_proxied() { &self.proxied_http1 } else { &self.http1 };
         // Registers the socket with the runtime of this worker.
         let stream = Socket::new(TcpStream::from_std(stream)?, Arc::clone(activity));
-        // Each request clones it, so each connection has its own count.
+        // Every request clones `routes`, so give each connection its own reference count.
         let routes = LocalRef::new(&self.routes);
         let handler =
             service_fn(|request| route_request(routes.clone(), request, peer, Arc::clone(activity)));
@@ -216,7 +218,7 @@ async fn accept(listener: &TcpListener) -> (std::net::TcpStream, SocketAddr) {
             Ok((stream, peer)) => {
                 // Responses are small, and clients wait for each.
                 let _ = stream.set_nodelay(true);
-                // Otherwise a vanished client counts as active for 15 minutes.
+                // Without this timeout, a vanished client counts as active for 15 minutes.
                 let _ = set_user_timeout(&stream, USER_TIMEOUT_MS);
                 return (stream, peer);
             }

@@ -1,7 +1,7 @@
 //! The socket of a client, with limits on what a slow client can hold.
 //!
-//! A client that does not read its responses would keep their memory and a connection. So a write
-//! fails if the client accepts no data for [`WRITE_TIMEOUT`].
+//! A client that does not read its responses would tie up memory and a connection, so a write fails
+//! if the client accepts no data for [`WRITE_TIMEOUT`].
 //!
 //! A server that closes a socket with unread data resets the connection, and the client may lose
 //! the last response (RFC 9112, 9.6). So after that response the socket stops sending, but reads
@@ -27,7 +27,7 @@ use crate::listener::connections::Activity;
 /// Maximum time for which a client may accept no data while the server has some to send.
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Maximum time for a client to finish sending after the server has answered for the last time.
+/// Maximum time for a client to finish sending after the server's last response.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Bytes of a closing connection that are discarded in one read.

@@ -21,7 +21,7 @@ use tokio::{
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 use ureq::tls::{RootCerts, TlsConfig};
 
-/// Timeout of a handshake: three round trips to the other side of the world, and a slow television.
+/// Timeout of a handshake: three round trips to the other side of the world, and a slow TV.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The ALPN id of HTTP/2 (RFC 9113, 3.1).
@@ -37,7 +37,7 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    /// Checks that the key belongs to the certificate, and returns when that expires.
+    /// Checks that the key belongs to the certificate, and returns the certificate's expiry time.
     pub fn check(&self) -> anyhow::Result<WallTime> {
         Ok(read(self)?.expires)
     }
@@ -77,8 +77,8 @@ impl Tls {
 
     /// Completes the handshake with a client.
     ///
-    /// The server needs up to a millisecond to sign. Handshakes wait for their [slice](next_slice) before
-    /// that, so that many new connections do not delay the requests of others.
+    /// Signing takes up to a millisecond. A handshake first waits for its [slice](next_slice), so
+    /// that a burst of new connections does not delay other clients' requests.
     pub(super) async fn accept<S>(&self, stream: S) -> io::Result<TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin,

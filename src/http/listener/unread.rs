@@ -1,12 +1,12 @@
 //! Request bodies that a handler did not read to the end.
 //!
-//! If a server closes a connection on which the client is still sending, it resets the connection.
-//! The client may then never see the response. So the server reads a short rest before it answers. If
-//! the rest is longer or slow, it answers with `Connection: close` and lets the client finish.
+//! Closing a connection while the client is still sending resets it, and the client may never see
+//! the response. The server therefore drains a short remainder of the body before it responds. If
+//! the remainder is long or slow, it responds with `Connection: close` and lets the client finish.
 //!
 //! In HTTP/2, the connection stays open, and the end of the response resets the stream. curl 7.88
-//! loses a response that arrives together with the reset. So the server answers immediately, and
-//! reads on for a while before the reset.
+//! loses a response that arrives together with the reset. The server therefore responds
+//! immediately, and keeps reading for a while before the reset.
 
 use std::{
     pin::Pin,
@@ -29,8 +29,8 @@ use crate::listener::BODY_BYTES_MAX;
 /// Maximum number of bytes that are read and discarded before a response: one whole body.
 const DISCARDED_BYTES_MAX: usize = BODY_BYTES_MAX;
 
-/// Maximum number of bytes that are read after an HTTP/2 response. The client gets the response before it
-/// may send more than its window, which is shorter.
+/// Maximum number of bytes drained after an HTTP/2 response. The flow control window is smaller,
+/// and the client receives the response before it may send more than one window.
 const HTTP2_DISCARDED_BYTES_MAX: usize = 16 * BODY_BYTES_MAX;
 
 /// Maximum time for which a response waits for the rest of its request, or an HTTP/2 stream for its
@@ -42,7 +42,7 @@ struct Shared(Arc<Mutex<Rest>>);
 
 struct Rest {
     body: Incoming,
-    /// Whether its end was read. For chunked bodies, hyper does not say.
+    /// Whether the body was read to the end. hyper does not report this for chunked bodies.
     has_ended: bool,
 }
 
@@ -70,7 +70,7 @@ impl HttpBody for Shared {
     }
 }
 
-/// The part of a request's body that its handler leaves.
+/// The part of a request body that the handler left unread.
 pub(super) struct Unread {
     /// `None` if the request has no body.
     body: Option<Shared>,

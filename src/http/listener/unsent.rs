@@ -1,8 +1,9 @@
 //! Response data that an HTTP/2 client has not accepted yet.
 //!
-//! An HTTP/2 client decides for each stream how much data it accepts. It can keep its connection
-//! alive and accept none, so the limit on socket writes never applies. The server would then hold
-//! as many responses as the connection may have requests. So it closes the connection if a piece of a response waits for longer than [`ACCEPT_TIMEOUT`].
+//! HTTP/2 flow control is per stream. A client can keep its connection alive while accepting no
+//! data, so the socket's write timeout never fires. The server would then buffer one response per
+//! concurrent request. To prevent that, it closes the connection if a piece of a response waits
+//! longer than [`ACCEPT_TIMEOUT`].
 
 use std::{
     collections::BTreeMap,
@@ -30,7 +31,7 @@ struct Pieces {
     ready_at: BTreeMap<u64, Instant>,
 }
 
-/// Removes its piece when it is dropped.
+/// A guard that removes a piece from [`Unsent`] when dropped.
 #[derive(Debug)]
 struct Piece {
     id: u64,
@@ -44,7 +45,7 @@ impl Drop for Piece {
 }
 
 impl Unsent {
-    /// Returns when a piece has waited for `limit`.
+    /// Completes once any piece has waited for `limit`.
     pub(super) async fn stalled(&self, limit: Duration) {
         loop {
             let now = Instant::now();
@@ -56,7 +57,7 @@ impl Unsent {
         }
     }
 
-    /// Adds the pieces of a response as it is sent.
+    /// Wraps a response body so that each piece is tracked until it is sent.
     pub(super) fn track(&self, body: Body) -> Body {
         let waiting = Some(self.add());
         Body::new(Tracked { body, unsent: self.clone(), waiting })

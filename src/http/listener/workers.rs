@@ -6,7 +6,7 @@
 //! New connections go to the worker with the fewest.
 //!
 //! We rejected one listener per worker on the same port. The kernel distributes connections by a
-//! hash, which is uneven, and those of a thread that hangs are lost.
+//! hash, which is uneven, and connections assigned to a hung thread are lost.
 
 use std::{cell::Cell, io, num::NonZero, sync::Arc, thread, time::Duration};
 
@@ -56,7 +56,7 @@ struct Worker {
     runtime: Handle,
     /// Counts connections. The worker has one reference, and each connection another.
     connection_refs: Arc<()>,
-    /// One for each worker, because a connection takes its lock whenever it is polled.
+    /// The shutdown signal. Each worker has its own, because a connection locks it on every poll.
     graceful: GracefulShutdown,
     stop_on_drop: oneshot::Sender<()>,
     stopped: oneshot::Receiver<()>,
@@ -72,12 +72,13 @@ impl Workers {
         (0..count).map(Worker::start).collect::<io::Result<_>>().map(Self)
     }
 
-    /// Serves all connections on the current runtime, so that one thread has all the work of a request.
+    /// Serves all connections on the current runtime, so that one thread does all the work of a
+    /// request.
     ///
     /// # Panics
     /// Panics outside of a runtime.
     pub fn on_current_runtime() -> Self {
-        // It has no thread to stop, or to wait for.
+        // The channel is a placeholder: this worker has no thread to stop or wait for.
         let (stop_on_drop, stopped) = oneshot::channel();
         Self(vec![Worker {
             runtime: Handle::current(),
@@ -115,7 +116,7 @@ impl Workers {
             self.0.into_iter().map(|worker| (worker.stop_on_drop, worker.stopped)).unzip();
         drop(stops);
         for stopped in stopped {
-            // It closes without a message.
+            // The worker signals that it has stopped by dropping the sender.
             let _ = stopped.await;
         }
     }
@@ -129,7 +130,7 @@ impl Worker {
         let (stop_on_drop, stop) = oneshot::channel();
         let (stopped_on_drop, stopped) = oneshot::channel();
         thread::Builder::new().name(format!("http_worker {number}")).spawn(move || {
-            // It closes without a message.
+            // Dropping the sender is the signal to stop, so the error is expected.
             let _ = runtime.block_on(stop);
             runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
             drop(stopped_on_drop);

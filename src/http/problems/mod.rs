@@ -84,7 +84,7 @@ impl Problem {
         detail: impl Into<Cow<'static, str>>,
     ) -> Self {
         let wait_s = whole_seconds(wait);
-        // Also as a field, because an item of a batch has no headers.
+        // Repeat `Retry-After` as a field, because an item in a batch has no headers.
         let problem =
             Self::TOO_MANY_REQUESTS.because(detail).with("policy", policy).with("retry_after_s", wait_s);
         problem.with_header(header::RETRY_AFTER, wait_s.into())
@@ -192,9 +192,6 @@ impl Type {
 }
 
 /// Generates `docs/reference/problems.md`.
-///
-/// # Panics
-/// Never: a test generates it.
 pub fn markdown() -> String {
     let mut text = String::from(INTRODUCTION);
     for kind in types::ALL {

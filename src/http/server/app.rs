@@ -43,7 +43,7 @@ const CHANGE_PAGE_DURATION: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug)]
 pub struct App(Arc<AppState>);
 
-/// The parts of an [`App`]. They do not know each other.
+/// The components of an [`App`], which do not depend on each other.
 #[derive(Debug)]
 pub struct AppState {
     pub(crate) node: Handle,
@@ -58,7 +58,7 @@ pub struct AppState {
     pub tls: Option<Tls>,
     /// The base URL of `http.listen`, for the console.
     pub players_url: Option<String>,
-    /// Whether that address listens. A server that opens it later sets this to `false` until then.
+    /// Whether `http.listen` is open. A server that opens it late sets this to `false` until then.
     pub is_open_to_players: watch::Sender<bool>,
     pub(crate) metrics: RequestMetrics,
     /// Directory and schedule of backups. Without them, requests for backups fail.
@@ -66,7 +66,7 @@ pub struct AppState {
     pub(crate) last_backup: LastBackup,
     /// The event streams.
     pub streams: Streams,
-    /// Time after which a page of the change feed ends with what it has found.
+    /// Time after which the change feed returns a partial page.
     pub change_page_duration: Duration,
     /// The cells of the service. `None` if it is one cluster without `cells_file`.
     pub cells: Option<Cells>,
@@ -78,9 +78,9 @@ pub struct AppState {
 /// What is known about the latest backup.
 #[derive(Debug, Default)]
 pub(crate) struct LastBackup {
-    /// The last one since the node started.
+    /// The most recent backup begun since the node started.
     pub(crate) started: Mutex<Option<Arc<Backup>>>,
-    /// When the latest complete one was made, as Unix time in milliseconds; 0 if there is none.
+    /// When the latest complete backup was made, as Unix time in milliseconds; 0 if there is none.
     pub(crate) made_at_ms: AtomicU64,
     /// When the last upload succeeded. `None` if no upload is set up.
     pub(crate) uploaded_at: Mutex<Option<SystemTime>>,
@@ -106,14 +106,15 @@ impl App {
         self.metrics.history.record(&self.node, &self.metrics.latency).await;
     }
 
-    /// Keeps the keys of the token issuer current, if there is one, and a copy of them in this file.
+    /// Keeps the token issuer's keys up to date, if there is an issuer, and saves a copy in `file`.
     pub async fn fetch_issuer_keys(self, file: PathBuf) {
         if let Some(auth) = &self.guard.auth {
             auth.fetch_keys(&file).await;
         }
     }
 
-    /// Does what remains between catching up and serving players.
+    /// Waits for what a caught-up node still needs to serve players: the first fetch of the
+    /// issuer's keys, and its cell's descriptor.
     pub async fn prepare_for_players(&self) {
         if let Some(auth) = &self.guard.auth {
             auth.wait_for_first_fetch().await;
@@ -155,18 +156,20 @@ impl AppState {
         }
     }
 
-    /// Waits for the permission to read whole shards.
+    /// Waits for a permit to scan whole shards.
     pub(crate) async fn shard_scan_permit(&self) -> SemaphorePermit<'_> {
         self.shard_scans.acquire().await.expect("the semaphore is never closed")
     }
 
-    /// Returns an error if the node cannot route requests, because its file of cells is wrong or missing.
+    /// Returns an error if the node cannot route requests, because its cells file is wrong or
+    /// missing.
     pub(crate) fn check_cell(&self) -> Result<(), Problem> {
         let Some(cells) = &self.cells else { return check_whole_service(&self.node) };
         cells.contradiction(&self.node).map_or(Ok(()), |error| Err(error.into()))
     }
 
-    /// The part of the node that stores what viewers send. What it reads for that counts against their write limit.
+    /// Returns the node's write path for viewers' requests. The reads that a write causes count
+    /// against the viewer's write limit.
     pub(crate) fn ingest(&self) -> Ingest<'_> {
         self.unmetered_ingest().with_meter(&self.work_meter)
     }
@@ -181,10 +184,12 @@ impl AppState {
         self.tokens.sign(claims, self.node.now().wall)
     }
 
-    /// Interval at which a player should send heartbeats. `player` is any text that stays the same in its session.
+    /// Returns the interval at which a player should send heartbeats. `player` is any string that
+    /// is constant throughout the player's session.
     ///
-    /// It grows with the load of the driver or of the HTTP threads, or if the driver's queue fills. Other devices
-    /// hardly read a position while the title plays, so a late heartbeat does no harm.
+    /// The interval grows with the load on the driver or the HTTP threads, and as the driver's
+    /// queue fills. Other devices rarely read a position during playback, so a late heartbeat does
+    /// no harm.
     pub(crate) fn heartbeat_interval_ms(&self, player: &str) -> u64 {
         to_ms(self.node.heartbeat_interval(self.policy.heartbeat_interval, player, workers::load_percent()))
     }

@@ -1,4 +1,4 @@
-//! Reads request bodies, with limits on size and time, and writes those of responses.
+//! Reads request bodies within size and time limits, and encodes response bodies.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ const SMALL_BODY_BYTES: usize = 8 * 1024;
 /// Maximum time to receive a body: enough for the longest one from a phone on a bad link.
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Number of headers of a usual response to a page.
+/// Number of headers in a typical response to a browser.
 const RESPONSE_HEADERS: usize = 10;
 
 /// The supported content types.
@@ -40,7 +40,7 @@ const RESPONSE_HEADERS: usize = 10;
 pub(crate) enum MediaType {
     Json,
     JsonLines,
-    /// `text/plain`, as browsers send text from a page that closes: JSON or JSON lines.
+    /// `text/plain`, which browsers send from a closing page. The content is JSON or JSON lines.
     Text,
 }
 
@@ -85,14 +85,15 @@ pub(crate) async fn read_bytes(app: &App, auth: &RequestAuth, body: Body) -> Res
     Ok(bytes)
 }
 
-/// Reads a step of `playmark reshard`. Only operators send them, so they do not count against the memory.
+/// Reads a step of `playmark reshard`. Only operators send them, so they do not count against the
+/// memory budget.
 pub(crate) async fn read_step(body: Body) -> Result<Bytes, Problem> {
     axum::body::to_bytes(body, STEP_BYTES_MAX)
         .await
         .map_err(|error| Problem::TOO_LARGE.because(format!("cannot read the body: {error}")))
 }
 
-/// Receives a body. A large one counts against the node's memory until it is dropped.
+/// Receives a body. A large one counts against the memory budget until it is dropped.
 async fn receive(app: &App, auth: &RequestAuth, mut body: Body) -> Result<Bytes, Problem> {
     let mut received = Vec::new();
     let mut reserved = None;
@@ -127,7 +128,7 @@ pub(crate) fn parse_media_type(headers: &HeaderMap) -> Option<MediaType> {
     MEDIA_TYPES.iter().find(|(name, _)| name.eq_ignore_ascii_case(essence)).map(|(_, media_type)| *media_type)
 }
 
-/// Responds with JSON. Unlike axum's `Json`, it leaves room for the headers that follow.
+/// Builds a JSON response. Unlike axum's `Json`, preallocates for the headers added later.
 pub(crate) fn json_response(value: &impl Serialize) -> Response {
     let bytes = serde_json::to_vec(value).expect("a response can be encoded as JSON");
     let mut response = Response::new(Body::from(bytes));

@@ -1,8 +1,9 @@
 //! Limits the memory of large requests, in bytes.
 //!
-//! The number of connections does not limit it: 2,000 clients that each read a response of 1 MB slowly would
-//! hold 2 GB. Small requests, such as a heartbeat or a resume point, never touch these limits. So large ones
-//! cannot crowd them out. One viewer gets only a share, and so cannot crowd out gateways or the change feed.
+//! The connection limit does not bound memory: 2,000 clients that each read a 1 MB response slowly
+//! would hold 2 GB. Small requests, such as a heartbeat or a resume point, bypass the budget, so
+//! large ones cannot crowd them out. Each viewer gets only a share, and so cannot crowd out
+//! gateways or the change feed.
 
 use std::{sync::Arc, time::Duration};
 
@@ -38,7 +39,7 @@ pub struct MemoryBudget {
     share_bytes: u32,
 }
 
-/// Memory for one body. Dropping it returns that to the budget.
+/// The memory reserved for one body, which returns to the budget on drop.
 #[derive(Debug)]
 pub(crate) struct ReservedMemory {
     _total: OwnedSemaphorePermit,
@@ -75,7 +76,8 @@ impl MemoryBudget {
         Ok(ReservedMemory { _total: total, _share: share })
     }
 
-    /// Counts a large response until the client has accepted it, or replaces it by an error.
+    /// Charges a large response to the budget until the client has accepted it. Returns an error
+    /// response instead if it does not fit.
     pub(super) async fn count_response(&self, viewer: Option<Viewer>, response: Response) -> Response {
         let (parts, body) = response.into_parts();
         let bytes = body::to_bytes(body, usize::MAX).await.expect("a body of known size is in memory");

@@ -1,4 +1,4 @@
-//! Who has sent a request: a client, or the node of another cell.
+//! Identifies the sender of a request: a client, or a node of another cell.
 
 use std::net::SocketAddr;
 
@@ -14,17 +14,18 @@ use crate::{
     },
 };
 
-/// The sender of a request. Each has the network that the limits count, unless that is this machine.
+/// The sender of a request. Each variant holds the network that rate limits apply to, or `None` for
+/// this machine and for a trusted proxy that does not name its client.
 pub(crate) enum Caller {
     /// A player, a service or an operator.
     Client(Option<ClientNetwork>),
     /// A node of another cell, which has signed the request.
     Cell {
-        /// The network of that node's client.
+        /// The network of the original client.
         client: Option<ClientNetwork>,
         hop: Hop,
         signed_body: Option<BodyHash>,
-        /// Shows that node that the response is from the cell that it has meant.
+        /// Proves to the forwarding node that the response comes from the intended cell.
         proof: HeaderValue,
     },
     /// Somebody whose signature this node does not accept. The request still counts against the address.
@@ -45,7 +46,7 @@ impl Caller {
         }
     }
 
-    /// The network that the limits count.
+    /// The network that rate limits apply to.
     pub(crate) fn network(&self) -> Option<ClientNetwork> {
         match *self {
             Self::Client(network) | Self::Cell { client: network, .. } | Self::Unproven(network, _) => {
@@ -64,7 +65,7 @@ impl Caller {
         if let Self::Cell { hop, .. } = self { *hop } else { Hop::Client }
     }
 
-    /// Adds to a response what this caller needs to believe it.
+    /// Adds this cell's proof of identity to the response if the caller is another cell.
     pub(super) fn add_proof(self, response: &mut Response) {
         if let Self::Cell { proof, .. } = self {
             response.headers_mut().insert(PROOF, proof);
@@ -73,7 +74,7 @@ impl Caller {
     }
 }
 
-/// What the node of another cell asserts about a request, if one has forwarded it.
+/// Verifies and returns the forwarding node's claims. Returns `None` for a direct request.
 fn verify_signature<'a>(app: &App, request: &'a Request) -> Result<Option<Forwarding<'a>>, Problem> {
     if app.cells.is_none() && request.headers().contains_key(FORWARDED) {
         return Err(

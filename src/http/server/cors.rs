@@ -48,7 +48,7 @@ fn parse_origin(text: &str) -> Option<HeaderValue> {
 /// The origins whose pages may send requests.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum Origins {
-    /// Only the node's own.
+    /// Only the node's own origin.
     #[default]
     None,
     /// Any origin.

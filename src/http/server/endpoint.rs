@@ -36,7 +36,7 @@ const REMOVE_TITLE: &str = "to erase a title, DELETE /v1/profiles/{profile}/titl
 #[derive(Debug)]
 pub(crate) struct Endpoint {
     pub(crate) pattern: String,
-    /// At least one.
+    /// One operation per method. Never empty.
     pub(crate) operations: Vec<Operation>,
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct Endpoint {
 pub(crate) struct Operation {
     pub(crate) method: Method,
     pub(crate) policy: Policy,
-    /// The names that its query may have.
+    /// The names of the accepted query parameters.
     pub(crate) parameters: Vec<String>,
     pub(crate) entrance: Entrance,
 }
@@ -53,9 +53,10 @@ pub(crate) struct Operation {
 /// How the handler of an operation is called.
 #[derive(Debug)]
 pub(crate) enum Entrance {
-    /// With the arguments that axum's extractors make.
+    /// The handler takes its arguments from axum's extractors.
     Extractors(Box<MethodRouter>),
-    /// With the request itself. It saves their allocations, and a count of references that all threads share.
+    /// The handler takes the request itself, which avoids the extractors' allocations and a
+    /// reference count shared by all threads.
     ///
     /// Only for a route that has no profile in its path, and whose response needs no warning about stale reads.
     Direct(DirectHandler),
@@ -95,10 +96,11 @@ impl Endpoint {
 }
 
 impl Operation {
-    /// Returns the parameters of a request that the operation does not have.
+    /// Returns the query parameters that the operation does not recognise.
     ///
     /// # Errors
-    /// The request is a `DELETE`. Without its misspelt `from_ms`, it would erase the whole history.
+    /// Fails if a `DELETE` has an unknown parameter: ignoring a misspelt `from_ms` would erase the
+    /// whole history.
     pub(crate) fn check_query(&self, request: &Request) -> Result<Vec<Ignored>, Problem> {
         let Some(query) = request.uri().query() else { return Ok(Vec::new()) };
         if self.policy.purpose == Purpose::Operate {

@@ -17,14 +17,14 @@ use crate::{
 pub(crate) struct Exchange<'a> {
     pub(super) listener: Listener,
     pub(super) peer: SocketAddr,
-    /// `None` if no pattern matches its path.
+    /// The matched endpoint, or `None` if no pattern matches the path.
     pub(super) endpoint: Option<&'a Endpoint>,
     pub(crate) path: PathParameters,
     pub(crate) policy: Policy,
     pub(crate) caller: Caller,
-    /// Whose share of the node it uses. `None` for a service.
+    /// The viewer whose share of the node the request uses. `None` for a service.
     pub(super) viewer: Option<Viewer>,
-    /// Whether the node has sent it, or a part of it, to another cell.
+    /// Whether all or part of the request was forwarded to another cell.
     pub(crate) is_forwarded: AtomicBool,
     pub(super) logged: LoggedRequest,
     pub(super) allowed_origin: Option<HeaderValue>,
@@ -70,7 +70,7 @@ impl<'a> Exchange<'a> {
         &self.logged.id
     }
 
-    /// The pattern of its route.
+    /// The pattern of the matched route.
     pub(super) fn pattern(&self) -> Option<&'a str> {
         self.endpoint.map(|endpoint| endpoint.pattern.as_str())
     }

@@ -50,7 +50,7 @@ pub struct HttpOptions {
     pub auth: AuthOptions,
     /// Memory for verified bearer tokens, at about 400 bytes each. Those that do not fit are verified again.
     pub token_cache_bytes: u64,
-    /// Allows a public address without authentication. Explicit, because few want it.
+    /// Allows a public address without authentication. Opt-in, because it is rarely intended.
     pub unauthenticated: bool,
     /// Host names that requests may use, besides loopback names.
     pub allowed_hosts: Vec<String>,
@@ -85,7 +85,8 @@ impl Default for HttpOptions {
 /// One of the two addresses of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Listener {
-    /// `http.listen`, which load balancers expose. No credential opens administration here.
+    /// `http.listen`, which load balancers expose. Admin routes are unavailable here, whatever the
+    /// credential.
     Players,
     /// `admin.listen`, which has all routes. Pages of `http.cors_origins` have no access to it.
     Operators,
@@ -134,7 +135,7 @@ impl RequestGuard {
         ClientNetwork::from_request(peer.ip(), headers, &self.trusted_proxies)
     }
 
-    /// Logs a request over the limit of its address, if that seems to be a proxy that is not trusted.
+    /// Warns if a rate-limited address appears to be a proxy that is not configured as trusted.
     pub(super) fn warn_of_untrusted_proxy(&self, peer: SocketAddr, request: &Request) {
         if request.headers().contains_key("x-forwarded-for")
             && !is_in_any(peer.ip().to_canonical(), &self.trusted_proxies)
@@ -148,7 +149,7 @@ impl RequestGuard {
         }
     }
 
-    /// Checks the names of the host and of the page that has sent a request.
+    /// Checks a request's `Host` and `Origin` against the allowed names.
     pub(super) fn check_host_and_origin(&self, listener: Listener, request: &Request) -> Result<(), Problem> {
         let hosts = match listener {
             Listener::Players => &self.player_hosts,
@@ -170,7 +171,8 @@ impl RequestGuard {
         Ok(())
     }
 
-    /// The check for a streamed response, if the request has a valid credential in this `Authorization`.
+    /// Creates the [`Recheck`] for a streamed response, if the `Authorization` header holds a valid
+    /// credential.
     pub(super) fn recheck(&self, request_auth: &RequestAuth, header: HeaderValue) -> Option<Recheck> {
         let auth = self.auth.as_ref()?;
         let credential = request_auth.principal().ok()?.credential()?;
@@ -186,7 +188,7 @@ impl RequestGuard {
 enum AllowedHosts {
     #[default]
     Any,
-    /// Loopback names, and these.
+    /// Only loopback names and the listed names.
     Only(Vec<String>),
 }
 

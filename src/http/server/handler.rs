@@ -29,7 +29,8 @@ pub(crate) const STALE: HeaderName = HeaderName::from_static("playmark-stale");
 
 const UNREACHABLE: HeaderName = HeaderName::from_static("playmark-unreachable");
 
-/// The handler of an authorised request. A request that is split by cells runs it for its own part.
+/// The handler of an authorised request. If the request is split by cell, the handler runs on the
+/// local part.
 #[derive(Clone, Copy)]
 pub(crate) struct Handler<'a> {
     pub(crate) app: &'a App,
@@ -70,7 +71,7 @@ impl Handler<'_> {
     ) -> Result<Response, Problem> {
         let Self { app, exchange, auth } = self;
         let purpose = exchange.policy.purpose;
-        // Before the read: the node may catch up before it responds.
+        // Check before reading, because the node may catch up between the read and the response.
         let mut is_stale = purpose == Purpose::Read && app.node.is_behind();
         // Some writes also read: a new session, and a sync.
         let unreachable = app.node.unreachable_regions();
@@ -92,7 +93,8 @@ impl Handler<'_> {
         Ok(response)
     }
 
-    /// Lets the request see the heartbeats that this node has acknowledged. Returns `false` if a read must do without.
+    /// Commits the profile's deferred heartbeats, so that the request sees all that this node has
+    /// acknowledged. Returns `false` if a read must proceed without them.
     async fn promote_profile_in_path(self) -> Result<bool, Problem> {
         let Some(Ok(profile)) = self.exchange.path.find("profile").map(ProfileId::parse_normalized) else {
             return Ok(true);
@@ -106,7 +108,8 @@ impl Handler<'_> {
     }
 }
 
-/// Names regions in the header, which also reads without a JSON object have. It is a list of RFC 9651.
+/// Lists the unreachable regions in a header (an RFC 9651 list), which also works for responses
+/// that are not a JSON object.
 fn add_unreachable_header(headers: &mut HeaderMap, regions: &[UnreachableRegion]) {
     if regions.is_empty() {
         return;

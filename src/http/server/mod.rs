@@ -1,13 +1,14 @@
-//! What all requests have in common, whatever their endpoint.
+//! Request handling that all endpoints share.
 //!
-//! Clients are TVs, phones and scripts on networks that lose and repeat requests. Each request gets
-//! one clear response at a limited cost:
+//! Clients are TVs, phones and scripts on networks that drop and duplicate requests. Each request
+//! gets one clear response at a limited cost:
 //!
 //! 1. `steps::authorize` checks the rate limits, the listener, the host, the origin and the credential.
 //! 2. The handler has a timeout. It reads a body of limited size, and responds or returns a
 //!    [`Problem`](crate::problems::Problem).
 //!
-//! [`App`] is one of the highest modules: its parts do not know it, or each other.
+//! [`App`] sits near the top of the dependency order: its components depend neither on it nor on
+//! each other.
 //!
 //! The endpoints are in [`api`](crate::api), [`admin`](crate::admin) and `sdk`. This module uses none
 //! of them. It includes session tokens, because they authorize heartbeats.

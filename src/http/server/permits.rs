@@ -1,4 +1,4 @@
-//! Permits for what a node keeps open, of which each viewer gets only a share.
+//! Permits for the resources that a node holds open. Each viewer gets only a share.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -17,7 +17,7 @@ pub(crate) struct Permits(Arc<Mutex<Counts>>);
 #[derive(Debug, Default)]
 struct Counts {
     total: usize,
-    /// Only viewers with a permit, so it has at most `total` entries.
+    /// The amount held by each viewer with a permit, so at most `total` entries.
     by_viewer: HashMap<Viewer, u32>,
 }
 
@@ -34,7 +34,7 @@ pub(crate) enum Viewer {
     Address(ClientNetwork),
 }
 
-/// A permit. Dropping it frees it.
+/// A permit, released on drop.
 #[derive(Debug)]
 pub(crate) struct Permit {
     counts: Arc<Mutex<Counts>>,
@@ -42,7 +42,7 @@ pub(crate) struct Permit {
     amount: u32,
 }
 
-/// Who has no permit left.
+/// Whose limit was reached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Full {
     Viewer,

@@ -1,4 +1,4 @@
-//! What a route is, apart from its handler. `routes.rs` states that for each.
+//! The properties of a route other than its handler, as declared in `routes.rs`.
 
 use crate::auth::Access;
 
@@ -11,13 +11,14 @@ pub(crate) struct Policy {
 }
 
 impl Policy {
-    /// For a request that has no handler. Any node can say so, to those who have this access.
+    /// The policy for a request without a handler. Any node can return the error to a caller with
+    /// this access.
     pub(crate) const fn without_handler(access: Access) -> Self {
         Self { purpose: Purpose::Operate, access, to_cell: ToCell::Never }
     }
 }
 
-/// The kind of a request. It decides which states of the node reject it.
+/// The kind of request, which determines the node states in which it is rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Purpose {
     /// Reads viewers' data.
@@ -28,10 +29,10 @@ pub(crate) enum Purpose {
     Operate,
 }
 
-/// How a request finds its cell.
+/// How a request is routed to its cell.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum ToCell {
-    /// Only this node can answer it.
+    /// The request is never forwarded, because only this node can answer it.
     Never,
     /// By the profile in its path.
     ByPath,

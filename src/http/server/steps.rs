@@ -1,6 +1,7 @@
 //! The steps of every request around its handler: [`answer_preflight`], [`authorize`], [`run_limited`] and [`finish`].
 //!
-//! These are plain functions, and no layers of the router, because each layer costs as much as parsing a heartbeat.
+//! The steps are plain functions rather than router layers, because each layer costs as much as
+//! parsing a heartbeat.
 
 use std::time::Duration;
 
@@ -38,12 +39,12 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Mean delay of a 429 response. It slows down clients that do not wait before they retry.
 ///
-/// The delays are random, so that the next requests of such clients do not come together. Others would
-/// have to wait for all of them.
+/// The delay is jittered so that the retries do not arrive together, which would make other clients
+/// wait behind all of them.
 const REJECT_DELAY: Duration = Duration::from_millis(100);
 
-/// Answers a request if it is a preflight. That comes before all checks, because browsers send it without a
-/// credential.
+/// Answers a CORS preflight request. Runs before all checks, because browsers send preflights
+/// without credentials.
 pub(crate) fn answer_preflight(app: &App, listener: Listener, request: &Request) -> Option<Response> {
     let origins = app.guard.origins(listener);
     if request.method() != Method::OPTIONS || *origins == Origins::None {
@@ -70,7 +71,7 @@ pub(crate) fn authorize(
     Ok(auth)
 }
 
-/// Returns who has sent a request, unless its rate, its address or its host rejects it.
+/// Authenticates a request, and checks the rate limits, the listener, the host and the origin.
 fn authenticate(app: &App, exchange: &Exchange<'_>, request: &Request) -> Result<RequestAuth, Problem> {
     let Exchange { listener, peer, caller, policy: Policy { access, .. }, .. } = exchange;
     let guard = &app.guard;
@@ -84,7 +85,7 @@ fn authenticate(app: &App, exchange: &Exchange<'_>, request: &Request) -> Result
             .check_address(caller.network())
             .inspect_err(|_| guard.warn_of_untrusted_proxy(*peer, request))?;
     }
-    // The node that has signed it has authorised the operator, or asks for itself.
+    // The node that signed the request has authorised the operator, or acts on its own behalf.
     if caller.is_cell() && matches!(access, Access::OperatorOrCell(_)) {
         return Ok(RequestAuth::new(Ok(Principal::Anonymous), *access, caller.network()));
     }
@@ -107,7 +108,8 @@ fn authenticate(app: &App, exchange: &Exchange<'_>, request: &Request) -> Result
     Ok(RequestAuth::new(principal, *access, caller.network()))
 }
 
-/// Runs the rest of an authorised request, for a limited time. A stream that it returns ends with the credential.
+/// Runs the rest of an authorised request under a timeout. A streamed response ends when the
+/// credential stops being valid.
 pub(crate) fn run_limited<'a, F: Future<Output = Result<Response, Problem>>>(
     handler: Handler<'a>,
     request: Request,
@@ -115,7 +117,7 @@ pub(crate) fn run_limited<'a, F: Future<Output = Result<Response, Problem>>>(
 ) -> impl Future<Output = Response> {
     let Handler { app, exchange, auth } = handler;
     let authorization = request.headers().get(header::AUTHORIZATION).cloned();
-    // In a box, so that an idle connection does not keep the memory of the largest handler.
+    // Boxed, so that an idle connection does not keep the memory of the largest handler.
     let running = Box::pin(dispatch(handler, request)).instrument(exchange.logged.span());
     async move {
         let Some(result) = with_timeout(REQUEST_TIMEOUT, running).await else { return timed_out() };
@@ -129,7 +131,7 @@ pub(crate) fn run_limited<'a, F: Future<Output = Result<Response, Problem>>>(
     }
 }
 
-/// Counts and logs a response, and adds the headers that all responses have. It delays a 429.
+/// Counts and logs a response, adds the common headers, and delays a 429.
 pub(crate) async fn finish(app: &App, exchange: Exchange<'_>, mut response: Response) -> Response {
     let pattern = exchange.pattern();
     let Exchange { listener, policy, caller, viewer, is_forwarded, logged, allowed_origin, started, .. } =
@@ -138,7 +140,7 @@ pub(crate) async fn finish(app: &App, exchange: Exchange<'_>, mut response: Resp
     if purpose != Purpose::Operate && budget::is_large(&response) {
         response = Box::pin(app.budget.count_response(viewer.clone(), response)).await;
     }
-    // A cell checks a new connection first. The request for which it has connected comes next.
+    // Another cell probes a new connection before it sends the real request, so keep it open.
     let proves_connection = caller.is_cell() && policy.access == Access::HealthCheck;
     if app.connections.is_draining() && !proves_connection {
         // The client connects to another node. hyper removes this header from HTTP/2 responses.
@@ -146,7 +148,8 @@ pub(crate) async fn finish(app: &App, exchange: Exchange<'_>, mut response: Resp
     }
     let status = response.status();
     let is_forwarded = is_forwarded.into_inner();
-    // Not the errors of forwarded requests, or one failed cell would count against every node.
+    // Exclude server errors of forwarded requests, or one failed cell would count against every
+    // node.
     let is_own_failure = status.is_client_error() || status.is_server_error() && !is_forwarded;
     if let Some(pattern) = pattern
         && is_own_failure
@@ -167,7 +170,7 @@ pub(crate) async fn finish(app: &App, exchange: Exchange<'_>, mut response: Resp
     }
     let request_id = logged.finish(pattern, policy, status, latency, &app.metrics.slow_log);
     response.headers_mut().insert(REQUEST_ID, request_id);
-    // Also to errors, so that pages can read them.
+    // Errors get CORS headers too, so that pages can read them.
     app.guard.origins(listener).add_headers(allowed_origin, response.headers_mut());
     if status == StatusCode::TOO_MANY_REQUESTS {
         let delay = rand::rng().random_range(REJECT_DELAY / 2..REJECT_DELAY * 3 / 2);
@@ -182,7 +185,8 @@ fn adapt_to_method(method: &Method, response: &mut Response) {
         response.headers_mut().entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
     }
     if method == Method::HEAD {
-        // Only axum removes the body, and rejected requests do not reach it. HTTP/2 would send it.
+        // axum strips the body of a HEAD response, but rejected requests never reach axum, and
+        // HTTP/2 would send their body.
         *response.body_mut() = Body::empty();
     }
 }

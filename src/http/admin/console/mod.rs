@@ -1,8 +1,8 @@
-//! `GET /console`: a live view of the cluster for people.
+//! `GET /console`: a live dashboard of the cluster.
 //!
-//! The page, its style and its scripts are part of the node, so it loads nothing from elsewhere.
-//! The local cluster serves the same files, and adds its demo to them. The data comes from
-//! [`overview`](super::overview), with its usual authorization.
+//! The page, its style and its scripts are embedded in the binary, so the console loads nothing
+//! from elsewhere. The local cluster serves the same files, and adds its demo to them. The data
+//! comes from [`overview`](super::overview), with its usual authorization.
 
 use axum::{
     http::{HeaderMap, HeaderValue, header},

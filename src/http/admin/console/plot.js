@@ -45,7 +45,7 @@ export class Plot {
         curve += `M${at(time, value)}`;
         area += `M${at(time, 0)}`;
       }
-      // Also after a move, so that a single value shows as a dot.
+      // Draw a line even after a move, so that a single value shows as a dot.
       curve += `L${at(time, value)}`;
       area += `L${at(time, value)}`;
       previousTime = time;

@@ -1,4 +1,4 @@
-//! Splits heartbeats by their cells, and joins the results in the order of the request.
+//! Splits a batch of heartbeats by cell, and merges the results in request order.
 
 use std::collections::BTreeSet;
 
@@ -33,14 +33,14 @@ use crate::{
 
 /// A heartbeat of the request.
 struct Item<'a> {
-    /// Its index in the request.
+    /// The heartbeat's index in the request.
     index: usize,
-    /// Its index among those that could be parsed, which is the default of `seq`.
+    /// The default `seq`: the heartbeat's index among those that could be parsed.
     seq: u32,
     text: &'a [u8],
 }
 
-/// The results of heartbeats, which stay as their cells wrote them.
+/// Heartbeat results, kept exactly as their cells encoded them.
 #[derive(Serialize, Deserialize)]
 struct Results {
     results: Vec<Box<RawValue>>,
@@ -57,7 +57,8 @@ pub(super) async fn route(delivery: &Delivery<'_>, request: Outgoing) -> Result<
         },
         Err(_) => return Ok(delivery.routing.call_local(&request).await),
     };
-    // A retired cell splits a part again, so these are the indexes in the client's request.
+    // A retired cell splits a forwarded part again, and must keep the indexes of the client's
+    // original request.
     let mut seqs = ForwardedSeqs::parse(&request.headers);
     let mut parts = Vec::new();
     let mut without_profile = Vec::new();
@@ -71,7 +72,7 @@ pub(super) async fn route(delivery: &Delivery<'_>, request: Outgoing) -> Result<
         let heartbeat = match Heartbeat::from_json(text) {
             Ok(heartbeat) => heartbeat,
             Err(error) => {
-                // It may not even be JSON, so it cannot be in a list.
+                // The text may not even be JSON, so it cannot be forwarded in a JSON array.
                 results[index] = Some(encode(&ItemResult::from(Problem::from(error))));
                 continue;
             }
@@ -88,7 +89,7 @@ pub(super) async fn route(delivery: &Delivery<'_>, request: Outgoing) -> Result<
         [] => return Ok(delivery.routing.call_local(&request).await),
         [Part { destination, .. }] => return Ok(delivery.deliver(*destination, request).await),
         [first, ..] => {
-            // Any cell rejects them, with the same reason.
+            // Every cell rejects heartbeats without a profile, and gives the same reason.
             first.items.append(&mut without_profile);
         }
     }
@@ -101,7 +102,7 @@ pub(super) async fn route(delivery: &Delivery<'_>, request: Outgoing) -> Result<
     join(parts, responses, results).await
 }
 
-/// The profile for which a handler reads and writes. A token decides, as it does there.
+/// Returns the profile that a heartbeat belongs to. As in the handler, the token takes precedence.
 fn profile_of(heartbeat: &Heartbeat) -> Option<ProfileId> {
     match &heartbeat.token {
         Some(token) => TokenKeys::unverified_profile(token),
@@ -109,7 +110,8 @@ fn profile_of(heartbeat: &Heartbeat) -> Option<ProfileId> {
     }
 }
 
-/// Creates the request for some heartbeats of another. It lacks at least one, so it is not longer.
+/// Builds a request for a subset of the heartbeats in `whole`. At least one is left out, so the
+/// body is no longer than the original.
 fn to_request(whole: &Outgoing, items: &[Item<'_>]) -> Outgoing {
     let texts: Vec<_> = items.iter().map(|item| item.text).collect();
     let body = [b"[", &texts.join(&b',')[..], b"]"].concat();
@@ -120,7 +122,8 @@ fn to_request(whole: &Outgoing, items: &[Item<'_>]) -> Outgoing {
     Outgoing { method: whole.method.clone(), path: whole.path.clone(), headers, body: body.into() }
 }
 
-/// Creates the response from those of the parts. `results` has those of the heartbeats that are in no part.
+/// Merges the responses to the parts into one. `results` already holds the results of the
+/// heartbeats that are in no part.
 async fn join(
     parts: Vec<Part<'_, Item<'_>>>,
     responses: Vec<Response>,
@@ -134,7 +137,8 @@ async fn join(
                 headers.add(&head);
                 results
             }
-            // A viewer's excess is no failure of the request, which also has the heartbeats of others.
+            // One rate-limited viewer must not fail a request that also carries the heartbeats of
+            // other viewers.
             Err(refused)
                 if refused.status() == StatusCode::TOO_MANY_REQUESTS
                     && let Ok(problem) = serde_json::from_slice(refused.body()) =>
@@ -159,7 +163,7 @@ async fn join(
     Ok(response)
 }
 
-/// The results of a part that has failed with this error document.
+/// Builds one result per heartbeat for a part that failed with the error `document`.
 fn results_of_failed(document: Option<&Bytes>, count: usize) -> Vec<Box<RawValue>> {
     let document: &[u8] = document.map_or(&[], |bytes| bytes);
     // A retired cell has split the part again.
@@ -168,7 +172,7 @@ fn results_of_failed(document: Option<&Bytes>, count: usize) -> Vec<Box<RawValue
     {
         return results;
     }
-    // Whatever the cell has said about the request, these heartbeats are not wrong, and must be sent again.
+    // Whatever error the cell returned, the heartbeats are not at fault, and must be resent.
     let mut problem = Problem::OUTCOME_UNKNOWN.because("the cell of this profile has failed; send it again");
     if let Ok(document) = serde_json::from_slice::<Value>(document)
         && let Some(detail) = document["detail"].as_str()
@@ -182,12 +186,12 @@ fn encode(result: &ItemResult) -> Box<RawValue> {
     serde_json::value::to_raw_value(result).expect("a result can be encoded as JSON")
 }
 
-/// What the headers of several responses say about the whole request.
+/// The response headers of all parts, merged for the whole request.
 #[derive(Default)]
 struct JoinedHeaders {
-    /// The lowest.
+    /// The lowest durability of any part.
     durability: Option<DurabilityLevel>,
-    /// The longest.
+    /// The longest heartbeat interval of any part.
     interval_ms: u64,
     ignored: BTreeSet<String>,
 }

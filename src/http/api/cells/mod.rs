@@ -1,4 +1,4 @@
-//! Brings each request to the cells of its profiles. [`dispatch`] is the one entrance.
+//! Routes each request to the cells that own its profiles. [`dispatch`] is the only entry point.
 //!
 //! | the profile is in | the request |
 //! |---|---|
@@ -7,12 +7,13 @@
 //! | nothing, but an operator or a consumer of the change feed names a cell | goes to that cell |
 //! | nothing, and only one cell knows the answer | is asked of all |
 //!
-//! Routing uses the parsers of the handlers, so that both find the same profile. A request in which it finds none
-//! goes to the handler of this node, which says what is wrong with it.
+//! Routing uses the handlers' parsers, so that both find the same profile. A request without a
+//! profile goes to the local handler, which reports the error.
 //!
-//! A request meets cells once more: the node checks its profile before a read or a commit, because the cell may
-//! have been retired meanwhile. Two handlers ask about cells too. An erasure is not complete while its cell
-//! changes, and a part of a batch carries the numbers that its heartbeats had in the whole.
+//! Cells matter once more after routing: the node checks the profile before a read or a commit,
+//! because the cell may have been retired in the meantime. Two handlers are also aware of cells: an
+//! erasure is not complete while its cell is being replaced, and each part of a split batch carries
+//! its heartbeats' original indexes.
 
 mod heartbeats;
 mod imports;
@@ -75,7 +76,7 @@ pub(crate) async fn dispatch(handler: Handler<'_>, request: Request) -> Result<R
     let Handler { app, exchange, .. } = handler;
     match &app.cells {
         Some(cells) if exchange.policy.to_cell != ToCell::Never => {
-            // In a box, so that the requests of a node without cells do not have its size.
+            // Boxed, so that routing does not enlarge the request futures of a node without cells.
             return Box::pin(Routing { handler, cells }.respond(request)).await;
         }
         Some(_) => {}
@@ -152,7 +153,8 @@ impl Routing<'_> {
         Ok(step)
     }
 
-    /// In a box, because a cell that is retired during a request routes it again.
+    /// Routes a request. The future is boxed because routing is recursive: a cell that is retired
+    /// during a request routes it again.
     fn route(&self, request: Outgoing) -> BoxFuture<'_, Response> {
         async move { self.try_route(request).await.into_response() }.boxed()
     }

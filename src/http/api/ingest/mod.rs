@@ -1,5 +1,5 @@
-//! Heartbeats, for the heartbeat endpoint and for offline sync: parses them, finds their senders, hands them to the
-//! node, and builds their results.
+//! Heartbeat ingestion, shared by the heartbeat endpoint and offline sync: parses heartbeats,
+//! identifies their senders, submits them to the node, and builds the results.
 
 mod parse;
 mod results;
@@ -27,11 +27,11 @@ use crate::{
 
 pub(super) const HEARTBEAT_INTERVAL: HeaderName = HeaderName::from_static("playmark-heartbeat-interval-ms");
 
-/// What became of the heartbeats of a request.
+/// The outcome of a request's heartbeats.
 pub(super) struct Submitted {
-    /// In the order of the request.
+    /// One result per heartbeat, in request order.
     pub(super) results: Vec<Result<ItemResult, Refusal>>,
-    /// What all accepted heartbeats have survived.
+    /// The durability level that all accepted heartbeats have reached.
     pub(super) durability: DurabilityLevel,
 }
 
@@ -42,13 +42,13 @@ struct Item<'a> {
     pending: PendingHeartbeat,
 }
 
-/// A valid heartbeat whose sender may report.
+/// A valid heartbeat from an authorised sender.
 pub(super) struct Identified<'a> {
     heartbeat: &'a Heartbeat,
     identity: Identity,
 }
 
-/// Completes the heartbeats of a request, and verifies their senders.
+/// Fills in the defaults of a request's heartbeats, and verifies their senders.
 pub(super) async fn identify<'a>(
     app: &'a App,
     auth: &'a RequestAuth,
@@ -68,10 +68,11 @@ pub(super) async fn identify<'a>(
     identified
 }
 
-/// Refuses the heartbeats of viewers who are over their write limit. Those of other viewers continue.
+/// Refuses the heartbeats of viewers who are over their write limit. Other viewers are unaffected.
 ///
 /// # Errors
-/// The limit has left no heartbeat. A player's request thus gets the status 429 as a whole.
+/// Fails if no heartbeat is left after applying the limit, so that a player's request gets a 429 as
+/// a whole.
 pub(super) fn apply_limit<'a>(
     app: &'a App,
     auth: &'a RequestAuth,
@@ -82,7 +83,8 @@ pub(super) fn apply_limit<'a>(
     let now = app.node.now().wall;
     for item in &mut *heartbeats {
         let Ok(Identified { identity, .. }) = item else { continue };
-        // An expired token still delivers old samples. But a sold device must not lock out the profile's owner.
+        // An expired token can still deliver old samples, but it gets a smaller burst: a device
+        // that was sold must not lock out the profile's owner.
         let has_expired = identity.claims().is_some_and(|claims| now > claims.authorised_until());
         let burst = if has_expired { Burst::Most } else { Burst::Whole };
         if let Err(problem) = admitted.add(&identity.sender().title().profile, 1, burst) {
@@ -96,16 +98,18 @@ pub(super) fn apply_limit<'a>(
     }
 }
 
-/// Hands heartbeats to the node, which writes the valid ones together. An invalid one is refused alone.
+/// Submits heartbeats to the node, which writes the valid ones together. Invalid ones are refused
+/// individually.
 ///
 /// # Errors
-/// The node has failed. That fails the whole request, because some clients only check the status.
+/// A node failure fails the whole request, because some clients only check the status.
 pub(super) async fn submit(
     app: &App,
     heartbeats: Vec<Result<Identified<'_>, Problem>>,
     durability: DurabilityLevel,
 ) -> Result<Submitted, Problem> {
-    // Only for those that have passed all checks, so that refused ones take no room from other viewers.
+    // Reserve only for heartbeats that passed all checks, so that refused ones take no queue
+    // capacity from other viewers.
     let reservation = app.ingest().reserve(heartbeats.iter().flatten().count())?;
     let mut ingest = app.ingest().heartbeats(durability);
     let mut items = Vec::with_capacity(heartbeats.len());
@@ -164,7 +168,7 @@ async fn build_results(
             Err(failure) => return Err(failure.into()),
         };
         let mut result = ItemResult::of_heartbeat(heartbeat, &pending.accepted, &receipt);
-        // Only the last result of a session has the renewed token and the resume point.
+        // Only the last result of a session carries the renewed token and the resume point.
         if receipt.has_news() && !later.iter().flatten().any(|other| other.pending.is_same_session(pending)) {
             result.add_news(app, &pending.accepted.title, receipt);
         }

@@ -10,7 +10,7 @@ use crate::{
     server::body::{MediaType, check_count, unsupported_media_type},
 };
 
-/// In the part of a request that a node has split by cells: the default `seq` of each heartbeat.
+/// The header that carries each heartbeat's default `seq` when a node splits a request by cell.
 pub(in crate::api) const SEQ: HeaderName = HeaderName::from_static("playmark-seq");
 
 /// The parsed heartbeats of a request.
@@ -19,12 +19,12 @@ pub(in crate::api) struct Heartbeats {
     pub(in crate::api) form: Form,
 }
 
-/// How a request has its heartbeats.
+/// The shape of a request body: a single heartbeat or a batch.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::api) enum Form {
-    /// One object, whose error is that of the request.
+    /// A single object. If the heartbeat is refused, the request fails.
     Object,
-    /// A list or lines. Each heartbeat has its own result.
+    /// A JSON array or JSON lines. Each heartbeat gets its own result.
     List,
 }
 
@@ -32,7 +32,7 @@ pub(in crate::api) enum Form {
 #[expect(clippy::large_enum_variant, reason = "it is only returned, and a box would cost an allocation")]
 pub(in crate::api) enum HeartbeatTexts<'a> {
     Object(Heartbeat),
-    /// At most [`HEARTBEATS_MAX`].
+    /// The unparsed items, at most [`HEARTBEATS_MAX`].
     List(Vec<&'a [u8]>),
 }
 
@@ -45,10 +45,10 @@ impl HeartbeatTexts<'_> {
     }
 }
 
-/// The numbers that heartbeats had in their client's request, from the header [`SEQ`].
+/// The indexes of forwarded heartbeats in the client's original request, from the [`SEQ`] header.
 ///
-/// They are the defaults of `seq`, so a retry has the same stamps however it is split. They are not in the
-/// heartbeats, because a node forwards those byte for byte.
+/// The index is the default for `seq`, so a retry gets the same stamps however it is split. Indexes
+/// travel in a header because a node forwards the heartbeats byte for byte.
 #[derive(Default)]
 pub(in crate::api) struct ForwardedSeqs(std::vec::IntoIter<u32>);
 
@@ -84,7 +84,8 @@ pub(in crate::api) async fn parse_heartbeats(
         slice.renew_if_over().await;
         let mut parsed = Heartbeat::from_json(text).map_err(Problem::from);
         if let Ok(heartbeat) = &mut parsed {
-            // Also if it has its own, because the header has a number for each.
+            // Consume an index even if the heartbeat sets its own `seq`, because the header lists
+            // one per heartbeat.
             let forwarded = seqs.take_next();
             heartbeat.seq = heartbeat.seq.or(forwarded);
         }
@@ -109,7 +110,7 @@ pub(in crate::api) fn split_heartbeats(
     } else {
         match Heartbeat::from_json(bytes) {
             Ok(heartbeat) => return Ok(HeartbeatTexts::Object(heartbeat)),
-            // As a whole, several lines are not JSON.
+            // A body of JSON lines fails to parse as a single JSON value.
             Err(error) if error.field().is_none() && media_type == MediaType::Text && has_lines(bytes) => {
                 split_lines(bytes)
             }

@@ -17,7 +17,8 @@ use crate::{
     server::{App, openapi::responses::ProblemDocument},
 };
 
-/// Why a node ignores a position near the start. Each newcomer meets that after a seek.
+/// Why a node ignores a position near the start. Every developer who is new to the API runs into
+/// this after a seek.
 const LACKS_DELIBERATE: &str = "does not count in the first 90 s, so the title resumes at its later position. \
     Send `deliberate`: true if the viewer has chosen this position, and otherwise false";
 
@@ -33,13 +34,13 @@ const LACKS_TOKEN: &str = "gives no event time without `token`, so this heartbea
 #[derive(Serialize, PartialEq, Eq, utoipa::ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(in crate::api) enum ItemStatus {
-    /// It was stored, and is current.
+    /// The item was stored, and is current.
     Stored,
-    /// There was nothing to write, or its session has a later position.
+    /// There was nothing to write, or the item's session has a later position.
     Acknowledged,
     /// Another session wins over it.
     Superseded,
-    /// It has a `problem`.
+    /// The item was refused, and `problem` says why.
     Refused,
 }
 
@@ -76,7 +77,7 @@ pub(in crate::api) struct HeartbeatResults {
 #[derive(Clone)]
 pub(in crate::api) struct Refusal {
     problem: Problem,
-    /// With it, a player whose clock is ahead can continue.
+    /// A new token that lets a player continue although its clock is ahead.
     renewed: Option<RenewedToken>,
 }
 
@@ -91,7 +92,7 @@ impl Refusal {
         Self { problem: reason.into(), renewed: renewed.map(|claims| RenewedToken::sign(app, &claims)) }
     }
 
-    /// Returns the error of a request with only this heartbeat.
+    /// Converts the refusal into the error for a single-heartbeat request.
     pub(in crate::api) fn to_problem(&self) -> Problem {
         let problem = self.problem.clone();
         let Some(RenewedToken { token, anchor_ms }) = self.renewed.clone() else { return problem };

@@ -1,4 +1,5 @@
-//! Who has sent a heartbeat: the session of its token, or one that the request's credential may play.
+//! Identifies a heartbeat's sender: the session in its token, or a session that the request's
+//! credential is allowed to play.
 
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ pub(super) struct Senders<'a> {
     verified: Option<(&'a str, Arc<Claims>)>,
 }
 
-/// A sender that may report. It owns what a [`Sender`] borrows.
+/// An authorised sender: the owned form of [`Sender`].
 pub(super) enum Identity {
     /// A token is its own credential.
     Token(Arc<Claims>),
@@ -38,7 +39,7 @@ impl<'a> Senders<'a> {
     pub(super) fn identify(&mut self, heartbeat: &'a Heartbeat) -> Result<Identity, Problem> {
         if let Some(token) = &heartbeat.token {
             let claims = self.verify(token)?;
-            // Here already, so that a reader cannot use up the profile's write limit.
+            // Reject a read-only token early, so that it cannot use up the profile's write limit.
             if !claims.rights.write {
                 return Err(RejectReason::TokenReadOnly.into());
             }

@@ -236,7 +236,7 @@ impl CellClient {
         health
     }
 
-    /// This thread's connections to an address of a cell.
+    /// Returns the calling thread's connection pool for an address of a cell.
     fn pool<'a>(&self, address: &'a Address, cell: &str, tokens: &Tokens) -> &'a Pool {
         address.pools.get_or(|| {
             let transport = self.transport.clone();

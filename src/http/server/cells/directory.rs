@@ -1,4 +1,4 @@
-//! One version of the file of cells, with what the node has learned about their addresses.
+//! One version of the cells file, with what the node has learned about each cell's addresses.
 
 use std::{
     collections::BTreeMap,
@@ -18,7 +18,7 @@ use super::{CellsFile, FORWARDS_MAX, client::Pool};
 #[derive(Debug)]
 pub(crate) struct Directory {
     pub(crate) layout: Layout,
-    /// That of the layout.
+    /// The fingerprint of `layout`.
     pub(crate) fingerprint: u64,
     remotes: BTreeMap<String, RemoteCell>,
 }
@@ -55,11 +55,11 @@ pub(super) enum AddressHealth {
     Unchecked,
     /// A node of the cell has answered that it is not ready. It may still serve some requests.
     NotReady,
-    /// Its connection has failed. That is found out at once, so a request may check it again.
+    /// The connection failed. Such a failure is immediate, so a request may try the address again.
     Unreachable,
     /// Something has answered without the proof that it is the cell.
     Stranger,
-    /// It has not answered. A request would only wait.
+    /// The address did not respond, so a request to it would only wait.
     Silent,
 }
 
@@ -129,7 +129,8 @@ impl RemoteCell {
             |wanted| healths.iter().filter(move |(_, health)| *health == wanted).map(|&(address, _)| address);
         let mut chosen: Vec<_> =
             with_health(AddressHealth::Ready).chain(with_health(AddressHealth::Unchecked)).collect();
-        // Not in turn: a client with a cycle of requests could then always reach the same node with one of them.
+        // Shuffle, because with round-robin a client that cycles through its requests could always
+        // reach the same node with one of them.
         chosen.shuffle(&mut rand::rng());
         for health in [AddressHealth::NotReady, AddressHealth::Unreachable, AddressHealth::Stranger] {
             chosen.extend(with_health(health));

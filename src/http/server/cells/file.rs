@@ -24,7 +24,7 @@ pub struct CellsFile {
 pub struct CellEntry {
     /// `cluster` of its nodes.
     pub name: String,
-    /// Its shards.
+    /// The shards that the cell owns.
     pub shards: ShardRange,
     /// `http.listen` of its nodes in this region, or a load balancer for them.
     pub urls: Vec<String>,
@@ -56,7 +56,7 @@ impl CellsFile {
 }
 
 impl CellEntry {
-    /// Its addresses, each with a scheme and a host, and without a path.
+    /// Parses the cell's addresses, each with a scheme and a host, and without a path.
     ///
     /// # Errors
     /// Describes the first invalid one.

@@ -1,7 +1,7 @@
-//! The other cells of a service: their list, and the requests to them.
+//! Tracks the other cells of a service, and sends requests to them.
 //!
-//! [`playmark_core::cells`] has the rules. `api::cells` finds the profiles of a request. A node without `cells_file` has
-//! none of this.
+//! [`playmark_core::cells`] defines the rules, and `api::cells` finds the profiles of a request. A
+//! node without `cells_file` tracks no cells.
 
 mod client;
 mod connector;
@@ -221,7 +221,7 @@ impl Cells {
                 is_disk_full: node.health().drops_peer_data(),
                 may_defer: node.cell().may_defer(),
             };
-            // It fails while the store is reopened.
+            // The update fails while the store is being reopened. The next iteration retries.
             let _ = node.cell().set_member_info(latest).await;
             sleep(INTERVAL).await;
             let total = node.counters().heartbeats.total();

@@ -141,7 +141,8 @@ pub(super) fn is_proof(tokens: &Tokens, forwarded: &HeaderValue, proof: &HeaderV
     tokens.keys().verify_forwarding(&proven_text(forwarded), &signature)
 }
 
-/// It has no line break, so it differs from each text that is signed for a request.
+/// Returns the text that a proof signs. The text contains no line break, so it differs from every
+/// text that is signed for a request.
 fn proven_text(forwarded: &HeaderValue) -> String {
     ["proof ", forwarded.to_str().unwrap_or_default()].concat()
 }

@@ -20,27 +20,29 @@ use crate::problems::{Problem, whole_seconds};
 /// Maximum burst, as time at the full rate. Covers a page load, or a phone that reconnects.
 const BURST: Duration = Duration::from_secs(6);
 
-/// Units in flight from which a key must wait: two full batches. A whole burst would fill the driver's queue.
+/// Number of in-flight units at which a key must wait: two full batches. A whole burst would fill
+/// the driver's queue.
 const IN_FLIGHT_MAX: usize = 1_024;
 
 /// Interval at which idle keys are removed. A key takes about 50 bytes.
 const SHRINK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Number of shards, so that threads seldom need the same lock.
+/// Number of shards, so that threads rarely contend for a lock.
 const SHARDS: u8 = 128;
 
 /// A limit of units per second.
 #[derive(Debug)]
 pub(super) struct Limiter {
     policy: &'static str,
-    /// What it counts, in the plural.
+    /// The plural name of the counted unit, for error messages.
     units: &'static str,
     quota: NonZeroU32,
     hasher: RandomState,
     shards: Vec<Shard>,
 }
 
-/// The hash of an address, a subject or a profile. Its seed is secret, so no client can aim at another's key.
+/// The hash of an address, a subject or a profile. Its seed is secret, so no client can craft a
+/// collision with another's key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(super) struct Key(u64);
 
@@ -65,7 +67,7 @@ struct States {
 
 #[derive(Debug)]
 struct State {
-    /// When the key will have its whole burst again.
+    /// When the key's full burst is available again.
     repaid_at: Instant,
     in_flight: usize,
 }
@@ -115,7 +117,7 @@ impl Limiter {
         Ok(())
     }
 
-    /// Counts units, also beyond the burst.
+    /// Charges units to a key, even beyond its burst.
     pub(super) fn charge(&self, key: Key, units: usize) {
         self.update(key, |state| state.repaid_at += self.cost(units));
     }

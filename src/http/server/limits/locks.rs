@@ -1,4 +1,4 @@
-//! Runs the long work of each client one request at a time.
+//! Serialises each client's expensive requests.
 //!
 //! Long requests share a thread [slice by slice](playmark_util::fairness), and large reads share a few permits. A
 //! client with 300 connections would get 300 shares of both. With these locks, it waits behind its own requests.
@@ -21,7 +21,8 @@ use crate::{
     server::{metrics::requested_wait, permits::Viewer},
 };
 
-/// Maximum time for which a request waits behind others of its client. It then gets 429, well before its timeout.
+/// Maximum time that a request queues behind others from the same client. It then gets a 429 (503
+/// for a service that waits to parse), well before the request timeout.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The locks of all clients.
@@ -31,7 +32,7 @@ pub(crate) struct ClientLocks {
     parsers: KeyedMutex<Parser>,
 }
 
-/// Whose request a thread parses. Its profiles are not known yet.
+/// The key of a parsing lock: a client on one thread. The request's profiles are not known yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Parser {
     viewer: Option<Viewer>,
@@ -67,7 +68,7 @@ impl ClientLocks {
             subject: auth.subject().cloned(),
             thread: thread::current().id(),
         });
-        // In a box, because few requests come here, and all would have the size of a timer.
+        // Boxed, so that this rare path does not add the size of a timer to every request's future.
         match Box::pin(timeout(WAIT_MAX, waiting)).await {
             Ok(guard) => Ok(guard),
             Err(_) if is_viewer => Err(waited_too_long()),

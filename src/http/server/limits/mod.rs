@@ -1,6 +1,7 @@
 //! Rate limits per address, account, profile and key.
 //!
-//! They stop players that send heartbeats in a loop, and scripts that guess keys. They do not stop a gateway that forwards 100,000 players. The node counts:
+//! The limits stop players that send heartbeats in a loop and scripts that guess keys, but not a
+//! gateway that forwards for 100,000 players. The node counts:
 //!
 //! - requests per address, except from this machine (trusted proxies name their clients)
 //! - requests per token subject and per static key
@@ -30,14 +31,15 @@ use crate::{
 /// The limits. 0 disables a limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LimitOptions {
-    /// Requests per second from one address: high for shared addresses, low against guessed keys.
+    /// Requests per second from one address: high enough for shared addresses, and low enough to
+    /// hinder key guessing.
     pub address_requests_per_s: u32,
     /// Requests per second for one token subject, that is for all devices of an account. A viewer may write ten
     /// times as many items.
     pub subject_requests_per_s: u32,
     /// Requests per second for one static key, that is for all players behind a gateway.
     pub key_requests_per_s: u32,
-    /// Number of titles that a profile keeps. It may exceed them by about a tenth.
+    /// Number of titles that a profile keeps. A profile may exceed this quota by about a tenth.
     pub titles_per_profile: u32,
     /// Number of event streams that a viewer may have open: enough for the devices and tabs of a household.
     pub streams_per_viewer: u32,
@@ -56,7 +58,7 @@ impl Default for LimitOptions {
     }
 }
 
-/// The active limits. The default has none.
+/// The active limits. The default is unlimited.
 #[derive(Debug, Default)]
 pub(crate) struct Limits {
     addresses: Option<Limiter>,

@@ -15,13 +15,14 @@ use crate::{auth::RequestAuth, problems::Problem};
 /// Items that a viewer may write for each request of `limits.subject_requests_per_s`. A player sends up to ten.
 const ITEMS_PER_REQUEST: u32 = 10;
 
-/// The write limit of all viewers. The default has none.
+/// The per-viewer write limit. The default is unlimited.
 #[derive(Debug, Default)]
 pub(crate) struct WriteLimit(Option<Limiter>);
 
 /// The items of one request. They are in flight until this is dropped.
 ///
-/// The first item of a viewer decides for all that follow, so a player's request never passes in part.
+/// The decision on a viewer's first item applies to all that follow, so a player's request is never
+/// partially admitted.
 #[must_use]
 pub(crate) struct AdmittedItems<'a> {
     limiter: Option<&'a Limiter>,
@@ -40,7 +41,7 @@ impl WriteLimit {
         AdmittedItems { limiter: self.0.as_ref(), auth, decisions: BTreeMap::new() }
     }
 
-    /// Admits a request with so many items of one profile.
+    /// Admits a request that writes `items` items to one profile.
     pub(crate) fn admit<'a>(
         &'a self,
         auth: &'a RequestAuth,

@@ -199,7 +199,8 @@ impl Clients {
 
     /// Number of clients within the window. `None` if they are too many to remember.
     fn count(&mut self) -> Option<u64> {
-        // Before the old ones go, because a full list has missed the clients that would replace them.
+        // Check before expiring old entries, because a full list has missed the clients that would
+        // replace them.
         let was_full = self.0.len() == CLIENTS_MAX;
         let now = Instant::now();
         self.0.retain(|_, seen_at| now - *seen_at <= WINDOW);

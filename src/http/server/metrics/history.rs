@@ -26,7 +26,7 @@ pub(crate) struct MetricsSnapshot {
     at_ms: u64,
     /// Requests of players per second.
     requests_per_s: f64,
-    /// Those that failed with a 5xx status.
+    /// Requests per second that failed with a 5xx status.
     errors_per_s: f64,
     /// Heartbeats acknowledged per second. Only the health of the node shows them.
     #[serde(skip)]

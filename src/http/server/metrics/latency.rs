@@ -43,7 +43,8 @@ impl RequestLatency {
         record_in(histograms, status, duration);
     }
 
-    /// The same for a request that the node has forwarded to another cell, in whole or in part.
+    /// Counts the response to a request that the node has forwarded to another cell, in whole or in
+    /// part.
     pub(in crate::server) fn record_forwarded(
         &self,
         purpose: Purpose,

@@ -1,4 +1,4 @@
-//! Counts what requests do, for `GET /metrics` and the console.
+//! Request metrics, for `GET /metrics` and the console.
 
 mod failures;
 mod history;

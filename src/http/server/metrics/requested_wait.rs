@@ -21,7 +21,7 @@ struct RequestedWait(Duration);
 pub(crate) async fn exclude<T>(wait: impl Future<Output = T>) -> T {
     let started = Instant::now();
     let result = wait.await;
-    // This fails in the body of a stream, whose latency has ended already.
+    // `try_with` fails in the body of a stream, whose latency has already been recorded.
     let _ = WAITED.try_with(|waited| waited.set(waited.get() + started.elapsed()));
     result
 }
