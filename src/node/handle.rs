@@ -33,8 +33,9 @@ pub const COVERED_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A handle to a node. It is cheap to clone, and stays valid when the replica restarts.
 ///
-/// It has what every caller needs: the node's name, time and health. Each kind of caller gets the rest from
-/// [`Self::ingest`], [`Self::profiles`], [`Self::changes`], [`Self::cell`] or [`Self::operator`].
+/// The handle provides what every caller needs: the node's name, time and health. Each kind of
+/// caller gets the rest from [`Self::ingest`], [`Self::profiles`], [`Self::changes`],
+/// [`Self::cell`] or [`Self::operator`].
 ///
 /// While the replica restarts, whatever needs the driver or the store returns an error.
 #[derive(Clone)]
@@ -46,7 +47,8 @@ pub struct Handle {
 pub(super) struct Shared {
     name: NodeName,
     pub(super) context: Arc<NodeContext>,
-    /// Every request reads it several times. A read takes no lock and changes no reference count.
+    /// The current incarnation. Every request loads it several times, without taking a lock or
+    /// changing a reference count.
     incarnation: ArcSwap<Incarnation>,
     pub(super) last_failure: Mutex<Option<LastFailure>>,
     pub(super) write_permits: Arc<Semaphore>,
@@ -60,16 +62,16 @@ pub(super) struct Shared {
 pub struct LastFailure {
     /// The reason, as text.
     pub reason: String,
-    /// When it ended.
+    /// When the incarnation ended.
     pub at: WallTime,
 }
 
 /// The fill level of the driver's queue, in writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct InboxLevel {
-    /// Writes that have no answer yet.
+    /// Number of writes that await a reply.
     pub len: usize,
-    /// Maximum number of such writes. Further ones are rejected.
+    /// Maximum number of pending writes. Further writes are rejected.
     pub max: usize,
 }
 
@@ -98,14 +100,14 @@ impl Handle {
 
     /// Marks the incarnation as ended, so that no new read uses its store.
     pub(super) fn end_incarnation(&self, incarnation: &Incarnation, exit_reason: &ExitReason) {
-        // First, so that a status that says `recovering` also says why.
+        // Record the failure first, so that a status of `recovering` always comes with a reason.
         let failure = LastFailure { reason: exit_reason.to_string(), at: self.now().wall };
         *self.shared.last_failure.lock() = Some(failure);
         self.shared.incarnation.store(Arc::new(Incarnation { active: None, ..incarnation.clone() }));
         self.shared.context.health.end_incarnation();
     }
 
-    /// Returns the current incarnation. Between two, returns the last one without its store.
+    /// Returns the current incarnation. During a restart, returns the last one without its store.
     ///
     /// Drop the guard soon, because it keeps the store open.
     pub(super) fn incarnation(&self) -> Guard<Arc<Incarnation>> {
@@ -167,7 +169,7 @@ impl Handle {
         self.shared.context.health.is_stale(self.now().mono)
     }
 
-    /// The regions whose writes the node may lack, because it does not hear them. Normally none.
+    /// The regions whose writes the node may lack, because it cannot reach them. Normally none.
     pub fn unreachable_regions(&self) -> Arc<Vec<UnreachableRegion>> {
         self.shared.context.unreachable.load_full()
     }
@@ -186,14 +188,14 @@ impl Handle {
 
     /// Waits until a shutdown is requested.
     pub async fn wait_until_shutting_down(&self) {
-        // Before the check, so that it receives a notification in between.
+        // Create the future before checking the flag, so that no notification is missed.
         let requested = self.shared.shutdown_requested.notified();
         if !self.is_shutting_down() {
             requested.await;
         }
     }
 
-    /// What each request must check.
+    /// Returns the health flags that every request must check.
     pub fn health(&self) -> HealthFlags {
         let mut flags = self.shared.context.health.flags();
         // A new driver reports its readiness before handles can reach it.

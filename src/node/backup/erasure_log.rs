@@ -292,7 +292,8 @@ impl ErasureLog {
         if let Some(directory) = file.parent() {
             fs::create_dir_all(directory)?;
         }
-        // Before the scan, which can take long and is lost if the disk cannot be written.
+        // Open the log before the scan, which can be slow and is wasted if the disk is not
+        // writable.
         let mut log = open_log(file)?;
         let end = log.stream_position()?;
         // The next attempt logs the same again.

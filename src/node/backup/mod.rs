@@ -91,7 +91,7 @@ pub struct Backup {
     pub name: String,
     /// Path of its directory, which exists once the backup is complete.
     pub path: PathBuf,
-    /// Without the files.
+    /// The manifest, without its list of files.
     manifest: Manifest,
     made_at: Now,
     options: BackupOptions,
@@ -142,7 +142,7 @@ impl Backup {
     /// Creates the backup. With a schedule, removes old ones. Removes its files if it fails.
     pub(super) fn create(&self, reader: CachedReader<RocksReader>, erasures: Option<&ErasureLog>) {
         let partial = self.path.with_added_extension("partial");
-        // First, because they may have filled the disk.
+        // Remove interrupted backups first, because they may have filled the disk.
         match remove_partial_backups(&self.options.dir, &self.manifest.node, &self.manifest.cluster) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 tracing::warn!(%error, "cannot remove interrupted backups");

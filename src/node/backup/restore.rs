@@ -31,18 +31,18 @@ const CURRENT_LOG_AGE_MAX: Duration = Duration::from_mins(5);
 /// Whether other nodes may have newer data than the backup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RestoreMode {
-    /// They may. The node catches up with a peer before it serves requests.
+    /// Peers may have newer data, so the node catches up with a peer before it serves requests.
     JoinPeers,
-    /// They do not. The node can serve requests without a peer.
+    /// No newer data exists, so the node can serve requests without a peer.
     LastCopy,
 }
 
 /// What a restore does if its logs may lack erasures.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum MissingErasures {
-    /// It fails with [`ErasuresUnknown`].
+    /// The restore fails with [`ErasuresUnknown`].
     Refuse,
-    /// It continues, although erased data may return.
+    /// The restore continues, although erased data may return.
     Accept,
 }
 

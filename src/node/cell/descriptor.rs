@@ -15,7 +15,8 @@ use playmark_core::{
 #[derive(Debug)]
 pub(crate) struct PublishedDescriptor {
     descriptor: ArcSwap<CellDescriptor>,
-    /// Its first and last shard, in two halves. Each read and write checks them, and this is ten times as cheap.
+    /// The cell's first and last shard, packed into 16 bits each. Every read and write checks them,
+    /// and loading this atomic costs a tenth as much as loading the descriptor.
     shards: AtomicU32,
 }
 
@@ -36,7 +37,8 @@ impl PublishedDescriptor {
             return;
         }
         let descriptor = Arc::new(descriptor);
-        // First, so that a request that was routed by the descriptor is checked by the same shards.
+        // Publish the shards first, so that a request routed by the new descriptor is checked
+        // against the same shards.
         self.shards.store(pack(descriptor.shards), Ordering::Release);
         self.descriptor.store(Arc::clone(&descriptor));
         tracing::info!(state = descriptor.state.as_str(), shards = %descriptor.shards, "cell has a new descriptor");

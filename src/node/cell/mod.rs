@@ -1,4 +1,4 @@
-//! The node as a member of a cell: its descriptor, and its part in a change of cells.
+//! The node as a member of a cell: its descriptor, and its role in resharding.
 
 pub(crate) mod descriptor;
 
@@ -75,7 +75,8 @@ impl CellMember<'_> {
         // The replica knows this only once the node has member info.
         let may_defer = self.may_defer();
         let name = self.node.name().to_string();
-        // Before and after, so that a node that is removed or returns meanwhile is in one of the lists.
+        // List the given-up members both before and after the peers, so that a node that is removed
+        // or returns meanwhile is in one of the lists.
         let mut given_up = self.node.given_up_members();
         let mut others = Vec::new();
         for peer in self.node.peers() {

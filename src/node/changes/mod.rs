@@ -1,4 +1,4 @@
-//! Subscriptions to the changes of a profile, and cursors to continue them at any node.
+//! Subscriptions to the changes of a profile, and cursors to resume them at any node.
 
 mod cursor;
 mod subscribers;

@@ -49,7 +49,7 @@ struct Subscriber {
 struct Queue {
     /// The round during which it subscribed. Changes of that round are older.
     subscribed_in_round: u64,
-    /// In the order of notification.
+    /// The changed titles, in order of notification.
     changed_titles: Vec<ChangedTitle>,
     /// Set after an overflow. The subscriber must scan for changes since this vector.
     overflow_since: Option<Arc<VersionVector>>,

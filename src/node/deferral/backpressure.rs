@@ -7,7 +7,8 @@ use tokio::time::sleep;
 
 use crate::Handle;
 
-/// Adjusts the backpressure until it is dropped. The sweep cannot do that, because it waits for a busy driver.
+/// Adjusts the backpressure periodically until the future is dropped. The sweep task cannot do
+/// this, because it blocks on a busy driver.
 pub(crate) async fn run_backpressure(node: Handle) {
     let deferrals = node.deferrals();
     loop {
@@ -18,12 +19,14 @@ pub(crate) async fn run_backpressure(node: Handle) {
 }
 
 impl Handle {
-    /// The interval at which a player should send heartbeats. `player` is any text that stays the same in its session.
+    /// Returns the interval at which a player should send heartbeats. `player` is any string that
+    /// is constant throughout the player's session.
     ///
-    /// The calling thread was busy for `load_percent` of the last second. That counts towards later intervals.
+    /// `load_percent` is how busy the calling thread was in the last second, and affects later
+    /// intervals.
     pub fn heartbeat_interval(&self, configured: Duration, player: &str, load_percent: u64) -> Duration {
         let deferrals = self.deferrals();
-        // A read first, so that threads seldom write what they share.
+        // Read first, so that threads rarely write to the shared atomic.
         if load_percent > deferrals.http_load_percent.load(Relaxed) {
             deferrals.http_load_percent.fetch_max(load_percent, Relaxed);
         }

@@ -1,10 +1,11 @@
-//! The files of the log: each thread appends to its own.
+//! The deferral log, in which each thread appends to its own file.
 //!
 //! ```text
 //! DATA/store.deferred/GENERATION_NUMBER_REPLICA
 //! ```
 //!
-//! They are never synced, so they survive the process but no power cut. They are in no backup.
+//! The files are never synced, so they survive a process crash but not a power failure. Backups do
+//! not include them.
 
 use std::{
     cmp::Reverse,
@@ -22,7 +23,7 @@ use playmark_core::{
 use playmark_util::per_thread::PerThread;
 use tokio::task::yield_now;
 
-/// Size after which a thread begins another file. A start reads one file at a time into memory.
+/// Size at which a thread rolls over to a new file. Replay loads one file at a time into memory.
 const FILE_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// The log of all threads.
@@ -47,10 +48,11 @@ struct Writer {
     last_loss: Loss,
 }
 
-/// Names a loss of unwritten records.
+/// Identifies an occasion on which a writer discarded unwritten records.
 ///
-/// One request writes the records of several, and may fail. The others learn of that by comparing the last loss before
-/// and after. A flag for each would cost every heartbeat an allocation.
+/// One request writes the records of several, and may fail. The others detect the failure by
+/// comparing `last_loss` before and after. A flag per request would cost every heartbeat an
+/// allocation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Loss(u64);
 
@@ -62,7 +64,7 @@ struct LogFile {
     replica: ReplicaId,
 }
 
-/// Records may not be in a file.
+/// An append failed: the records may not have reached a file.
 pub(super) struct NotLogged;
 
 impl Log {
@@ -82,7 +84,8 @@ impl Log {
 
     /// Reads the files of this replica into the table, and deletes those of others. Returns the latest generation.
     ///
-    /// The node also starts without them. They have only the last seconds of films that were playing.
+    /// The node starts even if the files are unreadable, because they hold only the last few
+    /// seconds of ongoing playback.
     pub(super) fn replay(&self, replica: ReplicaId, table: &Table) -> Option<u64> {
         let log_error = |error: &io::Error| {
             let directory = self.directory.display();
@@ -94,7 +97,8 @@ impl Log {
         let mut replay = Replay::new(table);
         let mut ignored_bytes = 0;
         for file in files {
-            // The store was restored or replaced, and may lack the erasures that followed these heartbeats.
+            // Another replica's file means that the store was restored or replaced, and may lack
+            // the erasures that followed these heartbeats.
             let result = if file.replica == replica {
                 fs::read(&file.path).map(|bytes| ignored_bytes += replay.read(&bytes))
             } else {
@@ -114,11 +118,11 @@ impl Log {
             writer.unwritten.extend_from_slice(records);
             writer.last_loss
         };
-        // The other requests of this wake-up add theirs, and the first that continues writes all.
+        // Let the other ready requests add their records. The first to resume writes them all.
         yield_now().await;
         let mut writer = writer.lock();
         if let Err(error) = self.write(&mut writer, replica) {
-            // The file may end with a part of a record, so nothing may follow.
+            // The file may end in a partial record, so nothing more may be appended to it.
             writer.close();
             if !self.has_failed.swap(true, SeqCst) {
                 let directory = self.directory.display();
@@ -129,17 +133,18 @@ impl Log {
         if are_lost { Err(NotLogged) } else { Ok(()) }
     }
 
-    /// Closes all files. Later records go to new ones, also after a failure.
+    /// Closes all files and clears any failure. Later records go to new files.
     pub(super) fn begin_generation(&self, generation: u64) {
         self.generation.store(generation, SeqCst);
         self.has_failed.store(false, SeqCst);
         for writer in self.writers.all() {
-            // Its unwritten records are discarded too. Those of a cancelled request would otherwise outlive a purge.
+            // Closing also discards unwritten records. A cancelled request's records would
+            // otherwise outlive a purge.
             writer.lock().close();
         }
     }
 
-    /// Deletes the files of the generations before this one.
+    /// Deletes the files of all generations before `generation`.
     pub(super) fn delete_before(&self, generation: u64) -> io::Result<()> {
         for file in self.list_files()? {
             if file.generation < generation {
@@ -167,7 +172,7 @@ impl Log {
     }
 
     fn create_file(&self, replica: ReplicaId) -> io::Result<File> {
-        // Without its parents: if they are missing, the disk is not mounted.
+        // Do not create parent directories: if they are missing, the disk is not mounted.
         if let Err(error) = fs::create_dir(&self.directory)
             && error.kind() != io::ErrorKind::AlreadyExists
         {
@@ -192,7 +197,8 @@ impl Log {
 }
 
 impl Writer {
-    /// Closes the file, and discards what is unwritten. Its requests then commit their heartbeats.
+    /// Closes the file and discards unwritten records. The affected requests then commit their
+    /// heartbeats directly.
     fn close(&mut self) {
         self.file = None;
         if !self.unwritten.is_empty() {

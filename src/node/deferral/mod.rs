@@ -1,8 +1,9 @@
-//! Heartbeats that wait in front of the driver: the files, the threads and the clock for
-//! [`playmark_core::deferral`], which has the rules.
+//! Holds back heartbeats before they reach the driver. [`playmark_core::deferral`] defines the
+//! rules, and this module supplies the files, the threads and the clock.
 //!
-//! The thread of a request puts them into the table and its own [`log`] ([`Deferral`]). One task
-//! [sweeps](sweep) the table. Apart from a shard of the table, a request writes nothing that threads share.
+//! A request's thread adds its heartbeats to the table and to the thread's own [`log`]
+//! ([`Deferral`]). One task [sweeps](sweep) the table. The only shared state that a request writes
+//! is a shard of the table.
 //!
 //! # Invariants
 //!
@@ -39,8 +40,8 @@ use tokio::sync::Mutex;
 use self::log::Log;
 use crate::DeferralOptions;
 
-/// Number of shards of the table. Threads then seldom meet, and a request finds its profile among 200 entries if
-/// 200,000 viewers play.
+/// Number of shards in the table: enough that threads rarely contend, and that a request searches
+/// only 200 entries for its profile with 200,000 concurrent viewers.
 const SHARDS: NonZeroUsize = NonZeroUsize::new(1_024).expect("it is not zero");
 
 /// The deferred heartbeats of a node. They outlive incarnations.
@@ -48,7 +49,7 @@ const SHARDS: NonZeroUsize = NonZeroUsize::new(1_024).expect("it is not zero");
 pub(super) struct Deferrals {
     pub(super) table: Table,
     log: Log,
-    /// Locked while files are begun or deleted.
+    /// The log's generations, locked while files are rotated or deleted.
     generations: Mutex<Generations>,
     fixed_window: Option<Window>,
     window_ms: AtomicU64,

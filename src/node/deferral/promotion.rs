@@ -1,4 +1,4 @@
-//! Writes deferred heartbeats.
+//! Promotion: commits deferred heartbeats to the store.
 
 use playmark_core::{
     crdt::{Monotonic, ProfileId},
@@ -22,7 +22,7 @@ impl Handle {
         if entries.is_empty() {
             return Ok(());
         }
-        // In a box, because few requests come here, and all would have its size.
+        // Boxed, so that this rare path does not enlarge every request's future.
         Box::pin(self.promote(&entries)).await
     }
 
@@ -49,7 +49,7 @@ impl Handle {
 
     async fn promote(&self, entries: &[Entry]) -> Result<(), WriteError> {
         let mut result = Ok(());
-        // One commit, unless there are twice as many as a sweep collects.
+        // Use a single commit unless there are over twice as many entries as a sweep collects.
         for entries in entries.chunks(2 * COMMIT_ENTRIES) {
             // A peer may have erased the title while this node was down.
             if !self.health().readiness.is_some_and(Readiness::is_caught_up) {
@@ -72,7 +72,7 @@ impl Handle {
             if !writes.is_empty() {
                 self.write_at_once(writes).await?;
             }
-            // Only now, so that no read misses them.
+            // Remove the entries only after the commit, so that no read misses them.
             for entry in promoted {
                 self.deferrals().table.remove(entry);
             }

@@ -1,4 +1,4 @@
-//! Promotes what is due, deletes old files of the log, and sets the window.
+//! The periodic sweep: promotes due entries, deletes old log files, and sets the deferral window.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ use crate::{Handle, WriteError};
 /// Time over which the load is measured. Players report once a second, and may all do so at the same moment.
 const LOAD_PERIOD: Duration = Duration::from_secs(2);
 
-/// Time without a complete sweep after which nothing is deferred. It limits the size of the log.
+/// Deferral stops after this long without a complete sweep, which bounds the size of the log.
 const INCOMPLETE_MAX: Duration = Duration::from_secs(20);
 
 /// Pause while the driver's queue is full.
@@ -29,7 +29,7 @@ const BUSY_PAUSE: Duration = Duration::from_millis(100);
 /// Minimum interval between two warnings about files that cannot be deleted.
 const WARNING_INTERVAL: Duration = Duration::from_mins(10);
 
-/// Sweeps the table until it is dropped.
+/// Sweeps the table periodically until the future is dropped.
 pub(crate) async fn run_sweeps(node: Handle) {
     let deferrals = node.deferrals();
     let mut ticks = interval(SWEEP_INTERVAL);
@@ -40,7 +40,8 @@ pub(crate) async fn run_sweeps(node: Handle) {
     loop {
         ticks.tick().await;
         let began_at = node.now().mono;
-        // The last copy to the successors waits for all entries.
+        // A retired cell promotes all entries, because the final copy to its successors waits for
+        // them.
         let is_retired = node.cell().descriptor().state == CellState::Retired;
         let up_to = if is_retired { began_at.plus(WAIT_MAX) } else { began_at };
         if node.promote_due(up_to).await.is_ok() {
@@ -68,7 +69,7 @@ pub(crate) async fn run_sweeps(node: Handle) {
 }
 
 impl Handle {
-    /// Commits all deferred heartbeats, and deletes all files that the log has now.
+    /// Commits all deferred heartbeats, and deletes all existing log files.
     pub(crate) async fn flush_deferred(&self) -> Result<()> {
         let mut generations = self.deferrals().generations.lock().await;
         self.advance_generation(&mut generations);
@@ -76,7 +77,8 @@ impl Handle {
         self.delete_earlier_files(*generations).await
     }
 
-    /// Commits all heartbeats that are deferred now. It waits without a limit while the driver's queue is full.
+    /// Commits all currently deferred heartbeats. Retries indefinitely while the driver's queue is
+    /// full.
     pub(crate) async fn promote_all(&self) -> Result<(), WriteError> {
         let all_due_at = self.now().mono.plus(WAIT_MAX);
         loop {
@@ -89,7 +91,7 @@ impl Handle {
 
     fn advance_generation(&self, generations: &mut Generations) {
         self.deferrals().log.begin_generation(generations.current() + 1);
-        // The time after that, so that all entries of the closed files came before it.
+        // Read the clock after closing the files, so that all their entries predate this time.
         generations.advance(self.now().mono);
     }
 
@@ -103,7 +105,7 @@ impl Handle {
 /// The rate of heartbeats at this node.
 #[derive(Default)]
 struct Load {
-    /// In the last complete period.
+    /// The rate over the last complete period.
     heartbeats_per_s: u64,
     counted: u64,
     counted_at: Monotonic,

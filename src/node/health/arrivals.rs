@@ -5,8 +5,9 @@
 //! time does not tell whether a session began before or after the erasure. But if the node already had the
 //! tombstone when the session began, the session is later.
 //!
-//! So while the store has versions in the future, the node records its vector with the monotonic time. With a
-//! correct clock it records nothing. The records are in memory: after a restart, they begin again.
+//! While the store holds versions from the future, the node therefore records its vector together
+//! with the monotonic time. With a correct clock it records nothing. The records are kept in
+//! memory, so a restart clears them.
 
 use std::time::Duration;
 

@@ -38,7 +38,7 @@ pub(crate) fn watch_disk(directory: PathBuf, reserve: u64, health: Arc<Health>) 
         // If the disk has failed, the store reports it.
         Err(error) => tracing::debug!(%error, "cannot determine free disk space"),
     };
-    // Otherwise a node that starts on a full disk would be ready for a moment.
+    // Check immediately, or a node that starts on a full disk would briefly be ready.
     check();
     async move {
         loop {

@@ -9,14 +9,15 @@ use playmark_core::{
 use super::{Ingest, IngestError, quota::TitleQuota};
 use crate::{DurabilityLevel, ReadError, runner::ItemOutcome};
 
-/// What became of a command.
+/// The outcome of a command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CommandReceipt {
-    /// Whether it has changed its register. If not, that has the same command, or a later one.
+    /// Whether the command changed its register. If not, the register already holds this command or
+    /// a later one.
     pub is_stored: bool,
-    /// The write that its register has now. `None` if the title does not keep that register.
+    /// The register's current write. `None` if the title does not keep that register.
     pub dot: Option<Dot>,
-    /// What it has survived.
+    /// The durability level that the command has reached.
     pub durability: DurabilityLevel,
 }
 
@@ -38,8 +39,8 @@ impl Ingest<'_> {
         self.write_to_title(writes, &state, durability).await
     }
 
-    /// Executes a command that its device has timestamped. `index` counts the commands of its request. Returns
-    /// `None` if it writes nothing, because its session is incognito.
+    /// Executes a command that its device has timestamped. `index` is its position in the request.
+    /// Returns `None` if nothing is written because the session is incognito.
     ///
     /// # Errors
     /// See [`IngestError`].
@@ -94,7 +95,7 @@ impl Ingest<'_> {
         Ok(open_offline_session(title, offline, registers, has_had_for, now, self.policy))
     }
 
-    /// Makes room for the writes of a command in a title with this state, and writes them.
+    /// Enforces the profile's title quota, then commits a command's writes.
     async fn write_to_title(
         &self,
         writes: Vec<Write>,
@@ -105,8 +106,8 @@ impl Ingest<'_> {
         self.write_synced(writes, durability).await
     }
 
-    /// Commits the writes of a command, of which the last one names it. It syncs them, because no later request
-    /// would repair their loss.
+    /// Commits a command's writes, the last of which determines the receipt. The writes are always
+    /// synced, because no later request would repair their loss.
     pub(super) async fn write_synced(
         &self,
         writes: Vec<Write>,

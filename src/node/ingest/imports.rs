@@ -15,23 +15,23 @@ use crate::{
     runner::{ItemOutcome, ItemWrites},
 };
 
-/// Something with the number of its line in a request.
+/// A value paired with its line number in an import request.
 #[derive(Debug)]
 pub struct ImportLine<T> {
-    /// From 1.
+    /// The line number, starting at 1.
     pub number: usize,
-    /// Its row, or what became of it.
+    /// The row on this line, or its outcome.
     pub item: T,
 }
 
-/// What became of a row.
+/// The outcome of importing a row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RowOutcome {
-    /// It has changed something.
+    /// The row changed the stored data.
     Stored,
-    /// The node had it already, or it is older than all that the title keeps.
+    /// The row was already stored, or is older than everything that the title keeps.
     Unchanged,
-    /// It was not stored.
+    /// The row was rejected, and not stored.
     Rejected(RejectReason),
 }
 
@@ -39,7 +39,7 @@ impl Ingest<'_> {
     /// Stores rows, and syncs them. Returns an outcome for each, in any order.
     ///
     /// # Errors
-    /// The node has failed. A rejected row is no error.
+    /// Fails if the node cannot read or write. A rejected row is not an error.
     pub async fn import(
         &self,
         mut rows: Vec<ImportLine<ImportRow>>,
@@ -61,7 +61,7 @@ impl Ingest<'_> {
                 Err(failure) => return Err(failure),
             }
         }
-        // It was for an estimate. The write takes one permit for each register.
+        // The reservation was only an estimate; the write takes one permit per register.
         drop(reservation);
         // The client does not send the rows again, so they must survive a power failure.
         let to_commit = accepted.iter_mut().map(|(_, writes)| writes).filter(|writes| writes.count() > 0);
@@ -71,7 +71,8 @@ impl Ingest<'_> {
         for (ImportLine { number, item: row }, writes) in accepted {
             let profile = &row.title.profile;
             let has_changed = writes.outcome().is_some_and(|outcome| outcome.has_changed);
-            // Only now, because a later row may have filled the profile.
+            // Check the tombstone after the commit, because a later row may have filled the
+            // profile.
             let outcome =
                 if !has_changed && is_below_tombstone(&row, &self.node.profiles().profile_state(profile)?) {
                     if !reasons.contains_key(profile) {

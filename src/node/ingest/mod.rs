@@ -1,7 +1,7 @@
-//! Carries out the requests that store viewers' data: heartbeats, commands, imports and erasures.
+//! The node's write path for viewers' data: heartbeats, commands, imports and erasures.
 //!
-//! [`playmark_core::admission`] decides what each of them stores. This module reads what a decision needs, and then
-//! promotes, logs, and queues the writes for the driver.
+//! [`playmark_core::admission`] decides what each request stores. This module reads the state that
+//! the decision needs, promotes or logs deferred heartbeats, and queues the writes for the driver.
 
 mod commands;
 mod erasures;
@@ -40,7 +40,7 @@ pub struct Ingest<'a> {
 /// Why something was not stored.
 #[derive(Debug, thiserror::Error)]
 pub enum IngestError {
-    /// The rules reject it. The other items of its request can continue.
+    /// The item was rejected. The other items in the request are unaffected.
     #[error(transparent)]
     Rejected(#[from] RejectReason),
     /// The node cannot read its store, so the whole request fails.
@@ -52,20 +52,21 @@ pub enum IngestError {
 }
 
 impl Handle {
-    /// Stores what players and services send, by these rules. Without a quota, profiles have any number of titles.
+    /// Returns the node's write path, which applies `policy`. Without a quota, a profile may hold
+    /// any number of titles.
     pub const fn ingest<'a>(&'a self, policy: &'a Policy, quota: Option<Quota>) -> Ingest<'a> {
         Ingest { node: self, policy, quota, meter: None }
     }
 }
 
 impl<'a> Ingest<'a> {
-    /// Reports to a meter what the writes make the node read.
+    /// Charges the reads that each write causes to `meter`.
     #[must_use]
     pub const fn with_meter(self, meter: &'a Arc<dyn WorkMeter>) -> Self {
         Self { meter: Some(meter), ..self }
     }
 
-    /// Reserves room in the driver's queue for about so many writes.
+    /// Reserves capacity in the driver's queue for an estimated number of writes.
     ///
     /// Call it before reading any title, so that an overloaded node rejects a request cheaply.
     ///

@@ -1,7 +1,8 @@
 //! Keeps profiles within their quota of titles.
 //!
-//! To count and erase the titles of a large profile takes long. That runs in a task of its own, one at a time for each
-//! profile. So a client cannot cancel it by hanging up, and a gateway's batch need not wait for its end.
+//! Counting and erasing the titles of a large profile is slow, so it runs in a separate task, one
+//! at a time per profile. A client cannot cancel the task by disconnecting, and a gateway's batch
+//! need not wait for it to finish.
 
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
@@ -19,10 +20,11 @@ use crate::{DurabilityLevel, Handle, ReadError, WriteError};
 /// Titles that are counted in one slice: about 0.1 ms of work.
 const SLICE_TITLE_IDS: usize = 64;
 
-/// Maximum time for which a request waits for the quota. Its titles then pass, and the task ends without it.
+/// Maximum time that a request waits for the quota check. After that its titles are admitted, and
+/// the task finishes in the background.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// The room in the profiles of one request.
+/// Tracks the remaining quota of each profile that a request writes to.
 #[derive(Debug)]
 pub(super) struct TitleQuota<'a> {
     ingest: Ingest<'a>,
@@ -88,7 +90,7 @@ impl<'a> TitleQuota<'a> {
             result
         };
         let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + WAIT_MAX);
-        // In a box, because few requests come here, and all would have its size.
+        // Boxed, so that this rare path does not enlarge every request's future.
         Box::pin(timeout_at(deadline, evicting)).await.unwrap_or(Ok(()))
     }
 
@@ -104,7 +106,8 @@ impl<'a> TitleQuota<'a> {
 }
 
 impl Eviction {
-    /// Erases the oldest titles if the profile is full. Without a count, `room` has the title already, and is full.
+    /// Erases the oldest titles if the profile is full. Unless `needs_count` is set, `room` already
+    /// includes the new title and is full.
     async fn run(&self, room: &mut Room) -> Result<(), IngestError> {
         let TitleId { profile, content } = &self.title;
         if self.needs_count {
@@ -124,7 +127,8 @@ impl Eviction {
 
     /// Reads the latest stamp of each stored title.
     ///
-    /// Stamps need little memory. So this takes no permit of large reads, of which the viewer may hold one already.
+    /// Stamps need little memory, so the scan takes no large-read permit. The viewer may already
+    /// hold one.
     async fn read_latest_stamps(&self) -> Result<BTreeMap<ContentId, Stamp>, ReadError> {
         let profile = &self.title.profile;
         let everything = ProfileState::default();

@@ -1,4 +1,4 @@
-//! Reports what a write makes the node read, so that the viewer's rate limit can count it.
+//! Meters the reads that a write causes, so that they count against the viewer's rate limit.
 //!
 //! A write to a title with hundreds of ends costs every node several times as much as a usual one. An erasure or a
 //! full quota reads the whole profile. Neither shows in the size of the request.
@@ -7,12 +7,12 @@ use std::{fmt::Debug, sync::Arc};
 
 use playmark_core::crdt::ProfileId;
 
-/// Number of stored registers whose reading takes about as much CPU time as writing a new title.
+/// Reading this many registers takes about as much CPU time as writing a new title.
 const REGISTERS_PER_ITEM: usize = 100;
 
-/// The receiver of a viewer's extra work.
+/// Accounts for the extra work that a viewer's writes cause.
 pub trait WorkMeter: Debug + Send + Sync {
-    /// Records work for a profile that costs as much as writing so many items.
+    /// Charges a profile for work equivalent to writing `items` items.
     fn charge(&self, profile: &ProfileId, items: usize);
 }
 

@@ -66,7 +66,7 @@ impl NodeContext {
 /// A region whose writes a node may lack.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UnreachableRegion {
-    /// Its name.
+    /// The region's name.
     pub region: Region,
     /// When the node last heard it. If it never has, about when the node started.
     pub since: WallTime,

@@ -132,7 +132,8 @@ pub(crate) fn finish_replacement(store: &Path) -> Result<(), StoreError> {
         }
         return Ok(());
     }
-    // It applies to a store that an operator may have moved away, never to a later one.
+    // A leftover marker applies to a store that an operator may have moved away, never to a later
+    // one.
     removed(fs::remove_file(marker_path(store)))?;
     let salvage = store.with_extension("salvage");
     if fs::exists(&salvage)? && fs::exists(damaged_path(store))? {
@@ -157,7 +158,8 @@ pub(crate) fn replace_store(
     fs::write(marker_path(store), [])?;
     let is_standalone = options.start_mode(members) == StartMode::Standalone;
     let copied = copy_store(options, &salvage, is_standalone).inspect_err(|_| {
-        // It may have filled the disk. If this fails, the next attempt removes it.
+        // The partial copy may have filled the disk. If it cannot be removed here, the next attempt
+        // removes it.
         let _ = removed(fs::remove_dir_all(&salvage));
     })?;
     removed(fs::remove_dir_all(&damaged))?;

@@ -1,6 +1,7 @@
 //! Starts a node, restarts its replica after a failure, and stops it.
 //!
-//! The [`supervisor`] runs one [`incarnation`] after another. What outlives them is in the [`context`].
+//! The [`supervisor`] runs one [`incarnation`] after another. State that outlives them is kept in
+//! the [`context`].
 
 pub(crate) mod cluster_name;
 pub(crate) mod context;

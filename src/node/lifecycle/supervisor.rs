@@ -52,9 +52,9 @@ pub const RESTART_BACKOFF_MIN: Duration = Duration::from_millis(100);
 
 /// Maximum backoff before a restart.
 ///
-/// It limits how long an operator waits after repairing a disk, and how often a missing disk is
-/// tried. After an incarnation that ran this long, the backoff starts from [`RESTART_BACKOFF_MIN`]
-/// again.
+/// The cap limits how long an operator waits after repairing a disk, and how often a missing disk
+/// is tried. After an incarnation that ran this long, the backoff starts from
+/// [`RESTART_BACKOFF_MIN`] again.
 pub const RESTART_BACKOFF_MAX: Duration = Duration::from_secs(30);
 
 /// A running node. Dropping it shuts the node down.
@@ -194,7 +194,7 @@ struct Supervisor {
     handle: Handle,
     shutdown_requested: oneshot::Receiver<()>,
     backoff: Backoff,
-    /// They end with the supervisor.
+    /// Background tasks, which are aborted when the supervisor is dropped.
     _tasks: JoinSet<()>,
 }
 
@@ -210,7 +210,7 @@ impl Supervisor {
             let started_at = Instant::now();
             let exit_reason = tokio::select! {
                 exit_reason = running.wait() => exit_reason,
-                // Also if the `Node` was dropped.
+                // Dropping the `Node` also triggers this branch.
                 _ = &mut self.shutdown_requested => return self.shut_down(running).await,
             };
             let exit_reason = exit_reason.ok_or(NodeError::Panicked)?;

@@ -1,4 +1,4 @@
-//! What a node knows of the other members: their list, and the regions that it does not hear.
+//! A node's view of the cluster: the member list, and the regions that it cannot reach.
 
 mod file;
 mod peers;

@@ -17,7 +17,8 @@ impl Handle {
         self.all_peers().unwrap_or_default()
     }
 
-    /// The same for a caller that speaks for all members, to which an empty list would mean "all agree".
+    /// Lists the peers, but fails while the replica restarts. Use this to decide for all members,
+    /// where an empty list would mean "all agree".
     pub(crate) fn all_peers(&self) -> Result<Vec<PeerStatus>, WriteError> {
         let incarnation = self.incarnation();
         let active = incarnation.active.as_ref().ok_or(WriteError::Restarting)?;

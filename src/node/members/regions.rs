@@ -39,7 +39,8 @@ use crate::{
 /// crashed is usually back sooner.
 const LOST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The same after a shutdown. The member has handed over its writes, and accepts none until it has started again.
+/// Replaces [`LOST_TIMEOUT`] after a clean shutdown. The member has handed over its writes, and
+/// accepts none until it has started again.
 const SHUT_DOWN_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Maximum time for which a region is named: a day.
@@ -72,8 +73,8 @@ struct Outage {
 
 /// Publishes the unreachable regions until it is dropped.
 ///
-/// It keeps the start times of their outages in `file`. Otherwise each restart would name a dead region for
-/// another day.
+/// The start time of each outage is saved in `file`. Otherwise every restart would report a dead
+/// region for another day.
 pub(crate) async fn watch_regions(node: Handle, context: Arc<NodeContext>, file: PathBuf) {
     let mut saved = read_start_times(&file);
     let mut outages = Outages::from_start_times(&saved, node.now().mono);
@@ -82,7 +83,7 @@ pub(crate) async fn watch_regions(node: Handle, context: Arc<NodeContext>, file:
         // A replica that restarts has no links, and serves no reads.
         if let Some(contacts) = node.read_links(Transport::contacts) {
             outages.update(&contacts, node.now());
-            // Before the query, which takes long if the driver stalls.
+            // Publish before querying the driver, which is slow if the driver stalls.
             context.outages.store(Arc::new(outages.start_times()));
             context.unreachable.store(Arc::new(outages.named(node.now().wall)));
         }
@@ -148,7 +149,7 @@ impl Outages {
             let since = now.wall.minus_ms(to_ms(IDLE_TIMEOUT));
             let outage = self.0.entry(region.clone()).or_insert_with(|| Outage::new(since, now.mono));
             if outage.returned_at.take().is_some() {
-                // It has been heard, so it is not dead.
+                // The region was reachable in between, so it is not dead.
                 outage.since = since;
                 outage.missed = None;
             }

@@ -76,8 +76,9 @@ impl Operator<'_> {
 
     /// Waits until each of these nodes has a link, and has synced all writes that this node holds now.
     ///
-    /// That includes the writes of other origins, because this node may have their only copy. It waits
-    /// without a limit, and first until this node has caught up: before, its vector may not cover its data.
+    /// Writes from other origins count too, because this node may hold their only copy. There is no
+    /// timeout. The call first waits for this node to catch up, because until then its vector may
+    /// not cover its data.
     pub async fn wait_until_synced_by(&self, nodes: &[NodeName]) -> Result<(), WriteError> {
         while !self.node.health().readiness.is_some_and(Readiness::is_caught_up) {
             sleep(SYNCED_INTERVAL).await;

@@ -1,4 +1,4 @@
-//! What operators ask of a node, and tell it to do.
+//! The queries and commands that operators send to a node.
 
 mod members;
 mod shards;

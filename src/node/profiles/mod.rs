@@ -44,7 +44,7 @@ impl Handle {
 impl ProfileReader<'_> {
     /// Commits the deferred heartbeats of a profile, so that a read sees them. Returns whether it has succeeded.
     ///
-    /// It waits only briefly, because reads must also work if the driver is overloaded.
+    /// The timeout is short, because reads must also work if the driver is overloaded.
     pub async fn promote_for_read(&self, profile: &ProfileId) -> bool {
         with_timeout(READ_TIMEOUT, self.node.promote_profile(profile)).await == Some(Ok(()))
     }

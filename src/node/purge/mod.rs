@@ -2,10 +2,11 @@
 //!
 //! An erasure takes effect immediately, but its data stays readable on the disk. A *purge* removes it, in this order:
 //!
-//! 1. **The log of deferred heartbeats**, after their promotion.
+//! 1. **The deferral log**, after its heartbeats are promoted.
 //! 2. **Registers** that a deletion of a series or a span only hides, because they arrived after it.
 //! 3. **Index entries** of deleted and expired titles, which have their keys. The core's `IndexPurge` finds them.
-//! 4. **The journal**, which has all recent changes. The tables get the changes of steps 2 and 3 with that.
+//! 4. **The journal**, which holds all recent changes. This step also writes the changes of steps 2
+//!    and 3 to the tables.
 //! 5. **RocksDB's files**, with old values and the keys of deleted ones.
 //! 6. **The erasure log**, which names the erased titles of profiles that were closed later.
 //!
@@ -94,7 +95,7 @@ pub(crate) async fn watch_damaged_store(node: Handle, store: PathBuf) {
 async fn purge(node: &Handle, began: WallTime) -> Result<u64> {
     check_space(node, run_blocking(node, |store| Rewrite::estimate_bytes(store.tables())).await?)?;
     let incarnation = node.counters().incarnations.total();
-    // First, so that the later steps remove what it writes.
+    // Flush deferred heartbeats first, so that the later steps also cover those writes.
     node.flush_deferred().await?;
     scan_profiles(node).await?;
     while node.upkeep(|replica| Ok(replica.is_pruning())).await? {
@@ -113,7 +114,8 @@ async fn purge(node: &Handle, began: WallTime) -> Result<u64> {
     Ok(index_entries)
 }
 
-/// Fails unless so many bytes are free above the reserve. Below the reserve, the node would refuse writes.
+/// Fails unless `rewrite_bytes` are free above the reserve. Below the reserve, the node would
+/// refuse writes.
 fn check_space(node: &Handle, rewrite_bytes: u64) -> Result<()> {
     let health = node.health();
     let reserve = node.shared.context.reserve_bytes;
