@@ -134,7 +134,8 @@ pub fn make_node(
 
 /// Creates a wildcard certificate for all nodes in `region`, otherwise like [`make_node`].
 ///
-/// It suits nodes that an orchestrator adds. With its key, any of them can act as any other of the region.
+/// A wildcard suits nodes that an orchestrator adds, but its key lets any of them impersonate any
+/// other node in the region.
 ///
 /// # Errors
 /// If the CA is missing or unusable, or a file exists or cannot be written.

@@ -48,7 +48,7 @@ pub(super) enum ControlMessage {
     Health(String),
 }
 
-/// Both directions of the stream.
+/// The sending and receiving halves of the stream that carries control messages.
 pub(super) struct ControlStream {
     writer: FrameWriter,
     reader: FrameReader,

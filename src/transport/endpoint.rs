@@ -59,7 +59,7 @@ const _: () = assert!(FRAME_BYTES_MAX < STREAM_WINDOW_BYTES as usize && HELLO_BY
 
 /// The links with all peers. Dials and accepts them, and sends their events to the owner.
 ///
-/// Its tasks end when it is closed or dropped.
+/// The transport's tasks end when it is closed or dropped.
 pub struct Transport {
     shared: Arc<Shared>,
     tasks: JoinSet<()>,

@@ -99,7 +99,7 @@ async fn exchange_hellos(
         control.send(&ControlMessage::Accept).await?;
         control.wait_for(&ControlMessage::Select).await?;
     } else {
-        // Otherwise this side would report a link that the other one rejects.
+        // Wait for the peer to accept, or this side could report a link that the peer rejects.
         control.wait_for(&ControlMessage::Accept).await?;
     }
     let is_cross_region = shared.hello.name.region() != hello.name.region();

@@ -1,10 +1,10 @@
 //! Links between the nodes of a cluster: QUIC with mutual TLS.
 //!
-//! A node sends the messages of its replica through this crate. You need it to change how nodes find and
-//! authenticate each other. Start with [`Transport`], which keeps the connections, and [`Link`], which sends
-//! frames to one peer.
+//! A node sends its replica's messages through this crate, which also determines how nodes discover
+//! and authenticate each other. Start with [`Transport`], which maintains the connections, and
+//! [`Link`], which sends frames to one peer.
 //!
-//! This layer handles packet loss, one-way partitions, restarts, misconfigured peers and
+//! The transport handles packet loss, one-way partitions, restarts, misconfigured peers and
 //! simultaneous dials. The layer above only sees *up*, *frame* and *down*, in that order, for each
 //! peer ([`LinkEvent`]).
 //!
@@ -12,8 +12,9 @@
 //! opaque and not acknowledged. A frame can be lost with its link, and a full queue rejects it. The
 //! replication protocol recovers from both.
 //!
-//! Links need no persistent outbox, because the change index is one. A stream per message would
-//! lose the order. With TCP, one lost packet of a bulk transfer would delay a heartbeat.
+//! Links need no persistent outbox, because the change index serves as one. We rejected a stream
+//! per message, which would lose ordering, and TCP, where one lost packet of a bulk transfer would
+//! delay a heartbeat (head-of-line blocking).
 //!
 //! # Links
 //!
@@ -31,9 +32,9 @@
 //! | deltas | parts of feeds | bulk |
 //! | bulk | bootstrap chunks and comparisons | |
 //!
-//! A stream is a sequence of frames. Each frame follows its length, a big-endian `u32` of at most
-//! [`FRAME_BYTES_MAX`], or [`HELLO_BYTES_MAX`] for the hello. All streams but the hello stream
-//! are compressed. Each is one endless Zstandard frame (RFC 8878), flushed after each write.
+//! A stream is a sequence of frames. Each frame is prefixed with its length, a big-endian `u32` of
+//! at most [`FRAME_BYTES_MAX`], or [`HELLO_BYTES_MAX`] for the hello. All streams but the hello
+//! stream are compressed. Each is one endless Zstandard frame (RFC 8878), flushed after each write.
 //!
 //! ```text
 //!  dialling side                          dialled side
@@ -48,9 +49,9 @@
 //! A **hello** is the version byte 1 and a MessagePack array: cluster, region, name, replica id,
 //! origin, start of the process, its uptime, and the address at which others reach the node.
 //!
-//! A node checks a hello in this order. The name must be the dialled one, if there is one, and in
-//! the certificate. The cluster must be the same, and the replica a different one. No other
-//! replica may have its name, unless that is down and this one was started since.
+//! A node checks a hello in this order. The name must match the dialled name, if any, and appear in
+//! the certificate. The peer must be a different replica of the same cluster. No other replica may
+//! use the name, unless that replica is down and the peer has started since.
 //!
 //! A **control message** is the version byte 1 and a MessagePack enum (`control.rs`).
 //!
@@ -60,21 +61,23 @@
 //! The replica with the lower id decides. It sends *select* on the first connection that passes the
 //! checks. The other side uses no connection before it receives *select*.
 //!
-//! The decider closes a second connection as a *duplicate*, unless the peer was restarted. Then the
-//! first link leads to its last process, and the new connection replaces it. If the other
-//! side receives *select* while it still has an older link, the decider has lost that link, so it
-//! is replaced too. The owner always receives *down* of the old link before *up* of the new one.
+//! The decider closes a second connection as a *duplicate*, unless the peer was restarted. In that
+//! case the first link leads to the peer's previous process, and the new connection replaces it. If
+//! the other side receives *select* while it still has an older link, the decider has lost that
+//! link, so it is replaced too. The owner always receives *down* of the old link before *up* of the
+//! new one.
 //!
 //! A node does not dial a peer by name while it has a link with it. It dials each address of its
 //! `join` list once, to learn which node is there, and not again until that node has no link.
 //!
-//! Of two processes with one replica, the later one keeps its link. The earlier one is rejected with
-//! a reason. Otherwise two nodes on copies of one data directory would replace each other forever.
+//! If two processes share a replica id, the later one keeps its link. The earlier one is rejected
+//! with a reason. Otherwise two nodes on copies of one data directory would replace each other
+//! forever.
 //!
 //! Each side sends the reason and a [close code](CloseReason::code) when it closes a connection. Both
 //! show the reason in [`PeerStatus::last_error`].
 
-// These macros panic if their write fails.
+// `println!` and `eprintln!` panic if the write fails.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 pub mod certs;

@@ -23,18 +23,18 @@ const NOTICE_TIME: Duration = Duration::from_secs(6);
 pub struct RemovalReceipt {
     /// The peer.
     pub peer: NodeName,
-    /// Whether it has a link to this node.
+    /// Whether the peer has a link to this node.
     pub is_up: bool,
-    /// Whether it has confirmed the removal.
+    /// Whether the peer has confirmed the removal.
     pub is_confirmed: bool,
 }
 
 /// Whether a node that reaches only a minority of the members may remove one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RemovalMode {
-    /// It may not, because it is probably the one that is isolated.
+    /// Removal requires a majority, because a node in the minority is probably the isolated one.
     WithMajority,
-    /// It may.
+    /// The node removes the member even without a majority.
     Forced,
 }
 

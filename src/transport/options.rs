@@ -87,7 +87,7 @@ pub enum Advertise {
     /// The listen address if it is a specific one, otherwise none.
     #[default]
     Listen,
-    /// This `host:port`.
+    /// An explicit `host:port`.
     Address(String),
     /// None. Only nodes that have its address in their configuration dial it.
     Disabled,

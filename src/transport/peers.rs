@@ -313,7 +313,7 @@ impl Peers {
     /// Waits until no link is up.
     pub(super) async fn wait_all_down(&self) {
         let mut entries = self.entries.subscribe();
-        // As above.
+        // The wait fails only if the table is dropped, and then nothing waits.
         let _ =
             entries.wait_for(|entries| entries.values().all(|entry| entry.current_link().is_none())).await;
     }

@@ -19,7 +19,7 @@ pub(super) struct Shared {
     pub(super) local: SocketAddr,
     /// The current certificate. Existing links keep theirs, as TLS requires.
     pub(super) identity: Reloaded<Identity>,
-    /// Without the uptime.
+    /// This node's hello, without the uptime.
     pub(super) hello: PeerHello,
     pub(super) started: Instant,
     pub(super) options: TransportOptions,

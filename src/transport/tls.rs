@@ -73,7 +73,7 @@ impl Identity {
 
 /// Checks that the cluster's CA has signed a node's certificate. Returns when it expires.
 ///
-/// It accepts an expired certificate, because the clock may be wrong.
+/// An expired certificate is accepted, because the clock may be wrong.
 ///
 /// # Errors
 /// Names the file that an operator must replace.
