@@ -27,7 +27,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Starts a backup on a node and waits until it is complete.
 pub(super) fn create(node: &OneNode) -> Result<(), Failure> {
     let node = node.connect()?;
-    // Before the backup, because a cell that is filling then can be complete afterwards.
+    // Read the status first, because a cell that is still filling during the backup may be complete
+    // afterwards.
     let remark = read_status(&node).ok().and_then(|status| {
         let cells = parse_cells(&status).ok()?;
         backup_note(status["cluster"].as_str()?, &cells)

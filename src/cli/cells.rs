@@ -16,7 +16,7 @@ const HEADINGS: [&str; 6] = ["cell", "shards", "state", "nodes", "heartbeats/s",
 
 /// Returns the status of a node. If the node has cells, their list is its field `cells`.
 ///
-/// It is JSON, to keep the fields that a newer node has added.
+/// The status stays untyped JSON, to preserve fields that a newer node has added.
 pub(super) fn read_status(node: &Client) -> anyhow::Result<Value> {
     let mut status: Value = node.get("/v1/admin/status")?;
     match node.get::<Value>("/v1/admin/cells") {

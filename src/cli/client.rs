@@ -73,7 +73,8 @@ impl fmt::Display for Address {
 pub(super) struct Credentials {
     /// File with an API key or token, for nodes with authentication.
     ///
-    /// Its scope must be `write` for imports, `read` for comparisons with a file, and else `admin`.
+    /// The key needs the scope `write` for imports, `read` for comparisons with a file, and
+    /// otherwise `admin`.
     #[arg(long, env = "PLAYMARK_KEY_FILE", value_name = "FILE")]
     key_file: Option<PathBuf>,
     /// File with the CA certificates for `https` addresses, instead of the system's.
@@ -160,7 +161,7 @@ impl Credentials {
         let tls = if addresses.iter().any(Address::uses_tls) {
             tls::client(self.ca.as_deref()).map_err(|error| Failure::Usage(anyhow!("--ca: {error}")))?
         } else if self.ca.is_some() {
-            // Its author expects TLS, so the key must not leave in the clear.
+            // A user who passes `--ca` expects TLS, so the key must not be sent in the clear.
             return Err(Failure::Usage(anyhow!(
                 "--ca: has no effect without TLS: put https:// before the address"
             )));

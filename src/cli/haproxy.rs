@@ -181,7 +181,8 @@ impl Balancer {
 }
 
 impl CellNodes {
-    /// Its backends for writes and reads. They share the checks of the backends for all nodes.
+    /// Renders the cell's write and read backends, which share the health checks of the backends
+    /// for all nodes.
     fn backends(&self) -> String {
         let mut text = String::new();
         for suffix in ["", "_reads"] {

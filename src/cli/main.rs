@@ -1,8 +1,8 @@
-//! The `playmark` program: runs a node, and has commands for its operator.
+//! The `playmark` binary: runs a node and provides the operator's commands.
 //!
 //! Exit codes: 0 success, 1 a restart may help, 2 an operator must change something.
 
-// These macros panic if their write fails.
+// `println!` and `eprintln!` panic if the write fails.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 mod backup;
@@ -122,7 +122,7 @@ enum Command {
     Purge(OneNode),
     /// Import positions from another store.
     ///
-    /// They keep their event times, and a repeated import changes nothing.
+    /// Positions keep their event times, and a repeated import changes nothing.
     Import(ImportFlags),
     /// Compare with the export of another store.
     ///
@@ -279,8 +279,8 @@ impl Failure {
         Self::Usage(error.into())
     }
 
-    /// A failed start. Service managers do not restart a node that ends with [`Failure::Usage`], so
-    /// a system error that can be temporary is [`Failure::Runtime`].
+    /// Classifies a startup error. Service managers do not restart a node that exits with
+    /// [`Failure::Usage`], so a system error that may be transient is a [`Failure::Runtime`].
     fn startup(error: anyhow::Error) -> Self {
         let is_temporary = error.chain().filter_map(|cause| cause.downcast_ref()).any(is_transient);
         if is_temporary { Self::Runtime(error) } else { Self::Usage(error) }
@@ -360,7 +360,7 @@ fn init(node: &OneNode, force: bool) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Removes a node from the cluster of another one.
+/// Asks `node` to remove the member `name` from its cluster.
 fn remove(node: &OneNode, name: &str, force: bool) -> Result<(), Failure> {
     let path = format!("/v1/admin/nodes/{}?force={force}", encode_path(name));
     let removed: RemovedNodeView = node.connect()?.delete(&path)?;

@@ -1,6 +1,6 @@
 //! `playmark probe`: the checks that the Helm chart runs, in an image without another HTTP client.
 //!
-//! Both get the name of a headless service, which resolves to the addresses of its pods.
+//! Each check takes the name of a headless service, which resolves to the addresses of its pods.
 
 use std::{
     net::{SocketAddr, ToSocketAddrs},
@@ -97,10 +97,10 @@ fn find_writable(nodes: Vec<SocketAddr>) -> Option<SocketAddr> {
     let (sender, writable) = mpsc::sync_channel(nodes.len());
     for node in nodes {
         let sender = sender.clone();
-        // Not joined: a request that hangs ends with the process.
+        // The thread is detached: a request that hangs ends with the process.
         thread::spawn(move || accepts_writes(node).then(|| sender.send(node)));
     }
-    // So the wait ends as soon as all have answered.
+    // Drop the original sender, so that the wait ends as soon as all nodes have answered.
     drop(sender);
     writable.recv_timeout(PEERS_TIMEOUT).ok()
 }

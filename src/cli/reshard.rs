@@ -211,7 +211,7 @@ impl ReshardHost for Operator {
             Some(Ok(page)) => page,
             Some(Err(_)) | None => self.call(cell, &step)?,
         };
-        // Not for changes, where an early read would only miss the latest ones.
+        // Read ahead only for titles. Reading changes early would just miss the latest ones.
         if matches!(page.next, ReadFrom::Titles(_)) && !page.is_last {
             let step = CellStep::Read { from: page.next.clone(), pass };
             self.read_ahead = Some(ReadAhead::start(self.client.clone(), cell, step));

@@ -138,7 +138,8 @@ async fn serve(config: Config, pod: Option<Pod>) -> Result<(), Failure> {
     let clock = Clock::start().with_offset(clock_offset_ms);
     let node = retry(async || Node::start(options.clone(), clock)).await.map_err(start_failure)?;
     let handle = node.handle();
-    // Only now is this process the owner of the directory. The files may be left by one that was killed.
+    // The process owns the directory only once the node has started. A killed process may have left
+    // its address files behind.
     let players_file = AddressFile::remove_old(data_dir.join("http.addr"))?;
     let admin_file = AddressFile::remove_old(data_dir.join("admin.addr"))?;
     if let Some(address) = node.replication_addr() {
@@ -267,7 +268,8 @@ impl RunningNode {
         let too_slow = |_| anyhow!("the node did not shut down within {SHUTDOWN_TIMEOUT:?}");
         let stopping_since = Instant::now();
         let _ = timeout(SHUTDOWN_TIMEOUT, servers).await.map_err(too_slow)?;
-        // Before a handover, after which no peer takes writes of this node.
+        // Drain deferred heartbeats before the handover, after which no peer accepts this node's
+        // writes.
         handle.operator().drain_deferred().await;
         // A handover has its own limit.
         let time_left = SHUTDOWN_TIMEOUT.saturating_sub(stopping_since.elapsed());

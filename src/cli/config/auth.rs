@@ -69,7 +69,8 @@ fn read_claims(reader: &mut Reader<'_>) -> ClaimOptions {
     if let Some(names) = read_names(reader, "auth.profiles_claim") {
         options.profiles_claims = names;
     } else if !options.viewer_scopes.is_empty() {
-        // Only on request: where ids of users and of profiles differ, `sub` may equal a stranger's profile.
+        // Using `sub` is opt-in: where user ids and profile ids differ, it may equal a stranger's
+        // profile.
         options.profiles_claims.push("sub".parse().expect("it is a name"));
     }
     options

@@ -335,7 +335,8 @@ fn read_backups(reader: &mut Reader<'_>, data_dir: &Path) -> Option<BackupOption
             "is inside the store, and would be replaced with it: choose another one",
         );
     }
-    // Such as s3://bucket, or s3:bucket as rclone writes it. The node would create a folder with that name.
+    // Reject remote locations such as s3://bucket, or rclone's s3:bucket. The node would create a
+    // local folder with that name.
     if dir.split('/').next().is_some_and(|first| first.contains(':')) {
         reader.add_problem(
             "backup.dir",

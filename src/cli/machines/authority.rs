@@ -42,7 +42,7 @@ impl Authority {
                 path.display()
             )));
         }
-        // Only once, because the operator may add and revoke keys in this file.
+        // Create the key file only once, because the operator may add and revoke keys in this file.
         let keys_file = path.join("keys.toml");
         if !keys_file.exists() {
             let mut entries = String::new();

@@ -22,7 +22,7 @@ pub(super) struct Description {
     /// The folder in which its relative paths start.
     pub(super) folder: PathBuf,
     pub(super) cluster: String,
-    /// Not empty. In the order of the file, which is also the order of HAProxy's fallbacks.
+    /// The machines in file order, which is also HAProxy's fallback order. Never empty.
     pub(super) machines: Vec<Machine>,
     /// Empty if the service is one cluster. Old cells come before those that replace them.
     pub(super) cells: Vec<CellMachines>,
@@ -35,9 +35,9 @@ pub(super) struct Description {
 
 /// A machine with one node.
 pub(super) struct Machine {
-    /// With cells, its cluster is its cell.
+    /// The node's name. With cells, the cluster part names the machine's cell.
     pub(super) name: NodeName,
-    /// Its address in the private network. The node and Prometheus listen only there.
+    /// The machine's address in the private network. The node and Prometheus listen only there.
     pub(super) address: IpAddr,
 }
 
@@ -109,7 +109,7 @@ impl Description {
         ensure!(!machines.is_empty(), "regions: name at least one machine");
         check_cells(&cells, &machines)?;
         if let Some(Upload { to, .. }) = &upload {
-            // It becomes one word in a unit of systemd.
+            // The destination is inserted into a systemd unit as a single word.
             let is_plain = to.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:/".contains(c));
             let is_remote = to.contains(':') && !to.contains("://");
             ensure!(is_plain && is_remote, "upload.to: must be REMOTE:BUCKET, such as s3:backups");

@@ -1,8 +1,9 @@
 //! `playmark generate machines`: writes a complete folder for each machine of a cluster.
 //!
-//! The output has one folder with state, `authority`: the CA, the token secret and the keys. The command
-//! creates its files once. It derives the folders of the machines from these and the description, and writes
-//! them again on each run. So the same command adds a machine, changes a setting and renews certificates.
+//! The only stateful folder in the output is `authority`, which holds the CA, the token secret and
+//! the keys, and whose files are created once. Every run regenerates the machines' folders from
+//! those files and the description, so the same command adds a machine, changes a setting or renews
+//! certificates.
 
 mod authority;
 mod description;

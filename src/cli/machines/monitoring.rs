@@ -92,7 +92,7 @@ fn target(machine: &Machine, port: u16) -> Value {
     json!({ "targets": [socket(machine, port)], "labels": { "instance": machine.name.name() } })
 }
 
-/// The same for a service of the monitoring, with the name of its unit.
+/// An entry of `static_configs` for a monitoring service, labelled with the name of its unit.
 fn service_target(machine: &Machine, address: &str, service: &str) -> Value {
     json!({ "targets": [address], "labels": { "instance": machine.name.name(), "service": service } })
 }

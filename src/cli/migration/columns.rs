@@ -56,7 +56,7 @@ impl Field {
         self.into()
     }
 
-    /// Its name in `POST /v1/import`.
+    /// The field's name in `POST /v1/import`.
     pub(super) fn json_name(self) -> String {
         if self.has_unit() { format!("{}_ms", self.name()) } else { self.name().to_owned() }
     }

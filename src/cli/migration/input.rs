@@ -19,7 +19,7 @@ const STANDARD_INPUT: &str = "-";
 
 /// Whether the path can be read only once, or has no folder for files beside it.
 pub(super) fn is_stream(path: &Path) -> bool {
-    // These are links, and may lead to a regular file.
+    // File descriptor paths are symlinks, and may resolve to a regular file.
     let is_descriptor = ["/dev/stdin", "/dev/fd", "/proc"].iter().any(|start| path.starts_with(start));
     path == Path::new(STANDARD_INPUT) || is_descriptor || !path.is_file()
 }

@@ -1,4 +1,4 @@
-//! Moving from another store: import its positions, and compare the two stores.
+//! Migration from another store: imports its positions, and compares the two stores.
 //!
 //! All commands read a file in the same steps, one record at a time:
 //!
@@ -7,8 +7,9 @@
 //! bytes     records   rows of POST /v1/import
 //! ```
 //!
-//! A wrong row is hard to take back, because it keeps its event time and the latest one wins. So `rows` never
-//! guesses: it rejects a value that cannot be right, and `survey` reports those that are only unlikely.
+//! A wrong row is hard to undo, because it keeps its event time and the latest one wins. So `rows`
+//! never guesses: it rejects a value that cannot be right, and `survey` reports those that are only
+//! unlikely.
 
 mod columns;
 mod compare;

@@ -28,7 +28,7 @@ impl RejectedList {
     }
 
     pub(super) fn add(&mut self, line: u64, reason: &str, mut fields: Fields) {
-        // These replace the fields of an earlier list.
+        // If the input is itself a list of rejected rows, overwrite its `line` and `reason`.
         fields.insert("line".into(), line.into());
         fields.insert("reason".into(), reason.into());
         self.lines += &Value::Object(fields).to_string();

@@ -52,13 +52,14 @@ pub(super) enum LineEnds {
 pub(super) struct Record {
     /// Number of its first line, from 1.
     pub(super) line: u64,
-    /// Its fields, or why it cannot be read.
+    /// The record's fields, or why it cannot be read.
     pub(super) fields: anyhow::Result<Fields>,
 }
 
 /// Keeps the bytes that the CSV reader has read, until their record is checked.
 ///
-/// That reader accepts any text, and guesses what a misplaced quote means.
+/// The check is needed because the CSV reader accepts any text, and guesses what a misplaced quote
+/// means.
 pub(super) struct Recorder {
     input: Input,
     delimiter: u8,

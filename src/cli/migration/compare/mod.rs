@@ -1,8 +1,9 @@
 //! `playmark compare`: finds what viewers would notice after a switch from another store.
 //!
-//! It has three answers for each title: what the file says, what Playmark's rules make of the file, and what
-//! the node answers. If the node agrees with the file, viewers notice nothing. If it agrees only with the
-//! rules, the difference is intended. Anything else fails the comparison.
+//! The command compares three answers for each title: what the file says, what Playmark's rules
+//! make of the file, and what the node answers. If the node agrees with the file, viewers notice
+//! nothing. If it agrees only with the rules, the difference is intended. Anything else fails the
+//! comparison.
 
 mod answers;
 mod selection;

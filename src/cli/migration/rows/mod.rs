@@ -69,9 +69,9 @@ pub(super) struct Rows {
 /// A row of the other store.
 #[derive(Debug)]
 pub(super) struct Row {
-    /// Its line number in the file, from 1.
+    /// The row's line number in the file, starting at 1.
     pub(super) line: u64,
-    /// Its fields in the file.
+    /// The row's fields as they appear in the file.
     pub(super) fields: Fields,
     /// The parsed row, or the reason why it is not imported.
     pub(super) parsed: Result<Parsed, String>,
