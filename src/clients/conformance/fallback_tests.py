@@ -242,20 +242,20 @@ def fallback_erased_title(stage, tv):
 
 @test()
 def fallback_erased_series(stage, tv):
-    """The same with a series. The region that erases it has never seen the episode."""
+    """The viewer erases a series in a region that has never seen the episode."""
     erase_in_each_region(stage, tv, lambda _content: f"/series/{EPISODE[0]}")
 
 
 @test()
 def fallback_erased_span(stage, tv):
-    """The same with the last hour of the history."""
+    """The viewer erases the last hour of the history. Other regions still have the position."""
     hour_ago_ms = round((time.time() - 3_600) * 1_000)
     erase_in_each_region(stage, tv, lambda _content: f"/history?from_ms={hour_ago_ms}")
 
 
 @test()
 def fallback_erased_profile(stage, tv):
-    """The same with the whole profile."""
+    """The viewer erases the whole profile. Other regions still have the position."""
     erase_in_each_region(stage, tv, lambda _content: "")
 
 

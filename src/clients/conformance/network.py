@@ -35,7 +35,7 @@ class Request:
 
     @property
     def heartbeats(self):
-        """Its heartbeats, whether they are an object, a list or lines."""
+        """The request's heartbeats, whether they are an object, a list or lines."""
         if not self.path.startswith("/v1/heartbeats"):
             return []
         try:

@@ -73,7 +73,7 @@ class Test:
 class Failure(Exception):
     """The test has failed. The message is the cause, and `noticed` is what the viewer would see."""
 
-    page = None  # that helps, if it is not the test's section
+    page = None  # the help page, if it is not the test's section
 
     def __init__(self, noticed, cause):
         super().__init__(cause)
@@ -250,7 +250,7 @@ class Stage:
         """
         self.tv.load("trailer")
         self.tv.seek(200)
-        self.tv.play(WHILE_S)  # so that it counts even if the client sends no `deliberate`
+        self.tv.play(WHILE_S)  # playing makes the seek count even without `deliberate`
         self.tv.stop()
         self.expect_position("What the viewer plays next is not remembered.", self.tv.position_ms, content="trailer")
 
@@ -390,7 +390,7 @@ class Television:
         try:
             os.killpg(self._process.pid, signal.SIGKILL)
         except (ProcessLookupError, PermissionError):
-            pass  # it has already ended
+            pass  # the process has already exited
         self._process.wait()
         self._process.stdin.close()
         self._process = None
@@ -448,7 +448,7 @@ class Television:
             how = f"exited with status {self._process.wait(timeout=2)}"
         except subprocess.TimeoutExpired:
             how = "closed its input or output"
-        for reader in self._readers:  # its last words belong in the log
+        for reader in self._readers:  # the client's final output belongs in the log
             reader.join(timeout=1)
         return ClientFailure("The app crashes.", f"the client has crashed: it {how} {moment}")
 

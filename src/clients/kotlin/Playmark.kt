@@ -38,7 +38,7 @@ import org.json.JSONArray
 import org.json.JSONException
 import org.json.JSONObject
 
-private const val TIMEOUT_MS = 4_000 // then the next node gets the request
+private const val TIMEOUT_MS = 4_000 // before failing over to the next node
 private const val CREDENTIAL_TIMEOUT_MS = 10_000L // the app may have to ask its identity provider
 private const val WAIT_MAX_MS = 2_000L // a film waits this long for its resume point, and then plays without it
 private const val QUESTION_MS = 60_000 // after playing this long, the viewer evidently wants to stay here
@@ -112,7 +112,7 @@ class Playmark(
     private var isUrgent = false // whether `sendSoon` was called since the latest flush began
     private var flushedMs = monotonicMs() // when the latest flush began
     private var seekedMs = monotonicMs() - DRAG_GAP_MS // the time of the latest seek
-    private val asking = LinkedHashMap<Question, Session>() // those that may wait for their first answer
+    private val asking = LinkedHashMap<Question, Session>() // may await their first answer
     @Volatile private var isClosed = false
     private val profilePath = "/v1/profiles/${encode(profile)}"
 
@@ -292,7 +292,7 @@ class Playmark(
         /** Moves the film if the answer is later, and the viewer has not chosen a position since the question. */
         private fun handleAnswer(asked: Question, reply: Reply) {
             val point = reply.body.optJSONObject("resume") ?: JSONObject()
-            val isOwn = point.text("session") == timeline.session // that position would only move the film back
+            val isOwn = point.text("session") == timeline.session // our own position would rewind
             val isNews = reply.version > version && asked.isOpen && !isOwn
             if (reply.version > version) {
                 version = reply.version
@@ -655,7 +655,7 @@ private class Timeline(
     var state: String? = null // the app's text at the latest sample
     var sentState: String? = null // the latest one that a node has accepted
     var successor: Timeline? = null // for the samples after the next movement
-    var question: Question? = null // that of its session, at the latest sample
+    var question: Question? = null // the session's question at the latest sample
     val isRestored get() = startMs == null // whether it is from an earlier run
     val isWorthKeeping get() = commands.isNotEmpty() || samples.any(Sample::isViewing)
 
@@ -699,7 +699,7 @@ private class Store(private val file: File, private val monotonicMs: () -> Long)
     val positions = LinkedHashMap<String, Long>() // the oldest first
     @Volatile var serverTimeMs: Long? = null
     private var savedMs = monotonicMs()
-    private var hasChanges = false // that the file lacks
+    private var hasChanges = false // whether any changes are not in the file yet
     private val unwritten = AtomicReference<JSONObject?>() // only the latest state, in case the disk is slow
 
     init {
@@ -833,7 +833,7 @@ private data class Reply(
 /** The address of a region, which is asked less often after each failure. */
 private class Region(private val url: String, private val monotonicMs: () -> Long) {
     @Volatile private var failures = 0
-    @Volatile private var dueMs = monotonicMs() // it gets no request before this time
+    @Volatile private var dueMs = monotonicMs() // the region gets no request before this time
 
     /** Requests a session. Returns null after a failure, or if the region must not be asked yet. */
     fun ask(title: String, bearer: String?): Reply? {

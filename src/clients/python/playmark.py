@@ -33,7 +33,7 @@ from urllib.request import Request, urlopen
 
 Event = Literal["playing", "paused", "seeked", "restarted", "ended", "stopped", "failed"]
 
-TIMEOUT_S = 4  # then the next node gets the request
+TIMEOUT_S = 4  # before failing over to the next node
 CREDENTIAL_TIMEOUT_S = 10  # the app may have to ask its identity provider
 WAIT_MAX_S = 2  # a film waits this long for its resume point, and then plays without it
 QUESTION_MS = 60_000  # after playing this long, the viewer evidently wants to stay here
@@ -93,7 +93,7 @@ class Playmark:
         self._is_urgent = False  # whether `_send_soon` was called since the latest flush began
         self._flushed_ms = 0  # when the latest flush began
         self._seeked_ms = -DRAG_GAP_MS  # the time of the latest seek
-        self._questions: list[_Question] = []  # those that may wait for their first answer, the oldest first
+        self._questions: list[_Question] = []  # may await their first answer; oldest first
         self._is_closed = False
         self._send_soon()  # what an earlier run has left
 
@@ -483,7 +483,7 @@ class Session:
         """Moves the film if the answer is later, and the viewer has not chosen a position since the question."""
         answer = reply.body
         point = answer.get("resume") or {}
-        is_own = point.get("session") == self._timeline.session  # that position would only move the film back
+        is_own = point.get("session") == self._timeline.session  # our own position would rewind
         is_news = answer["version"] > self._version and question.is_open and not is_own
         if answer["version"] > self._version:
             self._version = answer["version"]
@@ -622,7 +622,7 @@ class _Timeline:
     sent_state: str | None = None  # the latest one that a node has accepted
     start_ms: int | None = None  # by the monotonic clock, which means nothing to a later run
     successor: "_Timeline | None" = None  # for the samples after the next movement
-    question: _Question | None = None  # that of its session, at the latest sample
+    question: _Question | None = None  # the session's question at the latest sample
 
     @property
     def elapsed_ms(self) -> int | None:
@@ -653,7 +653,7 @@ class _Store:
         self.positions: dict[str, int] = saved.get("positions", {})
         self.server_time_ms: int | None = saved.get("server_time_ms")
         self._saved_ms = monotonic_ms()
-        self._has_changes = False  # that the file lacks
+        self._has_changes = False  # whether any changes are not in the file yet
 
     def add(self, timeline: _Timeline, sample: dict, is_activity: bool) -> None:
         samples = timeline.samples
@@ -701,7 +701,7 @@ class _Store:
             self.save()
 
     def remember(self, content: str, position_ms: int) -> None:
-        self.positions.pop(content, None)  # so that the oldest title is the first
+        self.positions.pop(content, None)  # reinsert, to keep the oldest title first
         self.positions[content] = position_ms
         if len(self.positions) > POSITIONS_MAX:
             del self.positions[next(iter(self.positions))]
@@ -772,7 +772,7 @@ class _Region:
 
     url: str
     failures: int = 0
-    due_ms: float = 0  # it gets no request before this time
+    due_ms: float = 0  # the region gets no request before this time
 
     def ask(self, title: dict, bearer: str) -> _Reply | None:
         """Requests a session. Returns `None` after a failure, or if the region must not be asked yet."""

@@ -133,7 +133,7 @@ public final class Playmark {
     private func sendAndAsk() async -> Bool {
         let flush = Task { [latestFlush, failuresBefore = failures] in
             _ = await latestFlush?.value  // one at a time
-            guard failures == failuresBefore else { return false }  // that one has just tried all nodes
+            guard failures == failuresBefore else { return false }  // the last flush just failed
             timer?.cancel()
             timer = nil
             isUrgent = false
@@ -289,7 +289,7 @@ public final class Playmark {
         /// Moves the film if the answer is later, and the viewer has not chosen a position since the question.
         private func handleAnswer(_ reply: Reply<OpenedSession>, to asked: Question) {
             let answer = reply.body
-            let isOwn = answer.resume?.session == timeline.session  // that position would only move the film back
+            let isOwn = answer.resume?.session == timeline.session  // our own position would rewind
             let isNews = answer.version > version && asked.isOpen && !isOwn
             if answer.version > version {
                 version = answer.version
@@ -549,7 +549,7 @@ public final class Playmark {
 }
 
 private enum Limit {
-    static let timeout: TimeInterval = 4  // then the next node gets the request
+    static let timeout: TimeInterval = 4  // before failing over to the next node
     static let credential = Duration.seconds(10)  // the app may have to ask its identity provider
     static let wait = Duration.seconds(2)  // a film waits this long for its resume point, and then plays without it
     static let questionMs: Int64 = 60_000  // after playing this long, the viewer wants to stay here
@@ -659,7 +659,7 @@ private final class Timeline: Codable {
     var commands: [Command] = []
     var state: String?  // the app's text at the latest sample
     var sentState: String?  // the latest one that a node has accepted
-    var question: Question?  // that of its session, at the latest sample
+    var question: Question?  // the session's question at the latest sample
     var successor: Timeline?  // for the samples after the next movement
     private var start: ContinuousClock.Instant?
 
@@ -723,7 +723,7 @@ private final class Store {
     private(set) var timelines: [Timeline]
     private var positions: [Position]  // the oldest first
     private var lastSave = ContinuousClock.now
-    private var hasChanges = false  // that the file lacks
+    private var hasChanges = false  // whether any changes are not in the file yet
     private let file: URL
     private let writer = DispatchQueue(label: "playmark")
 
@@ -804,7 +804,7 @@ private final class Store {
         guard let data = try? JSONEncoder().encode(saved) else { return }
         writer.async { [file] in
             do {
-                try data.write(to: file, options: .atomic)  // so that a kill never leaves half a file
+                try data.write(to: file, options: .atomic)  // a kill never leaves half a file
             } catch {
                 log("the queue is only in memory: \(error)")
             }
@@ -845,7 +845,7 @@ private struct Reply<Body: Sendable> {
 private final class Region {
     private let url: String
     private var failures = 0
-    private var due = ContinuousClock.now  // it gets no request before this time
+    private var due = ContinuousClock.now  // the region gets no request before this time
 
     init(url: String) {
         self.url = url
@@ -1147,7 +1147,8 @@ private func log(_ message: String) {
 }
 
 extension ContinuousClock.Instant {
-    /// This clock is never set, and counts while the device sleeps.
+    /// The time since this instant. `ContinuousClock` is never adjusted, and keeps running while
+    /// the device sleeps.
     fileprivate var millisecondsAgo: Int64 { Int64(duration(to: .now) / .milliseconds(1)) }
 }
 

@@ -72,7 +72,8 @@ export class Nodes {
    */
   async request(path, { createBody, headers, field, hasPreflight }) {
     await this.#measured;
-    // Such a request keeps its first URL. Another preflight would take longer than the hop that a hint saves.
+    // A request that needs a preflight keeps its first URL. Another preflight would take longer
+    // than the hop that a hint saves.
     if (hasPreflight && !this.#cell) this.#pathsWithoutHint.add(path);
     if (!this.#pathsWithoutHint.has(path)) path = this.withHint(path);
     let response = { status: 0, body: { detail: "all nodes sent Retry-After" }, isUnsent: true };

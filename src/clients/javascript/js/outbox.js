@@ -180,7 +180,7 @@ export class Outbox {
       const isRepeated = isGrouped && title.series && titles.some((other) => other.series === title.series);
       if (isWanted && !isRepeated) titles.push(title);
     }
-    // That this device has nothing to continue does not mean that the viewer has nothing.
+    // An empty list on this device does not mean that the viewer has nothing to continue.
     return titles.length ? titles.slice(0, limit ?? undefined) : undefined;
   }
 
@@ -396,7 +396,7 @@ export class Outbox {
   async #sendCommands(samples) {
     const commands = samples.map(toCommand);
     const response = await this.#sync(() => ({ commands }), "commands", samples[0].profile);
-    // The same shape as a response to heartbeats, whose list is `results`.
+    // Match the shape of a heartbeat response, whose list is named `results`.
     const results = response.body.commands;
     return results ? { ...response, body: { results } } : response;
   }

@@ -38,7 +38,7 @@ const LIVE_EDGE_SHARE = 0.8;
 
 // Values of a media element's `readyState`.
 const HAVE_NOTHING = 0;
-const HAVE_CURRENT_DATA = 2; // there is a frame
+const HAVE_CURRENT_DATA = 2; // a frame is available
 
 /** The latest title of each media element, and the URL of its source. */
 const latestTitles = new WeakMap();
@@ -327,7 +327,7 @@ export class Playhead {
 
   /** Seeks to a position that the viewer has chosen. Waits until the title is loaded. */
   startAt(position_ms) {
-    this.#place_s = null; // so that this is no fall
+    this.#place_s = null; // the seek must not count as the player falling back
     this.deliberate = true;
     this.seekTo(position_ms);
   }
@@ -398,7 +398,7 @@ export class Playhead {
     if (this.#mayBeShort && currentTime < this.#start_s + LENGTH_KNOWN_S) return;
     const date = this.#ask("playingDate");
     if (this.#options.playingDate && !date) return; // the player does not know the date yet
-    if (Number.isNaN(this.#position_s)) return; // nor does the page know where its advertisements are
+    if (Number.isNaN(this.#position_s)) return; // the page does not know where its ads are yet
 
     this.#origin_s = date ? date.getTime() / 1_000 - currentTime : 0;
     // Another source that starts over may be an advertisement, which nodes recognise by its true length.
@@ -449,7 +449,7 @@ export class Playhead {
     // The element pauses without an event. The viewer may be in the menu for long.
     this.#pause_start_ms ??= wallNow();
 
-    // These fields describe the old source.
+    // Reset the fields that describe the old source.
     this.#hasStarted = false;
     this.#hasSeeked = false;
     this.#isOfEarlierTitle = false;

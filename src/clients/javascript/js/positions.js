@@ -10,7 +10,7 @@ const POSITIONS_MAX = 100;
 /** The latest position of each recent title. A title starts there if no node answers. */
 export class LocalPositions {
   #titles = []; // the oldest first
-  #hasChanges = false; // that the database lacks
+  #hasChanges = false; // whether any changes are not in the database yet
   #saved_ms = -Infinity; // by the monotonic clock
   #database;
 

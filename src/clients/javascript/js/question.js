@@ -15,8 +15,9 @@ const WAITING_MAX = 256;
  * Asks for the resume point of a title, by requesting a session. This is the only way in which the SDK
  * learns of another device's position: at the start, after a pause, and after sleep.
  *
- * It asks the nearest node until that answers. Then it asks the regions that the node cannot reach, until
- * they have all answered. It closes after that, or when the viewer has chosen a position or has played on.
+ * A question goes to the nearest node until that node answers, and then to the regions that the
+ * node cannot reach, until they have all answered. It closes after that, or once the viewer has
+ * chosen a position or kept watching.
  *
  * Samples wait here for the first answer. At a node, they would replace the position that it asks for.
  */
@@ -30,7 +31,7 @@ export class Question {
   #first = null; // the response of the nearest node
   #unreachable = []; // the regions that have not answered
   #hasAskedRegions = false;
-  #samples = []; // that wait for the first answer
+  #samples = []; // samples held until the first answer
   #played_ms = null; // of the first sample since the question, or since the latest move
   isOpen = true;
 
@@ -123,7 +124,8 @@ export class Question {
     const canGetCredential = typeof this.#context.credential === "function";
     const maySucceedLater = isTransient(status) || (status === 401 && canGetCredential);
     this.#handlers.onFailure(response, maySucceedLater);
-    // Also after a refusal. Otherwise, a call of `retry` during the request would repeat it immediately.
+    // Back off even after a refusal. Otherwise, a call to `retry` during the request would repeat
+    // it immediately.
     this.#loop.retry(wait_ms);
     if (!maySucceedLater) this.close();
   }
@@ -145,7 +147,7 @@ export class Question {
     const [latest] = responses.sort((a, b) => (a.body.version < b.body.version ? 1 : -1));
     const unreachable = this.#unreachable;
     if (latest) {
-      // That region has its own list, which names the nearest node's region.
+      // Replace the remote region's `unreachable` list, which names the nearest node's region.
       const body = { ...latest.body, unreachable: unreachable.length ? unreachable : undefined };
       this.#handlers.onAnswer({ ...latest, body, isFromRegion: true });
     }

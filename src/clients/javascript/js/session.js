@@ -29,7 +29,7 @@ export class Session extends Emitter {
   #isStateSent = false;
   #playhead;
   #id = null;
-  #ids = new Set(); // its sessions at the nodes: a new one replaces a token that cannot be renewed
+  #ids = new Set(); // session ids at the nodes: a new one replaces a non-renewable token
   #timeline = null; // of the next sample
   #lastSample = null;
   #seq = 0;
@@ -202,7 +202,7 @@ export class Session extends Emitter {
   /** Handles a token that a node derived for samples without one. */
   handleDerivedToken(sample, token) {
     if (!this.#isOffline(sample)) return;
-    // Otherwise each repetition of that sample would need another request for its token.
+    // Store the token in the last sample, or each resend would have to request it again.
     if (this.#lastSample && this.#isOffline(this.#lastSample)) this.#lastSample = { ...this.#lastSample, token };
     this.#timeline = { ...this.#timeline, token };
     if (!this.#ids.has(this.#id)) this.#emit("opened", { session: this.#id, resume: null });
@@ -273,7 +273,7 @@ export class Session extends Emitter {
     this.#continueOffline(this.#outbox.createTimeline());
     if (this.#question.isWaiting) return;
     this.#ask("renewed");
-    this.#question.close(); // its request still brings a token
+    this.#question.close(); // the pending request still returns a token
   }
 
   /** Moves the film if the answer is later, and the viewer has not chosen a position since the question. */
