@@ -26,28 +26,30 @@ pub struct HeartbeatAdmission<'a> {
 /// What a node does with a heartbeat that it has accepted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Decision {
-    /// What it writes.
+    /// The heartbeat's registers.
     pub accepted: Accepted,
-    /// How soon.
+    /// How durable the registers must be before the response.
     pub handling: Handling,
 }
 
 /// What must happen to the writes of a heartbeat before the node acknowledges it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Handling {
-    /// They are offered to the [table of deferred heartbeats](crate::deferral::Table::defer), and committed if it
-    /// declines.
+    /// Offer the writes to the [deferral table](crate::deferral::Table::defer), and commit them if
+    /// the table declines.
     Defer,
-    /// They are committed.
+    /// Commit the writes.
     Commit,
-    /// They are committed and synced. A pause or a stop is the last heartbeat for a long time, so no later one would
-    /// repair its loss. That holds also if it writes nothing: the heartbeat that stored its position may be unsynced.
+    /// Commit and sync the writes. A pause or a stop is the last heartbeat for a long time, so no
+    /// later one would repair its loss. Even a pause that writes nothing needs the sync, because
+    /// the heartbeat that stored its position may be unsynced.
     Sync,
 }
 
 /// Whether the deferred heartbeats of its profile must be committed before the node decides on a heartbeat.
 pub fn needs_promotion(heartbeat: &Heartbeat, sender: Sender<'_>) -> bool {
-    // The node timestamps it after all that the title has, and compares it with the last position.
+    // The node stamps such a heartbeat later than all of the title's registers, and compares it
+    // with the last position.
     let is_timestamped_by_node = !heartbeat.has_event_time(sender);
     // A player that stops without a position has its last one in the table. The sync must cover that.
     let ends_without_position = heartbeat.event.requires_sync() && !heartbeat.has_position();
@@ -66,7 +68,7 @@ impl<'a> HeartbeatAdmission<'a> {
     /// Call [`Self::record`] if its profile then has [room](super::Room) for it.
     ///
     /// # Errors
-    /// See [`RejectReason`]. It writes nothing, and does not affect the other heartbeats.
+    /// See [`RejectReason`]. A rejected heartbeat writes nothing, and does not affect the others.
     pub fn decide(
         &self,
         heartbeat: &Heartbeat,

@@ -10,7 +10,7 @@ use crate::{
 /// How far a heartbeat is ahead of the stored position that it continues.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Lead {
-    /// By its event time or by its position, whichever is more.
+    /// The difference in event time or in position, whichever is greater.
     pub ahead: Duration,
     /// The stamp of the stored position.
     pub stored: Stamp,

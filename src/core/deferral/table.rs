@@ -28,14 +28,14 @@ const ENTRY_OVERHEAD_BYTES: usize = 2 * (size_of::<(Key, Waiting)>() + 3 * size_
 pub struct Table {
     shards: Box<[Shard]>,
     shard_bytes_max: usize,
-    /// Read under the lock of a shard. So a shard that is empty after the closing stays empty.
+    /// Only read under a shard's lock, so a shard that is empty after closing stays empty.
     is_closed: AtomicBool,
 }
 
-/// What became of a heartbeat that waits.
+/// The result of deferring a heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Deferred {
-    /// It is the entry of its session.
+    /// The heartbeat is now its session's entry.
     Latest,
     /// The entry is the same heartbeat, or a later one.
     Obsolete,
@@ -48,7 +48,7 @@ struct Shard(Mutex<Entries>);
 
 #[derive(Debug, Default)]
 struct Entries {
-    /// Its order does not depend on the hashes, so a simulation repeats.
+    /// Iteration order does not depend on the hashes, which keeps simulations deterministic.
     by_key: IndexMap<Key, Waiting, DefaultHashBuilder>,
     bytes: usize,
 }
@@ -79,25 +79,26 @@ impl Table {
         self.shards.iter().map(|shard| shard.0.lock().by_key.len()).sum()
     }
 
-    /// Whether it has no entries.
+    /// Whether the table is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Lets no further heartbeat wait, because the node shuts down or its cell is retired. That is final.
+    /// Stops deferring for good, because the node is shutting down or its cell is retired.
     pub fn close(&self) {
         self.is_closed.store(true, Ordering::SeqCst);
     }
 
-    /// Whether it is closed and empty, and so stays empty.
+    /// Whether the table is closed and empty, and therefore stays empty.
     pub fn is_drained(&self) -> bool {
         self.is_closed.load(Ordering::SeqCst) && self.is_empty()
     }
 
-    /// Lets the writes of a heartbeat wait, if they [continue](continues) the committed title.
+    /// Defers the writes of a heartbeat, if they [continue](continues) the committed title.
     ///
-    /// It then appends a record to `log`, which must be in a file before the heartbeat is acknowledged. After
-    /// `None`, nothing has changed, and the caller commits the writes.
+    /// On success, appends a record to `log`, which the caller must write to a file before it
+    /// acknowledges the heartbeat. On `None`, nothing has changed, and the caller commits the
+    /// writes.
     pub fn defer(
         &self,
         writes: &[Write],
@@ -112,7 +113,7 @@ impl Table {
         let key = &position.key;
         let report = Report::new(position, others);
         let log_length = log.len();
-        // Also if it is obsolete: the record of the later one may not be in a file yet.
+        // Log even an obsolete heartbeat, because its successor's record may not be in a file yet.
         append_record(log, key, &report);
 
         let mut waiting = Waiting { report, due_at: now.plus(wait) };

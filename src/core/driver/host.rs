@@ -1,4 +1,4 @@
-//! What surrounds a driver.
+//! The interface between a driver and its environment.
 
 use std::time::Duration;
 
@@ -11,9 +11,9 @@ use crate::{
     store::Store,
 };
 
-/// The surroundings of a driver: its clients, its links and its disk.
+/// A driver's environment: its clients, its links and its disk.
 pub trait Host {
-    /// Leads back to a client.
+    /// The handle through which a client is answered.
     type Reply;
 
     /// Called when the driver enters a phase of a turn.
@@ -52,25 +52,26 @@ pub trait Host {
 /// What has happened to the link of a peer.
 #[derive(Debug)]
 pub enum PeerEvent {
-    /// It has a new link, which replaces an earlier one.
+    /// The peer has connected. The new link replaces any earlier one.
     Up {
         /// The peer.
         peer: ReplicaId,
-        /// The origin of its writes.
+        /// The origin of the peer's writes.
         origin: Origin,
-        /// Its region.
+        /// The peer's region.
         region: Region,
     },
     /// A message has arrived.
     Message {
         /// The peer.
         from: ReplicaId,
-        /// Its message.
+        /// The decoded message.
         message: Message,
-        /// Round-trip time of the link, if the message has just arrived. It then tells the peer's time.
+        /// The link's RTT, for estimating the peer's clock. `None` if the message may have been
+        /// queued.
         rtt: Option<Duration>,
     },
-    /// Its link has ended.
+    /// The peer's link has closed.
     Down(ReplicaId),
 }
 

@@ -32,7 +32,7 @@ use crate::{
 };
 use waiters::{Waiter, Waiters};
 
-/// Owns a replica, and runs its turns. `R` leads back to a client.
+/// Owns a replica, and runs its turns. `R` is the handle through which a client is answered.
 ///
 /// A turn consists of three calls: [`Driver::turn`], [`Driver::start_sync`] and [`Driver::send`].
 /// Call [`Driver::mark_synced`] when a sync finishes. After an error or a failed sync, the outcome
@@ -49,7 +49,7 @@ pub struct Driver<S, R> {
     syncing: Option<VersionVector>,
     /// When a turn reached its limit of messages. `None` if nothing is left to send.
     unsent_since: Option<Monotonic>,
-    /// The key of the cell's descriptor, for which it looks in each commit.
+    /// The key of the cell's descriptor, which the driver looks for in each commit.
     descriptor_key: Key,
 }
 
@@ -253,7 +253,7 @@ impl<S: Store, R> Driver<S, R> {
         Ok(())
     }
 
-    /// Answers a committed request, or lets it wait for a sync. Takes its results from all of the turn.
+    /// Answers a committed request, or queues it for the next sync. Consumes one result per write.
     fn answer(
         &mut self,
         request: WriteRequest<R>,
@@ -269,7 +269,8 @@ impl<S: Store, R> Driver<S, R> {
             outcomes.push(WriteOutcome { result, current: self.replica.current_dot(&write.key)? });
         }
         if durability.requires_sync() {
-            // Also if the write changed nothing: the write that it repeats may not be synced yet.
+            // Even a write that changed nothing needs a sync, because it may repeat an unsynced
+            // one.
             self.sync_due = Some(now);
             let deadline = now.plus(REPLICATION_TIMEOUT);
             self.waiters.push(Waiter { outcomes, required: durability, deadline, reply });

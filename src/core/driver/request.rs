@@ -1,11 +1,11 @@
-//! Writes of clients, and what they have survived when they are answered.
+//! Write requests, their results and their durability.
 
 use crate::{
     crdt::{Dot, WallTime, WriteResult},
     playback::Write,
 };
 
-/// What a write has survived when it is acknowledged. Each level includes the previous ones.
+/// The failure that an acknowledged write survives. Each level includes the previous ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum DurabilityLevel {
     /// The end of the process.
@@ -47,14 +47,14 @@ pub struct WriteRequest<R> {
     pub earlier: Vec<WriteOutcome>,
     /// What the writes must survive before the client is answered.
     pub durability: DurabilityLevel,
-    /// Leads back to the client.
+    /// The handle through which the client is answered.
     pub reply: R,
 }
 
 /// The result of one write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct WriteOutcome {
-    /// Whether the replica stored it.
+    /// Whether the replica stored the write.
     pub result: WriteResult,
     /// The dot that is stored under the key after the turn, whichever write it is from; `None` if
     /// the title does not retain a register there.
@@ -64,9 +64,9 @@ pub struct WriteOutcome {
 /// The results of a request's writes, in their order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WriteResponse {
-    /// One for each write.
+    /// One outcome per write.
     pub outcomes: Vec<WriteOutcome>,
-    /// What all writes have survived, which may be less than requested.
+    /// The durability that all writes have reached, which may be less than requested.
     pub durability: DurabilityLevel,
 }
 

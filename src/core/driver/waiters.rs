@@ -18,7 +18,7 @@ pub(super) struct Waiter<R> {
     pub(super) outcomes: Vec<WriteOutcome>,
     /// What the writes must survive before the request is answered.
     pub(super) required: DurabilityLevel,
-    /// When it stops waiting for a peer.
+    /// When the request stops waiting for a peer.
     pub(super) deadline: Monotonic,
     pub(super) reply: R,
 }

@@ -11,7 +11,7 @@ use crate::{Handle, WriteError};
 /// Size of the record of a usual heartbeat with a next title.
 const RECORD_BYTES: usize = 320;
 
-/// Lets the heartbeats of a request wait. Call [`Self::append_to_log`] before the response.
+/// Defers the heartbeats of a request. Call [`Self::append_to_log`] before responding.
 #[derive(Debug)]
 pub(crate) struct Deferral<'a> {
     node: &'a Handle,
@@ -26,7 +26,7 @@ impl<'a> Deferral<'a> {
         Self { node, window, now, records: Vec::new() }
     }
 
-    /// Lets the writes of a heartbeat wait, if they continue the committed title. After `None`, write them.
+    /// Defers a heartbeat's writes if they continue the committed title. On `None`, commit them.
     pub(crate) fn defer(&mut self, writes: &[Write], state: &TitleState) -> Option<Deferred> {
         self.records.reserve(RECORD_BYTES);
         self.node.deferrals().table.defer(writes, state, self.window, self.now, &mut self.records)
@@ -43,7 +43,7 @@ impl<'a> Deferral<'a> {
             return Ok(());
         }
         for profile in profiles {
-            // They are in the table, so a sweep may still write them.
+            // The outcome of a failure is unknown, because a sweep may still write the entries.
             node.promote_profile(profile).await.map_err(|_| WriteError::OutcomeUnknown)?;
         }
         Ok(())

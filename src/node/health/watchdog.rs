@@ -19,7 +19,8 @@ use super::Health;
 /// Minimum duration of a stall. A busy device responds much sooner, and viewers give up later.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The same right after a stall. A disk that takes 7 s for each sync would otherwise look healthy for 5 s of them.
+/// Minimum duration of a stall that directly follows another. A disk that takes 7 s per sync would
+/// otherwise look healthy for 5 s of them.
 const REPEATED_STALL_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Interval of the watchdog's checks.
@@ -42,7 +43,7 @@ pub(crate) struct StallTimer(Mutex<Timing>);
 struct Timing {
     /// The current phase, and when the turn or the sync began; `None` while idle.
     running: Option<(DriverPhase, Monotonic)>,
-    /// Whether the previous one has taken [`STALL_TIMEOUT`] or longer.
+    /// Whether the previous turn or sync took [`STALL_TIMEOUT`] or longer.
     follows_stall: bool,
 }
 

@@ -21,9 +21,9 @@ const TOMBSTONES_MAX: usize = 1_024;
 /// An erasure that this node has stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ErasureReceipt {
-    /// Its last write. A replica that has it has the whole erasure.
+    /// The dot of the last write. A replica that covers it holds the whole erasure.
     pub dot: Dot,
-    /// What it has survived.
+    /// The durability that the erasure has reached.
     pub durability: DurabilityLevel,
 }
 

@@ -31,7 +31,7 @@ pub struct HeartbeatIngest<'a> {
 /// An accepted heartbeat, until its request is answered.
 #[derive(Debug)]
 pub struct PendingHeartbeat {
-    /// What it says. Its writes have moved to its destination.
+    /// The decision, without its writes, which have moved to `destination`.
     pub accepted: Accepted,
     needs_sync: bool,
     destination: Destination,
@@ -50,7 +50,7 @@ enum Destination {
 /// What a player learns about its heartbeat.
 #[derive(Debug)]
 pub struct HeartbeatReceipt {
-    /// What became of it.
+    /// Whether the position was stored.
     pub status: HeartbeatStatus,
     /// The write that a later read can wait for. A deferred heartbeat has none yet.
     pub dot: Option<Dot>,
@@ -63,11 +63,11 @@ pub struct HeartbeatReceipt {
 /// What became of an accepted heartbeat.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HeartbeatStatus {
-    /// It is the latest of its session.
+    /// The heartbeat is the latest of its session.
     Stored,
-    /// It had nothing to write, or its session has a later position.
+    /// The heartbeat had nothing to write, or its session has a later position.
     Acknowledged,
-    /// Another session wins over it.
+    /// Another session's position wins.
     Superseded,
 }
 
@@ -120,7 +120,8 @@ impl HeartbeatIngest<'_> {
         })
     }
 
-    /// Logs the deferred heartbeats, and commits the others together. Returns what all of them have survived.
+    /// Logs the deferred heartbeats, and commits the others together. Returns the durability that
+    /// all of them have reached.
     ///
     /// # Errors
     /// See [`WriteError`].
@@ -151,14 +152,14 @@ impl HeartbeatIngest<'_> {
             self.ingest.node.write_items(to_commit, durability).await?
         };
         self.ingest.node.counters().heartbeats.add(count);
-        // Its pauses are synced, but the client learns what all heartbeats of its request have survived.
+        // Pauses are synced either way, but the response reports the request's lowest durability.
         Ok(if deferred_profiles.is_empty() { achieved } else { DurabilityLevel::Process })
     }
 
     /// Returns the receipt of a heartbeat, from the state of its title after the commit.
     ///
     /// # Errors
-    /// Its position had already expired, or the store cannot be read.
+    /// The position had already expired, or the store cannot be read.
     pub fn receipt(
         &self,
         pending: &PendingHeartbeat,
@@ -219,19 +220,20 @@ impl HeartbeatIngest<'_> {
 }
 
 impl PendingHeartbeat {
-    /// Whether both are of one session.
+    /// Whether both heartbeats belong to the same session.
     pub fn is_same_session(&self, other: &Self) -> bool {
         self.accepted.session == other.accepted.session && self.accepted.title == other.accepted.title
     }
 }
 
 impl HeartbeatReceipt {
-    /// Whether it has a new token or a resume point.
+    /// Whether the receipt carries a new token or a resume point.
     pub const fn has_news(&self) -> bool {
         self.renewed.is_some() || self.resume_point.is_some()
     }
 
-    /// It has no news: a heartbeat waits only if its session has the latest register, and its token is good.
+    /// Creates the receipt of a deferred heartbeat. There is never any news, because deferral
+    /// requires the latest session and a token that needs no renewal.
     const fn of_deferred(deferred: Deferred) -> Self {
         let status = match deferred {
             Deferred::Latest => HeartbeatStatus::Stored,

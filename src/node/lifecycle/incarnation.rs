@@ -42,7 +42,7 @@ const RESTORED_WITHOUT_PEERS: &str = "it was restored to catch up with a peer, b
 /// What an incarnation leaves to the next one.
 pub(crate) struct PreviousIncarnation {
     pub(crate) exit_reason: ExitReason,
-    /// Its known members, because their file may be on the failed disk.
+    /// The known members, kept in memory because their file may be on the failed disk.
     pub(crate) members: Members,
 }
 
@@ -100,7 +100,7 @@ impl RunningIncarnation {
         // The disk may be a snapshot from before the first peer joined. No member could reveal that.
         let has_unknown_peers = options.replication.is_some() && options.other_members(&members).is_empty();
         if wal_damage.is_some() || previous.is_some() || has_unknown_peers {
-            // It may have lost writes that peers hold.
+            // The store may have lost writes that peers hold.
             let mut batch = Batch::default();
             forget_origin(&mut batch);
             store.commit(&batch, CommitMode::Synced)?;
@@ -126,7 +126,8 @@ impl RunningIncarnation {
             replica_options.start_mode = StartMode::Join;
         }
         let mut replica = Replica::open(replica_options, store, now)?;
-        // Those that joined while this node was down are missing. The others still wait for them.
+        // The list lacks members that joined while this node was down. Its peers still wait for
+        // them.
         replica.handle_members(options.other_members(&members));
         context.health.report_newest_write(newest_write(replica.vector()), now.wall);
         context.arrivals.record(replica.vector(), now);
@@ -150,7 +151,7 @@ impl RunningIncarnation {
             Runner::new(Arc::clone(context), replica, commands, events, vector, chunk_server, syncer);
         let exit_reason = spawn_driver(runner)?;
 
-        // Last, so that no task keeps the store open after an error.
+        // The tasks start last, so that none keeps the store open after an error.
         let mut tasks = JoinSet::new();
         if let Some(links) = &transport {
             tasks.spawn(context.members_file.clone().keep_saved(links.members()));

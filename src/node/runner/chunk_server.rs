@@ -3,7 +3,7 @@
 //! A new replica requests all data. Reading it takes as long as many thousand heartbeats, and must
 //! not delay them. A chunk needs only committed data, not the replica. So another thread reads it.
 //!
-//! That thread has the normal priority, because it takes locks of the cache for which requests wait.
+//! The chunk server runs at normal priority, because it takes cache locks that requests wait for.
 
 use std::{
     io,

@@ -1,4 +1,4 @@
-//! The surroundings of the driver: clients, links, and what other threads may know.
+//! Connects the driver to clients and links, and publishes its state to other threads.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -14,12 +14,12 @@ use tokio::sync::watch;
 use super::{ChunkServer, inbox::Reply, links::Links};
 use crate::{health::Health, identity, lifecycle::context::NodeContext};
 
-/// The surroundings of a node's driver.
+/// The environment of a node's driver.
 pub(super) struct NodeHost {
     pub(super) context: Arc<NodeContext>,
     pub(super) links: Links,
     chunk_server: ChunkServer,
-    /// What the next turn handles.
+    /// Link events for the next turn.
     pub(super) events: VecDeque<LinkEvent>,
     /// Publishes what is committed.
     vector: watch::Sender<VersionVector>,

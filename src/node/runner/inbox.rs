@@ -34,7 +34,7 @@ pub(crate) const INBOX_COMMANDS_MAX: usize = INBOX_WRITES_MAX + INBOX_QUERIES_MA
 /// Requests with more writes need several commits, so that hundreds of writes do not delay a heartbeat.
 pub const COMMIT_WRITES_MAX: usize = 32;
 
-/// Leads back to the task that waits for an answer.
+/// The channel to the task that waits for a write's result.
 pub(crate) struct Reply {
     pub(crate) sender: oneshot::Sender<WriteResponse>,
     /// Released with the answer.
@@ -43,7 +43,7 @@ pub(crate) struct Reply {
 
 impl Reply {
     pub(super) fn send(self, response: WriteResponse) {
-        // First, so that its permit is free when the caller gets the answer.
+        // Release the permit first, so that the caller can reuse it as soon as it is answered.
         drop(self.permit);
         // The caller may have gone.
         let _ = self.sender.send(response);

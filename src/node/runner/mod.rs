@@ -61,7 +61,7 @@ pub const TURN_TRANSMITS_MAX: usize = 128;
 /// Why an incarnation has ended.
 #[derive(Debug, thiserror::Error)]
 pub enum ExitReason {
-    /// It was asked to shut down, and did so cleanly.
+    /// A requested shutdown completed cleanly.
     #[error("shutdown requested")]
     Shutdown,
     /// The store failed, and the outcome of the last writes is unknown.

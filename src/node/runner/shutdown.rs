@@ -12,14 +12,14 @@ use super::Runner;
 
 /// Maximum time that a node waits at shutdown until a peer has synced its last writes.
 ///
-/// It covers the peer's sync interval and round trips to the farthest region. The node sends the
-/// rest after its next start.
+/// One second covers the peer's sync interval and the RTT to the farthest region. The node sends
+/// any remaining writes after its next start.
 pub const HANDOFF_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Runner {
     /// Syncs, then replicates until a peer has synced all writes of this node.
     ///
-    /// It waits at most [`HANDOFF_TIMEOUT`].
+    /// Gives up on the peers after [`HANDOFF_TIMEOUT`].
     pub(super) fn finish(mut self, runtime: &Runtime) -> Result<(), StoreError> {
         let clock = self.host.context.clock;
         let deadline = clock.now().mono.plus(HANDOFF_TIMEOUT);

@@ -37,7 +37,7 @@ pub struct Reservation {
 /// The writes of one heartbeat or row, all to the same title, and then what became of them.
 #[derive(Debug)]
 pub(crate) struct ItemWrites {
-    /// Empty after they were handed to the driver.
+    /// The writes, until they are handed to the driver.
     writes: Vec<Write>,
     count: usize,
     outcome: Option<ItemOutcome>,
@@ -46,9 +46,10 @@ pub(crate) struct ItemWrites {
 /// What became of the writes of one heartbeat, command or row.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ItemOutcome {
-    /// That of the last write. It has the greatest dot, so a client that waits for it has all.
+    /// The outcome of the last write. A client that waits for its dot sees all of the item's
+    /// writes.
     pub(crate) last: WriteOutcome,
-    /// Whether any of them was stored.
+    /// Whether any of the writes was stored.
     pub(crate) has_changed: bool,
     /// The GC horizon, if a write's event time is before it.
     rejected_before: Option<WallTime>,
@@ -68,7 +69,7 @@ impl ItemWrites {
         Self { count: writes.len(), writes, outcome: None }
     }
 
-    /// Number of its writes, also after their commit.
+    /// Number of writes, even after they were handed to the driver.
     pub(crate) const fn count(&self) -> usize {
         self.count
     }
@@ -100,7 +101,7 @@ impl ItemOutcome {
 }
 
 impl Handle {
-    /// Reserves room for about so many writes, or returns [`WriteError::Full`].
+    /// Reserves room for an estimated number of writes, or returns [`WriteError::Full`].
     pub(crate) fn reserve(&self, writes: usize) -> Result<Reservation, WriteError> {
         // A player's request is checked in microseconds. It only looks at the count, which all threads share.
         if writes <= PLAYER_WRITES_MAX.min(self.shared.write_permits.available_permits()) {
@@ -109,7 +110,8 @@ impl Handle {
         Ok(Reservation { _permits: Some(self.acquire_permits(writes)?) })
     }
 
-    /// Commits the items of a request, and gives each its outcome. None may be empty. Returns what all have survived.
+    /// Commits a request's items, none of which may be empty, and records their outcomes. Returns
+    /// the durability that all have reached.
     pub(crate) async fn write_items(
         &self,
         mut items: Vec<&mut ItemWrites>,
@@ -117,7 +119,7 @@ impl Handle {
     ) -> Result<DurabilityLevel, WriteError> {
         let count = items.iter().map(|item| item.count).sum();
         let written = if count > COMMIT_WRITES_MAX {
-            // To order hundreds of items takes a slice of its own.
+            // Sorting hundreds of items takes a whole slice.
             next_slice().await;
             group_by_title(&mut items);
             for item in &items {
@@ -156,7 +158,7 @@ impl Handle {
         self.write_unchecked(writes, durability).await
     }
 
-    /// The same without the check that the registers belong to profiles of this cell.
+    /// Like [`Self::write`], but does not check that the profiles belong to this cell.
     pub(crate) async fn write_unchecked(
         &self,
         writes: Vec<Write>,
@@ -171,7 +173,7 @@ impl Handle {
             self.send_to_driver(Commit { writes, durability, ..Commit::default() }, permits).await
         } else {
             let batches = pack_titles(&writes, COMMIT_WRITES_MAX);
-            // In a box, because few requests come here, and all would have its size.
+            // Boxing keeps this rarely used future from enlarging that of every request.
             Box::pin(self.write_in_batches(batches, durability)).await
         }
     }
@@ -228,7 +230,7 @@ impl Handle {
         durability: DurabilityLevel,
     ) -> Result<WriteResponse, WriteError> {
         let mut permits = self.acquire_permits(batches.iter().map(Vec::len).sum())?;
-        // Not the origin, which the first write after a start can change.
+        // The counter detects a restart. The origin cannot, because a first write may change it.
         let incarnation = self.counters().incarnations.total();
         let last = batches.pop().unwrap_or_default();
         let mut earlier = Vec::new();
@@ -276,7 +278,7 @@ impl Handle {
 
     /// Waits until the end of a failed incarnation shows in the node's readiness.
     ///
-    /// Its writers are the first to notice. A client that got their error must not be told that all is well.
+    /// Writers notice a failure first. A client that got their error must not find the node ready.
     async fn wait_until_unready(&self, incarnations: u64) {
         let inbox = self.incarnation().active.as_ref().map(|active| active.inbox.clone());
         if let Some(inbox) = inbox.filter(|_| self.counters().incarnations.total() == incarnations) {
@@ -322,7 +324,7 @@ fn group_by_title(items: &mut [&mut ItemWrites]) {
         let next_rank = ranks.len();
         ranks.entry(item.title().clone()).or_insert(next_rank);
     }
-    // Stable, so that the order within a title stays.
+    // The sort is stable, which preserves the order within a title.
     items.sort_by_cached_key(|item| ranks[item.title()]);
 }
 

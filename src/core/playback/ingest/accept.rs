@@ -35,7 +35,7 @@ pub enum Sender<'a> {
 }
 
 impl<'a> Sender<'a> {
-    /// The title that it reports on.
+    /// The title that the sender is playing.
     pub const fn title(self) -> &'a TitleId {
         match self {
             Self::Signed(claims) => &claims.title,
@@ -59,19 +59,20 @@ impl<'a> Sender<'a> {
 }
 
 impl Heartbeat {
-    /// Whether its token and its elapsed time give its event time. Otherwise the node timestamps it on arrival.
+    /// Whether a token and `elapsed_ms` determine the event time. Otherwise the node timestamps the
+    /// heartbeat on arrival.
     pub const fn has_event_time(&self, sender: Sender<'_>) -> bool {
         matches!(sender, Sender::Signed(_)) && self.elapsed_ms.is_some()
     }
 
-    /// Whether it has a position to store. A start that fails, or has not reached the resume point yet, must not
-    /// replace a real position.
+    /// Whether the heartbeat carries a position to store. A start that fails, or has not reached
+    /// the resume point yet, must not replace a real position.
     pub fn has_position(&self) -> bool {
         let is_short = self.played_ms.is_some_and(|played_ms| played_ms < PLAYED_MS_MIN);
         !is_reset(self) && (!is_short || self.is_chosen())
     }
 
-    /// Whether the viewer has chosen its position.
+    /// Whether the viewer chose the position, by seeking or restarting.
     fn is_chosen(&self) -> bool {
         self.deliberate == Some(true) || self.event == Event::Restarted
     }
@@ -203,8 +204,8 @@ pub(super) fn write_end(title: &TitleId, stamp: Stamp, sample: &Sample, end: Com
         _ if sample.duration_ms.is_some_and(is_clip) => session.of_clip(),
         EndReport::Ended | EndReport::Stopped | EndReport::Other => session,
     };
-    // Without the counter, because `stopped` may follow at the same time. Then the values decide, and the certain
-    // end wins.
+    // The counter is dropped because `stopped` may follow at the same event time. The values then
+    // break the tie, and the certain end wins.
     let stamp = Stamp { counter: 0, ..stamp };
     Write { key: title.key(slot::completed(session)), stamp, value: end.encode() }
 }

@@ -41,7 +41,7 @@ pub struct Heartbeat {
     /// Milliseconds from requesting the token to taking the sample. Without it, the node stamps the
     /// sample on arrival.
     pub elapsed_ms: Option<u64>,
-    /// The same clock when the request was sent.
+    /// Milliseconds from requesting the token to sending this request.
     pub sent_elapsed_ms: Option<u64>,
     /// Position of the playhead in milliseconds.
     pub position_ms: u64,
@@ -91,7 +91,7 @@ pub struct RawHeartbeat {
     pub seq: Option<Count>,
     /// Time from requesting the token to taking the sample.
     pub elapsed_ms: Option<Milliseconds>,
-    /// The same clock when this request is sent.
+    /// Time from requesting the token to sending this request.
     pub sent_elapsed_ms: Option<Milliseconds>,
     /// Position of the playhead.
     pub position_ms: Playhead,

@@ -36,7 +36,7 @@ const EDITS_MAX: usize = 2;
 /// A field or parameter that was ignored, because its name or value has no meaning.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ignored {
-    /// Its name. It is short, and safe in a header.
+    /// The name, shortened and sanitised for use in a header.
     pub name: String,
     /// What to send instead.
     pub reason: String,
