@@ -52,7 +52,7 @@ pub(crate) struct Erasure {
 pub(crate) enum ErasureScope {
     Title,
     Profile,
-    /// All times up to now. Only reads apply it.
+    /// All times up to now.
     Span,
 }
 

@@ -348,7 +348,7 @@ impl Regions {
         let from_ms = RUN_START.plus_ms(from.as_ms()).as_ms();
         let state = self.title_state(index, &entry);
         let erasure =
-            Eraser { origin, now, margin: Margin::None }.erase_span(profile, &state, from_ms, u64::MAX);
+            Eraser { origin, now, margin: Margin::ClockSkew }.erase_span(profile, &state, from_ms, u64::MAX);
         let mut writes = vec![erasure.to_write()];
         for title in &titles {
             writes.extend(erasure.erase_stored(title, &self.title_state(index, title)));

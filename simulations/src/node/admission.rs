@@ -5,7 +5,10 @@ use playmark_core::{
     crdt::{Origin, WallTime},
     deferral::Window,
     driver::DurabilityLevel,
-    playback::{Claims, Eraser, Margin, Policy, RejectReason, Rights, Sender, TitleState, Write},
+    playback::{
+        Claims, Eraser, Margin, Policy, ProfileState, RejectReason, Rights, Sender, TitleState, Write,
+    },
+    store::Read,
 };
 
 use crate::{
@@ -39,15 +42,23 @@ pub(super) fn open_session(open: &SessionRequest, disk: &Disk, wall: WallTime) -
     Some(Claims::open(title, session, None, Rights::ALL, &state, wall, &Policy::default()))
 }
 
-/// Timestamps an erasure. It has no clock-skew margin, so that it often falls between a stored position and a
-/// deferred one.
-pub(super) fn erase(erasure: &Erasure, disk: &Disk, origin: Origin, wall: WallTime) -> Write {
-    let profile = &erasure.title.profile;
-    let entry = disk.image().title_state(&profile.profile_entry());
-    let eraser = Eraser { origin, now: wall, margin: Margin::None };
-    match erasure.scope {
-        ErasureScope::Title => eraser.erase_title(&erasure.title, &disk.image().title_state(&erasure.title)),
-        ErasureScope::Profile => eraser.erase_profile(profile, &entry).to_write(),
-        ErasureScope::Span => eraser.erase_span(profile, &entry, 0, u64::MAX).to_write(),
+/// Returns the writes of an erasure, with the clock-skew margin of a node that has peers.
+pub(super) fn erase(erasure: &Erasure, disk: &Disk, origin: Origin, wall: WallTime) -> Vec<Write> {
+    let Erasure { title, scope } = erasure;
+    let image = disk.image();
+    let entry = image.title_state(&title.profile.profile_entry());
+    let eraser = Eraser { origin, now: wall, margin: Margin::ClockSkew };
+    let erasure = match scope {
+        ErasureScope::Title => return vec![eraser.erase_title(title, &image.title_state(title))],
+        ErasureScope::Profile => eraser.erase_profile(&title.profile, &entry),
+        ErasureScope::Span => eraser.erase_span(&title.profile, &entry, 0, u64::MAX),
+    };
+    let mut writes = Vec::new();
+    for title in image.store().titles(&title.profile, None, usize::MAX).expect("memory can be read") {
+        // An empty profile state also exposes the registers that earlier erasures hide.
+        let stored = TitleState { registers: image.title(&title).into(), profile: ProfileState::default() };
+        writes.extend(erasure.erase_stored(&title, &stored));
     }
+    writes.push(erasure.to_write());
+    writes
 }

@@ -226,7 +226,7 @@ impl TurnHost<'_> {
             Request::Batch(batch) => requests.writes.extend(self.admit_batch(batch)),
             Request::Erasure(erasure) => {
                 let (origin, _) = *self.origins.last().expect("`boot` adds an origin");
-                let writes = vec![admission::erase(&erasure, self.disk, origin, self.now.wall)];
+                let writes = admission::erase(&erasure, self.disk, origin, self.now.wall);
                 requests.writes.push(self.to_write_request(writes, DurabilityLevel::Synced, None));
             }
         }

@@ -86,6 +86,9 @@ impl RunParams {
         }
         self.behaviour.profiles = pick(rng, &[1, 4]);
         self.behaviour.vanish_percent = pick(rng, &[0, 50, 100]);
+        if has_films && !deferral.is_calm && chance(rng, 30) {
+            self.target_skewed_erasures();
+        }
         self.deferral = Some(deferral);
     }
 
@@ -112,6 +115,19 @@ impl RunParams {
             erase_percent: pick_or_default(rng, &[1]),
             ..self.behaviour
         };
+    }
+
+    /// Targets a tombstone between a stored position and a deferred one, from a node whose clock is
+    /// behind by more than the clock-skew margin.
+    fn target_skewed_erasures(&mut self) {
+        self.remove_faults();
+        // A third node could outvote the wrong clock.
+        self.nodes = 2;
+        self.skew_ms = 30_000;
+        self.behaviour.viewers = 12;
+        // An erased profile then ends only one of the films.
+        self.behaviour.profiles = 12;
+        self.behaviour.erase_percent = 3;
     }
 
     /// Leaves only the faults of players and of the log.
