@@ -42,6 +42,8 @@ pub enum Bug {
     ForeignEntryDropped,
     /// A replica forgets an entry if another origin overwrites its register, and so never removes it.
     DisplacedEntryForgotten,
+    /// A tombstone that precedes a pruned title in a part counts as the key of that index entry.
+    TombstoneTakenForEntry,
     /// A purge removes the entries of pruned registers, and keeps none for their title.
     PrunedEntriesPurged,
     /// A replica continues to write under the same origin after a failed commit.

@@ -13,6 +13,7 @@
 //! > power-cut a             discards unsynced data, and starts a new incarnation
 //! > restart a               starts a new incarnation, and keeps all data
 //! > run 10                  runs for 10 ms; a frame takes 1 ms
+//! > tick                    advances time by 1 ms, without a turn
 //! > show a                  prints a's version vector, readiness and registers
 //! ```
 //!
@@ -129,6 +130,7 @@ impl ScriptRunner {
                 let ms: u64 = ms.parse().map_err(|_| "milliseconds were expected".to_owned())?;
                 self.run(ms)?;
             }
+            ["tick"] => self.now = self.now.plus_us(1_000),
             ["show", a] => self.show(self.node(a)?),
             _ => return Err("no such command".into()),
         }

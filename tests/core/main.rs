@@ -12,6 +12,7 @@
 //! * [`nodes`]: three nodes in memory, which run the examples
 //! * [`replicas`]: replicas exchange messages, and keep their formats
 //! * [`membership`]: members join, leave, return and are replaced
+//! * [`reshard`]: a repeated run continues a change of cells
 //! * [`slots`]: kinds of slots, and ids of sessions
 //! * [`simple_clients`]: clients that send little
 //! * [`ends`]: slips to the end of the bar, and ends of titles whose length has changed
@@ -51,6 +52,7 @@ mod pages;
 mod players;
 mod registers;
 mod replicas;
+mod reshard;
 mod resume_points;
 mod scenarios;
 mod simple_clients;

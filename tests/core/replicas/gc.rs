@@ -76,6 +76,19 @@ fn a_write_is_stored_superseded_or_rejected() {
 }
 
 #[test]
+fn scrub_removes_expired_registers_as_soon_as_the_horizon_rises() {
+    let mut net = Net::new(1);
+    net.write(0, &key(1), 10, b"expires");
+    // The first scrub ends here. Time stands still, so no periodic scrub follows.
+    net.deliver_all();
+    net.raise_horizon(0, 100);
+    net.commit(0);
+    net.deliver_all();
+    net.commit(0);
+    assert_eq!(net.value(0, &key(1)), None);
+}
+
+#[test]
 fn positions_and_tombstones_expire_together_and_leave_nothing_behind() {
     let mut net = Net::new(2);
     net.restart(0, |options| {
