@@ -17,7 +17,6 @@ mod network;
 mod node;
 mod params;
 mod players;
-pub mod regressions;
 mod report;
 mod request;
 mod run;

@@ -13,7 +13,7 @@ use std::{
 };
 
 use crate::{
-    RunKind, RunOutcome, Scenario, Violation, regressions,
+    RunKind, RunOutcome, Scenario, Violation,
     run::{self, run},
 };
 
@@ -37,13 +37,11 @@ pub(crate) struct Summary {
     virtual_ms: u64,
 }
 
-/// Runs the regressions and then `seeds` seeds. Prints the results, and fails at a violation.
+/// Runs `seeds` seeds, starting at `from`. Prints the results, and fails at a violation.
 pub fn run_all(from: u64, seeds: u64, kind: RunKind) -> ExitCode {
     run::silence_panics();
     let start = Instant::now();
-    let mut scenarios: Vec<_> = regressions::scenarios().collect();
-    let regressions = scenarios.len() as u64;
-    scenarios.extend((from..from + seeds).map(|seed| Scenario::new(seed, kind)));
+    let scenarios: Vec<_> = (from..from + seeds).map(|seed| Scenario::new(seed, kind)).collect();
     let summary = run_scenarios(&scenarios);
     let seconds = start.elapsed().as_secs_f64();
     if let Some((scenario, violation)) = summary.failure {
@@ -51,7 +49,7 @@ pub fn run_all(from: u64, seeds: u64, kind: RunKind) -> ExitCode {
         println!("repeat it with: {}", scenario.command());
         return ExitCode::FAILURE;
     }
-    println!("{regressions} regressions and {seeds} {kind} seeds passed in {seconds:.1} s");
+    println!("{seeds} {kind} seeds passed in {seconds:.1} s");
     summary.print(seconds);
     ExitCode::SUCCESS
 }

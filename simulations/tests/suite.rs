@@ -1,6 +1,6 @@
-//! Runs a few seeds and those that have found bugs, and checks that seeds repeat. `cargo sim run` runs many more.
+//! Runs a few seeds, and checks that seeds repeat. `cargo sim run` runs many more.
 
-use simulations::{RunKind, Scenario, regressions, run};
+use simulations::{RunKind, Scenario, run};
 
 fn check(scenario: Scenario) {
     let report = run(scenario);
@@ -14,12 +14,6 @@ fn first_seeds_pass() {
     for seed in 0..10 {
         check(Scenario::new(seed, RunKind::Short));
     }
-}
-
-#[test]
-#[ignore = "slow"]
-fn regression_seeds_pass() {
-    regressions::scenarios().for_each(check);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Runs whose nodes defer heartbeats.
 //!
 //! All that is drawn from a separate random stream. So a seed that draws no window means the same run
-//! as it did before nodes could defer, and earlier regressions keep their meaning.
+//! as it did before nodes could defer.
 
 use std::time::Duration;
 
@@ -15,8 +15,7 @@ use crate::{
     players::ViewerBehaviour,
 };
 
-/// The number of that stream. With it, the regressions of version 10 and the rare runs of planted bugs
-/// draw no window.
+/// The number of the random stream for deferral.
 const STREAM: u64 = 2_880;
 
 /// How the nodes of a run defer heartbeats.
