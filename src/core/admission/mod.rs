@@ -2,8 +2,8 @@
 //!
 //! [`playback`](crate::playback) turns a report into registers. Admission makes the remaining
 //! decisions: whether the profile is closed, erased or full, whether a heartbeat may be deferred,
-//! and whether it must be synced. The node and the simulator call the same functions, and only act
-//! on the results.
+//! and whether it must be synced. A node only acts on the results. `docs/evidence/simulation.md`
+//! lists the functions that the simulator calls too.
 //!
 //! | request | decided by |
 //! |---|---|
