@@ -47,6 +47,32 @@ fn span_with_reissued_writes_is_sent_from_its_start() {
 }
 
 #[test]
+fn unfinished_span_leaves_no_entries_even_if_it_changed_no_register() {
+    let mut net = Net::new(3);
+    let lost_origin = net.replicas[0].origin();
+    net.deliver_all();
+    // Replica 1 gets only the start of the span, and nothing else gets through to or from replica 0.
+    net.is_lost = |from, to, message| match (from, to, message) {
+        (0, 1, Message::Part(part)) => part.delta.up_to.is_some(),
+        _ => from == 0 || to == 0,
+    };
+    for number in 0..100 {
+        net.write(1, &film(number), 20, b"later");
+        net.stage(0, &film(number), 10, &[1; 400]);
+    }
+    net.commit(0);
+    net.deliver_all();
+    assert!(!index_entries(&net, 1, lost_origin).is_empty(), "the start of the span has arrived");
+
+    net.is_lost = |from, to, _| from == 0 || to == 0;
+    for index in [1, 2] {
+        net.replicas[index].handle_peer_down(id(0), net.now);
+    }
+    net.advance_time(REISSUE_AFTER + 2 * STATUS_INTERVAL);
+    assert_eq!(index_entries(&net, 1, lost_origin), [], "no purge reaches entries above the vector");
+}
+
+#[test]
 fn replica_on_a_salvaged_store_recovers_and_loses_no_other_write() {
     let mut net = Net::new(2);
     for number in 0..100 {

@@ -154,6 +154,10 @@ pub(in crate::replica) fn merge_delta(
         // purged since.
         if item.version > covered {
             core.stage.log(Dot { origin: delta.origin, version: item.version }, &item.key);
+            if span_end.is_none() {
+                // If the span never ends, the entry must be removed: it may name an erased title.
+                core.add_uncovered_origin(delta.origin);
+            }
         }
     }
     if let Some(up_to) = span_end {
