@@ -326,6 +326,11 @@ impl Node {
             && incarnation.deferral.as_ref().is_some_and(|deferral| !deferral.table.is_empty())
     }
 
+    /// Whether the node has written under more than one origin on its current disk.
+    pub(crate) fn has_changed_origin(&self) -> bool {
+        self.origins.len() > 1
+    }
+
     fn caught_up_metadata(&self) -> Option<Vec<u8>> {
         self.disk.metadata(CAUGHT_UP_KEY).expect("memory can be read")
     }

@@ -5,7 +5,7 @@ use rand::RngExt;
 use super::{Phase, Simulation, SimulationEvent};
 use crate::{
     invariants::{Violation, index_size},
-    node::Input,
+    node::{Input, Node},
     params::pick,
 };
 
@@ -48,7 +48,9 @@ impl Simulation {
         let has_enough_memory = self.params.gc.memory_bytes > SCARCE_MEMORY_BYTES;
         let retention = self.params.gc.retention;
         let expiries = retention.map_or(0, |retention| self.skipped.as_secs() / retention.as_secs());
-        let interruptions = self.stats.crashes + self.connection_count + expiries;
+        // A new origin reissues earlier writes, and can log a key that it has just written itself.
+        let reissues = u64::from(self.nodes.iter().any(Node::has_changed_origin));
+        let interruptions = self.stats.crashes + self.connection_count + expiries + reissues;
         for index in 0..self.nodes.len() {
             if has_enough_memory {
                 index_size::check(&self.nodes[index], interruptions)?;
