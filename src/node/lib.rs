@@ -25,7 +25,7 @@
 //! If the store fails, the current incarnation ends and waiting writers get an unknown outcome. The
 //! node then starts a new incarnation with a new origin (see `supervisor`).
 
-// These macros panic if their write fails.
+// `println!` and `eprintln!` panic if their write fails.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
 mod backup;

@@ -63,7 +63,7 @@ impl PeerHello {
     /// Decodes the hello of a peer.
     ///
     /// # Errors
-    /// It is not valid. Close the connection.
+    /// The message is invalid. Close the connection.
     pub fn decode(bytes: &[u8]) -> Result<Self, ProtocolViolation> {
         Self::parse(bytes).map_err(|error| ProtocolViolation::BadHello(error.to_string()))
     }

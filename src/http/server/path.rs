@@ -36,7 +36,7 @@ impl PathParameters {
     /// Returns a parameter that the route has.
     ///
     /// # Errors
-    /// It is not UTF-8.
+    /// The decoded text is not UTF-8.
     pub(crate) fn get(&self, name: &str) -> Result<&str, Problem> {
         self.find(name)
             .ok_or_else(|| Problem::invalid("path", format!("`{name}` must be percent-encoded UTF-8")))
