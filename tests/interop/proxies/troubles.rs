@@ -242,9 +242,11 @@ async fn hung_disk_fails_no_request() {
     let viewers = tutorial.start_viewers().await;
     let fault = FaultInjection::start(&tutorial.eu.node, "fsync,fdatasync", HANG).await;
     wait_until_failing(&tutorial.eu, "/readyz", "until its disk responds").await;
-    wait_until_failing(&tutorial.eu, "/readyz/reads?fresh=true", "may lack recent writes").await;
     tutorial.expect_incident("The disk hangs").await;
     viewers.wait_for_requests().await;
+    // Replication continues during the sync, so the node's reads stay fresh.
+    let admin = HttpClient::new(tutorial.eu.node.admin_address);
+    wait_until(async || admin.get("/readyz/reads?fresh=true").await.status() == 200).await;
     fault.stop().await;
     tutorial.wait_until_eu_is_used().await;
     viewers.expect_no_failure().await;
