@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use bugs::Bug;
 use simulations::accuracy::{AccuracyStats, FAR_OFF_MS, FallbackReadComparison, Partitions, Population};
 
-const HAND_OVER: &str = "start on the next device, if its node knows all";
+const REOPENING: &str = "start on reopening, if its node knows all";
 const AT_REST: &str = "start, when all reports have arrived";
 const AFTER_END: &str = "start, after the end";
 const AFTER_MARK: &str = "start, after a mark";
@@ -29,10 +29,14 @@ fn far_off(stats: &AccuracyStats, question: &str, system: usize) -> f64 {
 fn viewers_start_at_the_right_place_and_last_writer_wins_is_often_wrong() {
     let table = STATS.table();
     assert_eq!(STATS.violations, [""; 0]);
-    assert!(STATS.answers(HAND_OVER) > 100, "{table}");
-    let [playmark, best, server, device, arrival] =
-        [0, 1, 2, 3, 4].map(|system| far_off(&STATS, HAND_OVER, system));
+    assert!(STATS.answers(REOPENING) > 100, "{table}");
+    let [playmark, best, corrected, server, device, arrival] =
+        [0, 1, 2, 3, 4, 5].map(|system| far_off(&STATS, REOPENING, system));
     assert!(playmark <= best && best <= server && server < device.min(arrival), "{table}");
+    assert!(corrected < best + 1.0, "a corrected clock is about as good as a token\n{table}");
+    let [same, another] = ["the same", "another"]
+        .map(|which| far_off(&STATS, &format!("start on reopening, on {which} device"), 0));
+    assert!(same < another, "reports wait on offline devices\n{table}");
     assert!(playmark < 3.0 && arrival > 5.0 && device > 5.0, "{table}");
     assert_eq!(simulate(false, None), *STATS, "the same seed gives the same figures");
     assert_eq!(simulate(true, None).violations, [""; 0], "whatever viewers do");
@@ -74,7 +78,7 @@ fn viewers_watch_shows_as_in_real_histories() {
 fn planted_bugs_make_resume_points_wrong() {
     for bug in [Bug::NewestTokenOnOldSamples, Bug::NewStampWithoutMovement, Bug::StampClampedToNow] {
         let stats = simulate(false, Some(bug));
-        let is_worse = [HAND_OVER, AT_REST, AFTER_END, AFTER_MARK]
+        let is_worse = [REOPENING, AT_REST, AFTER_END, AFTER_MARK]
             .into_iter()
             .any(|question| far_off(&stats, question, 0) > far_off(&STATS, question, 0) + 1.5);
         assert!(is_worse, "{bug:?}\n{}\n{}", stats.table(), STATS.table());

@@ -16,7 +16,7 @@ use playmark_core::{
     playback::SessionId,
 };
 
-use super::catalogue::Programme;
+use super::{catalogue::Programme, distributions::DeviceTime};
 
 /// Position from which the app takes a title without a marker for finished, in percent of its length.
 const END_PERCENT: u64 = 95;
@@ -26,8 +26,10 @@ const END_PERCENT: u64 = 95;
 enum OrderingClock {
     /// The clock of the node that received the report.
     Arrival,
-    /// The clock of the device when it made the report, but at most the time of arrival.
+    /// The device's clock at the player's last movement, but at most the time of arrival.
     DeviceClock,
+    /// Like [`Self::DeviceClock`], but corrected by the `Date` header of earlier responses. Needs no token.
+    CorrectedClock,
     /// The clock of a server when the session began, plus the time that the player has counted since.
     ///
     /// This is how Playmark timestamps reports. The baseline gets the times of Playmark's tokens, also for
@@ -43,10 +45,11 @@ pub(super) struct BaselineRule {
     position_min_ms: u64,
 }
 
-/// The baselines, in the order of [`SYSTEMS`](super::SYSTEMS). The first one is the best that we could
-/// build with one row for a title.
-pub(super) const BASELINE_RULES: [BaselineRule; 4] = [
+/// The baselines, in the order of [`SYSTEMS`](super::SYSTEMS). The first two are the best that we could
+/// build with one row per title.
+pub(super) const BASELINE_RULES: [BaselineRule; 5] = [
     BaselineRule { clock: OrderingClock::ServerAndElapsed, position_min_ms: 90_000 },
+    BaselineRule { clock: OrderingClock::CorrectedClock, position_min_ms: 90_000 },
     BaselineRule { clock: OrderingClock::ServerAndElapsed, position_min_ms: 0 },
     BaselineRule { clock: OrderingClock::DeviceClock, position_min_ms: 0 },
     BaselineRule { clock: OrderingClock::Arrival, position_min_ms: 0 },
@@ -60,8 +63,8 @@ pub(super) struct BaselineReport {
     pub(super) position_ms: u64,
     /// Whether the viewer chose a position in this session.
     pub(super) is_deliberate: bool,
-    /// The device's wall clock when it made the report.
-    pub(super) reported_at: WallTime,
+    /// When the player last moved, by the device's clock.
+    pub(super) device_time: DeviceTime,
     /// The server's time in the token plus the elapsed time, if the report has both.
     pub(super) time_by_token: Option<WallTime>,
 }
@@ -95,7 +98,8 @@ impl BaselinePositions {
         }
         let stamp = match self.rule.clock {
             OrderingClock::Arrival => now,
-            OrderingClock::DeviceClock => report.reported_at.min(now),
+            OrderingClock::DeviceClock => report.device_time.raw.min(now),
+            OrderingClock::CorrectedClock => report.device_time.corrected.min(now),
             OrderingClock::ServerAndElapsed => report.time_by_token.map_or(now, |time| time.min(now)),
         };
         let BaselineReport { session, seq, position_ms, .. } = report;

@@ -284,13 +284,13 @@ impl ViewerGroup {
         if entry.is_watching() {
             let truth = self.truth.get_mut(&entry.programme.title).expect("a sample was taken");
             truth.viewing.watch(entry.position_ms, entry.programme.credits_ms);
+            truth.last_device = Some(entry.device);
         }
     }
 
     /// Reports that nothing has moved.
     fn repeat_sample(&mut self, screen: usize, event: Event, at: SimTime) {
-        let device = self.device(screen).clone();
-        let sample = self.screens[screen].repeat_sample(event, &device, at);
+        let sample = self.screens[screen].repeat_sample(event, at);
         self.stats.samples += 1;
         self.send_new_sample(screen, sample, at);
     }

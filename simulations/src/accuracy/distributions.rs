@@ -7,10 +7,15 @@
 
 use std::ops::RangeInclusive;
 
+use playmark_core::crdt::WallTime;
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
-use crate::{network::chance, params::pick, time::WallClock};
+use crate::{
+    network::chance,
+    params::pick,
+    time::{SimTime, WallClock},
+};
 
 /// A distribution: minimum, nine deciles and maximum, in seconds.
 pub(super) struct Deciles([u64; 11]);
@@ -245,6 +250,17 @@ pub(super) enum Client {
     Simple,
 }
 
+/// A device ignores smaller changes of its clock correction, so that rounding does not reorder its reports.
+const CORRECTION_TOLERANCE_MS: u64 = 2_000;
+
+/// A reading of a device's wall clock.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct DeviceTime {
+    pub(super) raw: WallTime,
+    /// Adjusted by what earlier responses have revealed about the clock's error.
+    pub(super) corrected: WallTime,
+}
+
 /// A device of a household.
 #[derive(Clone, Debug)]
 pub(super) struct ViewerDevice {
@@ -255,6 +271,8 @@ pub(super) struct ViewerDevice {
     /// Whether its player returns to the start after the end, and plays on.
     pub(super) rewinds_after_end: bool,
     pub(super) wall: WallClock,
+    /// What a baseline's app adds to the wall clock to get the servers' time.
+    correction_ms: i64,
     /// The nearest region.
     pub(super) home_region: usize,
     pub(super) client: Client,
@@ -275,7 +293,32 @@ impl ViewerDevice {
         let wall = WallClock { offset_ms, drift_ppm: rng.random_range(-50..=50) };
         let home_region = if is_mobile && chance(rng, 30) { rng.random_range(0..3) } else { home_region };
         let rewinds_after_end = chance(rng, REWINDING_PERCENT);
-        Self { is_mobile, counts_sleep, rewinds_after_end, wall, home_region, client: Client::Full }
+        Self {
+            is_mobile,
+            counts_sleep,
+            rewinds_after_end,
+            wall,
+            correction_ms: 0,
+            home_region,
+            client: Client::Full,
+        }
+    }
+
+    pub(super) fn read_clock(&self, at: SimTime) -> DeviceTime {
+        let raw = self.wall.read(at);
+        DeviceTime {
+            raw,
+            corrected: WallTime::from_ms(raw.as_ms().saturating_add_signed(self.correction_ms)),
+        }
+    }
+
+    /// Learns the servers' time from a response's `Date` header, which counts whole seconds.
+    pub(super) fn correct_clock(&mut self, server_time: WallTime, at: SimTime) {
+        let date_ms = server_time.as_ms() / 1_000 * 1_000;
+        let correction_ms = date_ms.cast_signed() - self.wall.read(at).as_ms().cast_signed();
+        if correction_ms.abs_diff(self.correction_ms) > CORRECTION_TOLERANCE_MS {
+            self.correction_ms = correction_ms;
+        }
     }
 }
 

@@ -13,7 +13,7 @@ use super::{
     AccuracyStats, Population, SYSTEMS,
     catalogue::Programme,
     distributions::LOST_PERCENT,
-    questions::{HAND_OVER, HAND_OVER_CHANGED, HAND_OVER_DELIVERED},
+    questions::{REOPENING, REOPENING_CHANGED, REOPENING_DELIVERED},
     viewers::ViewerGroup,
 };
 use crate::{network::chance, time::SimTime};
@@ -83,7 +83,7 @@ pub struct FallbackReadComparison {
 
 impl FallbackReadComparison {
     /// The questions of a player that opens a title. They are asked whatever the links do.
-    pub const QUESTIONS: [&str; 3] = [HAND_OVER, HAND_OVER_DELIVERED, HAND_OVER_CHANGED];
+    pub const QUESTIONS: [&str; 3] = [REOPENING, REOPENING_DELIVERED, REOPENING_CHANGED];
 
     /// Simulates the three weeks. Ignores the population's `partitions`.
     ///
@@ -108,8 +108,8 @@ impl FallbackReadComparison {
         for question in Self::QUESTIONS {
             self.write_row(&mut table, question, question, 0);
         }
-        let best = format!("{HAND_OVER}, in the design \"{}\"", SYSTEMS[1]);
-        self.write_row(&mut table, &best, HAND_OVER, 1);
+        let best = format!("{REOPENING}, in the design \"{}\"", SYSTEMS[1]);
+        self.write_row(&mut table, &best, REOPENING, 1);
         table
     }
 

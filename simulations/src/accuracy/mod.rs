@@ -4,8 +4,8 @@
 //! regions, pause, seek and restart. Players fail, or are offline with wrong clocks. Networks lose,
 //! repeat and delay requests, and partitions separate the regions.
 //!
-//! What viewers do does not depend on any response, so five systems can handle the same requests.
-//! One is the real admission, replica and reader. In the other four the last writer wins
+//! What viewers do does not depend on any response, so six systems can handle the same requests.
+//! One is the real admission, replica and reader. In the other five the last writer wins
 //! (`baseline`). The oracle knows the real order of events.
 //!
 //! The correct answer is the last position of a sitting in which the viewer meant to watch, whatever

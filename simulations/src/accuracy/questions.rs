@@ -11,15 +11,15 @@ use super::{
 };
 
 /// A viewer opens a begun title that is neither marked nor deleted.
-pub(super) const HAND_OVER: &str = "start on the next device";
-/// The same, if no device holds back a report of the title. Only partitions can then hide one.
-pub(super) const HAND_OVER_DELIVERED: &str = "start on the next device, if a region has each report";
+pub(super) const REOPENING: &str = "start on reopening";
+/// A reopening while no device holds back a report of the title. Only partitions can then hide one.
+pub(super) const REOPENING_DELIVERED: &str = "start on reopening, if a region has each report";
 /// A viewer opens a title after marking it, or after deleting one of its sessions.
-pub(super) const HAND_OVER_CHANGED: &str = "start on the next device, after a mark or a deletion";
+pub(super) const REOPENING_CHANGED: &str = "start on reopening, after a mark or a deletion";
 
 impl ViewerGroup {
     /// Checks where the title starts for a viewer who opens it, perhaps on another device.
-    pub(super) fn check_hand_over(&mut self, answers: &Answers, programme: &Programme) {
+    pub(super) fn check_reopening(&mut self, answers: &Answers, programme: &Programme, device: usize) {
         let truth = self.truth_of(programme);
         if truth.lacks_event_time {
             return;
@@ -28,23 +28,25 @@ impl ViewerGroup {
         let knows_all = truth.in_flight == 0 && self.regions.is_fully_connected();
         // The baselines have no marks or deletions, so a comparison would not be fair.
         if truth.has_mark || truth.has_deletion {
-            self.stats.add_answer(HAND_OVER_CHANGED, only_playmark(errors[0]));
+            self.stats.add_answer(REOPENING_CHANGED, only_playmark(errors[0]));
             if knows_all && !truth.has_deletion {
-                self.stats.add_answer("start on the next device, after a mark", only_playmark(errors[0]));
+                self.stats.add_answer("start on reopening, after a mark", only_playmark(errors[0]));
             }
             return;
         }
         if truth.viewing.is_new() {
             return;
         }
-        self.stats.add_answer(HAND_OVER, errors);
+        self.stats.add_answer(REOPENING, errors);
+        let which = if truth.last_device == Some(device) { "the same" } else { "another" };
+        self.stats.add_answer(&format!("{REOPENING}, on {which} device"), errors);
         if truth.in_flight == 0 {
-            self.stats.add_answer(HAND_OVER_DELIVERED, errors);
+            self.stats.add_answer(REOPENING_DELIVERED, errors);
         }
         if !knows_all {
             return;
         }
-        self.stats.add_answer("start on the next device, if its node knows all", errors);
+        self.stats.add_answer("start on reopening, if its node knows all", errors);
         let last = self
             .screens
             .iter()

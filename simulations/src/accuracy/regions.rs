@@ -26,6 +26,7 @@ use playmark_core::{
 use super::{
     baseline::{BASELINE_RULES, BaselinePositions, BaselineReport},
     catalogue::Programme,
+    distributions::DeviceTime,
     fallback_read::Answers,
     screen::{ScreenMark, ms_between},
     stats::Errors,
@@ -363,7 +364,7 @@ impl Regions {
         time: SimTime,
         claims: &Claims,
         heartbeat: &Heartbeat,
-        reported_at: WallTime,
+        device_time: DeviceTime,
     ) {
         let wall = self.wall(index, time);
         let played_ms = heartbeat.played_ms.unwrap_or(u64::MAX);
@@ -379,7 +380,7 @@ impl Regions {
             seq,
             position_ms: heartbeat.position_ms,
             is_deliberate,
-            reported_at,
+            device_time,
             time_by_token: heartbeat.elapsed_ms.map(|elapsed_ms| claims.base.plus_ms(elapsed_ms)),
         };
         for positions in &mut self.nodes[index].baselines {
@@ -428,10 +429,11 @@ impl Regions {
         let point = self.resume(answers.winner, &programme.title);
         let time = point.position.as_ref().map(|position| position.stamp.time.plus_ms(86_400_000));
         let playmark = point.resume_position_ms(time.unwrap_or_default());
-        let [best, server, device, arrival] = std::array::from_fn(|rule| {
+        let [best, corrected, server, device, arrival] = std::array::from_fn(|rule| {
             let stores = answers.nodes.iter().map(|&node| &self.nodes[node].baselines[rule]);
             BaselinePositions::start_ms(stores, programme)
         });
-        [playmark, best, server, device, arrival].map(|answer_ms| Some(answer_ms.abs_diff(start_ms)))
+        [playmark, best, corrected, server, device, arrival]
+            .map(|answer_ms| Some(answer_ms.abs_diff(start_ms)))
     }
 }

@@ -8,7 +8,7 @@ use playmark_core::{
 
 use super::{
     catalogue::Programme,
-    distributions::{Client, Sitting, ViewerDevice},
+    distributions::{Client, DeviceTime, Sitting, ViewerDevice},
     truth::Viewing,
 };
 use crate::time::SimTime;
@@ -71,8 +71,8 @@ pub(super) struct ScreenSample {
     event: Event,
     played_ms: u64,
     deliberate: bool,
-    /// The device's wall clock when it made the report.
-    pub(super) reported_at: WallTime,
+    /// When the player last moved, by the device's clock.
+    pub(super) device_time: DeviceTime,
     pub(super) is_acknowledged: bool,
     /// Whether a node has received it.
     pub(super) is_delivered: bool,
@@ -233,11 +233,11 @@ impl Screen {
         self.duration_ms = self.length_ms(at);
         let token = self.tokens.len().checked_sub(1);
         let requested_at = token.map_or(self.started_at, |token| self.tokens[token].requested_at);
-        self.push_sample(event, token, ms_between(requested_at, at), device.wall.read(at))
+        self.push_sample(event, token, ms_between(requested_at, at), device.read_clock(at))
     }
 
     /// Takes a sample without movement. It repeats the time and token of the last one.
-    pub(super) fn repeat_sample(&mut self, event: Event, device: &ViewerDevice, at: SimTime) -> usize {
+    pub(super) fn repeat_sample(&mut self, event: Event, at: SimTime) -> usize {
         let last = self.samples.last().expect("the first sample has a movement");
         let token = last.token;
         let mut elapsed_ms = last.elapsed_ms;
@@ -245,7 +245,7 @@ impl Screen {
             elapsed_ms =
                 ms_between(token.map_or(self.started_at, |token| self.tokens[token].requested_at), at);
         }
-        self.push_sample(event, token, elapsed_ms, device.wall.read(at))
+        self.push_sample(event, token, elapsed_ms, last.device_time)
     }
 
     fn push_sample(
@@ -253,7 +253,7 @@ impl Screen {
         event: Event,
         token: Option<usize>,
         elapsed_ms: u64,
-        reported_at: WallTime,
+        device_time: DeviceTime,
     ) -> usize {
         let seq = u32::try_from(self.samples.len()).expect("a session has few samples") + 1;
         let position_ms = self.position_ms;
@@ -270,7 +270,7 @@ impl Screen {
             event,
             played_ms,
             deliberate,
-            reported_at,
+            device_time,
             is_acknowledged: false,
             is_delivered: false,
         });

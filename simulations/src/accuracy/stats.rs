@@ -3,8 +3,14 @@
 use std::{collections::BTreeMap, fmt::Write};
 
 /// The systems that are compared.
-pub const SYSTEMS: [&str; 5] =
-    ["Playmark", "server time, from 90 s", "server time", "device time", "arrival time"];
+pub const SYSTEMS: [&str; 6] = [
+    "Playmark",
+    "server time, from 90 s",
+    "corrected device time, from 90 s",
+    "server time",
+    "device time",
+    "arrival time",
+];
 
 /// Errors above this are wrong. Players report once a second.
 const WRONG_MS: u64 = 1_000;
@@ -60,7 +66,7 @@ pub(super) fn error_if(is_wrong: bool) -> u64 {
 
 /// The errors if only Playmark can answer.
 pub(super) fn only_playmark(error: Option<u64>) -> Errors {
-    [error, None, None, None, None]
+    [error, None, None, None, None, None]
 }
 
 impl AccuracyStats {
@@ -121,7 +127,8 @@ impl AccuracyStats {
 
     /// The Markdown table for the docs: percentages of answers that are over 1 s off, and over 90 s.
     pub fn table(&self) -> String {
-        let mut table = format!("| | answers | {} |\n|---|---|---|---|---|---|---|\n", SYSTEMS.join(" | "));
+        let mut table =
+            format!("| | answers | {} |\n|---|---|---|---|---|---|---|---|\n", SYSTEMS.join(" | "));
         for question in self.answers.keys() {
             let _ = write!(table, "| {question} | {} |", self.answers(question));
             for system in 0..SYSTEMS.len() {

@@ -9,6 +9,8 @@
 pub(super) struct GroundTruth {
     /// What the viewer did and has not deleted.
     pub(super) viewing: Viewing,
+    /// The device on which the viewer last watched the title.
+    pub(super) last_device: Option<usize>,
     /// Number of samples and marks that no node has received yet.
     pub(super) in_flight: usize,
     /// See [`Screen::lacks_event_time`](super::screen::Screen::lacks_event_time).
@@ -43,7 +45,7 @@ impl Viewing {
         Self { is_watched: true, is_finished: true, ..self }
     }
 
-    /// Whether the viewer has neither begun nor finithe viewerd the title.
+    /// Whether the viewer has neither begun nor finished the title.
     pub(super) fn is_new(self) -> bool {
         self.last_position_ms.is_none() && !self.is_finished
     }

@@ -203,6 +203,7 @@ impl ViewerGroup {
                 let Screen { viewer, device, .. } = self.screens[screen];
                 self.viewers[viewer].last_server_times[device] =
                     self.viewers[viewer].last_server_times[device].max(Some(server_time));
+                self.viewers[viewer].devices[device].correct_clock(server_time, at);
                 self.handle_response(screen, response, sent_at, at);
             }
             ViewerEvent::Partition(partitioned) => self.regions.set_partition(partitioned, at),
@@ -336,7 +337,7 @@ impl ViewerGroup {
                 if !self.screens[screen].sitting.is_in_menu() {
                     let programme = self.screens[screen].programme.clone();
                     let answers = self.collect_answers(node, &programme, at);
-                    self.check_hand_over(&answers, &programme);
+                    self.check_reopening(&answers, &programme, self.screens[screen].device);
                     signer = answers.winner;
                 }
                 let claims = self.regions.open_session(signer, at, &title, session);
@@ -370,9 +371,9 @@ impl ViewerGroup {
         if !std::mem::replace(&mut entry.samples[sample].is_delivered, true) {
             self.truth.get_mut(&entry.programme.title).expect("a sample was taken").in_flight -= 1;
         }
-        let ScreenSample { reported_at, is_ad, mark, .. } = entry.samples[sample];
+        let ScreenSample { device_time, is_ad, mark, .. } = entry.samples[sample];
         if mark.is_none() && !is_ad {
-            self.regions.report_to_baselines(node, at, claims, heartbeat, reported_at);
+            self.regions.report_to_baselines(node, at, claims, heartbeat, device_time);
         }
         let reply = match mark {
             Some(mark) => self.regions.handle_mark(node, at, claims, heartbeat, mark),
