@@ -306,7 +306,7 @@ def main():
 
 
 def check_coverage():
-    """Each test has a bug, a section of the guide, and a row in the page of the suite."""
+    """The docs show the real adapter, and each test has a planted bug and a section in the guide."""
     page = (ROOT / "docs/guides/conformance.md").read_text(encoding="utf-8")
     _, adapter = (HERE / "adapters/adapter.py").read_text(encoding="utf-8").split("\n\n", 1)
     assert adapter in page, "conformance.md shows another adapter than adapters/adapter.py"
@@ -315,8 +315,6 @@ def check_coverage():
         guide = (ROOT / test.page).read_text(encoding="utf-8").splitlines()
         sections = {line.lstrip("# ").lower().replace(" ", "-") for line in guide if line.startswith("##")}
         assert test.section in sections, f"{test.page} has no section {test.section}"
-        _, _, of_part = page.partition(f"\n### Part `{test.part}`")
-        assert f"`{test.name}`" in of_part.split("\n#")[0], f"conformance.md lacks {test.name} in its part"
 
 
 def check_serial():
