@@ -58,7 +58,7 @@ impl Run {
     }
 
     fn draw_player(&mut self, region: usize, (start, end): (u64, u64)) {
-        let (class, name) = if region == FRANKFURT { ("tv", "television plays") } else { ("phone", "phone") };
+        let (class, name) = if region == FRANKFURT { ("tv", "TV plays") } else { ("phone", "phone") };
         let y = REGIONS[region];
         self.drawing.bar(class, x(start), x(end), y, ROW - 6);
         self.drawing.text("inside", Anchor::Middle, x(start).midpoint(x(end)), y + 13, name);
