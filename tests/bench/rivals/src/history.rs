@@ -99,8 +99,8 @@ pub(crate) async fn compare(profiles: u32) -> Result<()> {
         let sizes = [name.to_owned(), megabytes(memory_bytes), megabytes(disk_bytes)];
         rows.push([&sizes[..], &[time(&reads.resume_points), time(&reads.rows)]].concat());
     }
-    let head = ["", "memory", "disk", "a resume point, median (p99)", "a row, median (p99)"];
-    println!("{}", table(&format!("{} titles", thousands(titles.into())), &head, &rows));
+    let head = ["", "memory", "disk", "resume point, median (p99)", "row, median (p99)"];
+    println!("{}", table(&format!("{} history entries", thousands(titles.into())), &head, &rows));
     Ok(())
 }
 

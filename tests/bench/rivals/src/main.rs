@@ -36,7 +36,7 @@ struct Arguments {
 enum Other {
     /// Compares what years of history cost in Playmark, Redis and PostgreSQL.
     History {
-        /// The size of the history. The default has ten million titles.
+        /// The size of the history. The default is ten million entries.
         #[arg(default_value_t = 69_000)]
         profiles: u32,
     },

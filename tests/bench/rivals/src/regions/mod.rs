@@ -11,8 +11,9 @@ mod wan;
 
 use std::{fs, io::Write, path::PathBuf, time::Duration};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use clap::ValueEnum;
+use serde::{Deserialize, Serialize};
 
 use self::{
     designs::Kind,
@@ -30,28 +31,48 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Mean time until a viewer pauses, seeks or changes the title.
 const ACTION_INTERVAL: Duration = Duration::from_mins(2);
 
-/// Number of rounds with `--all`. Only the last one has the long partition.
-const ROUNDS: usize = 3;
-
 const SHORT_PARTITION: Duration = Duration::from_mins(1);
 const LONG_PARTITION: Duration = Duration::from_mins(5);
 
+/// How many viewers are watching.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Load {
+    /// 1,000 viewers per region.
+    Light,
+    /// An evening peak of 6,000 viewers in `eu`, and 100 in each other region.
+    Peak,
+}
+
+impl Load {
+    fn viewers(self, region: Region) -> usize {
+        match (self, region) {
+            (Self::Light, _) => 1_000,
+            (Self::Peak, Region::Eu) => 6_000,
+            (Self::Peak, _) => 100,
+        }
+    }
+}
+
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// Runs three rounds instead of one, and also isolates a region for five minutes.
-    #[arg(long)]
-    all: bool,
+    /// Number of rounds. The tables show the median and the range.
+    #[arg(long, default_value_t = 1)]
+    rounds: usize,
     /// Measures only these designs.
     #[arg(long, value_delimiter = ',')]
     designs: Vec<Kind>,
-    /// Number of viewers in all regions. With the default, two cores are enough for each design.
-    #[arg(long, default_value_t = 3_000, value_parser = clap::value_parser!(u32).range(3..))]
-    viewers: u32,
+    /// How many viewers are watching.
+    #[arg(long, value_enum, default_value_t = Load::Light)]
+    load: Load,
+    /// Also isolates a region for five minutes, under the light load.
+    #[arg(long)]
+    long_partition: bool,
     /// Appends each result to this file, and skips the rounds that it has. So an interrupted run can continue.
     #[arg(long, value_name = "FILE")]
     results: Option<PathBuf>,
-    /// Writes the tables and the chart into `docs/evidence`.
-    #[arg(long, conflicts_with_all = ["designs", "viewers"])]
+    /// Writes all results in that file into `docs/evidence`, as tables and a chart.
+    #[arg(long, requires = "results")]
     write: bool,
 }
 
@@ -59,20 +80,23 @@ pub(crate) struct Options {
 pub(crate) async fn compare(options: &Options) -> Result<()> {
     let mut trials = options.read_results()?;
     let wan = Wan::start()?;
-    let rounds = if options.all { ROUNDS } else { 1 };
+    let Options { rounds, load, .. } = *options;
+    let partitions: &[_] = match load {
+        Load::Light if options.long_partition => &[SHORT_PARTITION, LONG_PARTITION],
+        Load::Light => &[SHORT_PARTITION],
+        // Catching up at the peak would mostly measure how little CPU time this machine can spare.
+        Load::Peak => &[],
+    };
     for round in 1..=rounds {
-        let partitions: &[_] =
-            if round == ROUNDS { &[SHORT_PARTITION, LONG_PARTITION] } else { &[SHORT_PARTITION] };
         for &kind in Kind::value_variants() {
-            let is_known = trials.iter().any(|trial| trial.design == kind && trial.round == round);
+            let is_known =
+                trials.iter().any(|trial| (trial.design, trial.load, trial.round) == (kind, load, round));
             let is_chosen = options.designs.is_empty() || options.designs.contains(&kind);
             if is_known || !is_chosen {
                 continue;
             }
             eprintln!("round {round} of {rounds}: {}", kind.name());
-            let trial = trial::run(kind, round, options.viewers as usize, partitions, &wan)
-                .await
-                .context(kind.name())?;
+            let trial = trial::run(kind, round, load, partitions, &wan).await.context(kind.name())?;
             options.append_result(&trial)?;
             trials.push(trial);
         }
@@ -89,15 +113,9 @@ impl Options {
     fn read_results(&self) -> Result<Vec<Trial>> {
         let Some(file) = self.results.as_ref().filter(|file| file.exists()) else { return Ok(Vec::new()) };
         let name = file.display();
-        let mut trials = Vec::new();
-        for line in fs::read_to_string(file)?.lines() {
-            let trial: Trial =
-                serde_json::from_str(line).with_context(|| format!("{name} has no results"))?;
-            let viewers = trial.viewers;
-            ensure!(viewers == self.viewers as usize, "{name} is of {viewers} viewers: choose another file");
-            trials.push(trial);
-        }
-        Ok(trials)
+        let parse =
+            |line: &str| serde_json::from_str(line).with_context(|| format!("{name} is not a results file"));
+        fs::read_to_string(file)?.lines().map(parse).collect()
     }
 
     fn append_result(&self, trial: &Trial) -> Result<()> {

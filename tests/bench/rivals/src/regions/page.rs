@@ -7,7 +7,7 @@ use clap::ValueEnum;
 use pages::{Bar, BarChart, BarColumn, BarRow, Shade};
 
 use super::{
-    LONG_PARTITION, SHORT_PARTITION,
+    LONG_PARTITION, Load, SHORT_PARTITION,
     designs::Kind,
     trial::{Partition, Trial},
     wan::Region,
@@ -47,11 +47,11 @@ impl Column {
     }
 
     fn cpu_time() -> Self {
-        Self::new("CPU time for a heartbeat", " µs", |trial| trial.costs.cpu_us)
+        Self::new("CPU time per heartbeat", " µs", |trial| trial.costs.cpu_us)
     }
 
     fn bytes() -> Self {
-        Self::new("bytes between regions for a heartbeat", "", |trial| trial.costs.bytes)
+        Self::new("WAN bytes per heartbeat", "", |trial| trial.costs.bytes)
     }
 
     fn memory() -> Self {
@@ -64,15 +64,19 @@ impl Results {
         Self { trials }
     }
 
-    /// The designs that were measured.
-    fn kinds(&self) -> impl Iterator<Item = Kind> {
+    fn trials(&self, load: Load) -> impl Iterator<Item = &Trial> {
+        self.trials.iter().filter(move |trial| trial.load == load)
+    }
+
+    /// The designs that were measured under a load.
+    fn kinds(&self, load: Load) -> impl Iterator<Item = Kind> {
         let all = Kind::value_variants().iter().copied();
-        all.filter(|&kind| self.trials.iter().any(|trial| trial.design == kind))
+        all.filter(move |&kind| self.trials(load).any(|trial| trial.design == kind))
     }
 
     /// A figure in all rounds of a design that have it.
-    fn spread(&self, kind: Kind, figure: impl Fn(&Trial) -> Option<f64>) -> Option<Spread> {
-        Spread::of(self.trials.iter().filter(|trial| trial.design == kind).filter_map(figure))
+    fn spread(&self, load: Load, kind: Kind, figure: impl Fn(&Trial) -> Option<f64>) -> Option<Spread> {
+        Spread::of(self.trials(load).filter(|trial| trial.design == kind).filter_map(figure))
     }
 
     /// Writes the tables into the page, and the chart beside it.
@@ -83,15 +87,15 @@ impl Results {
 
     pub(super) fn tables(&self) -> String {
         let costs = [Column::cpu_time(), Column::bytes(), Column::memory()];
-        let mut latencies = Vec::new();
-        for region in Region::ALL {
-            let head = format!("median in `{}`", region.name());
-            let median = move |trial: &Trial| trial.costs.acknowledgements[region as usize].p50_ms;
-            latencies.push(Column::new(&head, " ms", median));
-        }
-        latencies.push(Column::new("p99 in the slowest region", " ms", |trial| {
-            trial.costs.acknowledgements.iter().map(|latency| latency.p99_ms).fold(0.0, f64::max)
-        }));
+        let eu = Region::Eu as usize;
+        let latencies = [
+            Column::new("acknowledgement in `eu`, median", " ms", move |trial| {
+                trial.costs.acknowledgements[eu].p50_ms
+            }),
+            Column::new("p99", " ms", move |trial| trial.costs.acknowledgements[eu].p99_ms),
+            Column::new("replication to `us`, median", " ms", |trial| trial.replication.p50_ms),
+            Column::new("p99", " ms", |trial| trial.replication.p99_ms),
+        ];
         let during = [
             Column::of_partition("heartbeats served in `eu`", " %", SHORT_PARTITION, |partition| {
                 (partition.served * 1e3).round() / 10.0
@@ -115,25 +119,27 @@ impl Results {
             Column::new("positions checked", "", |trial| as_f64(trial.checked as u64)),
         ];
         [
-            self.table("What all servers use", &costs),
-            self.table("Time to an acknowledgement", &latencies),
-            self.table("While `eu` is isolated for a minute", &during),
-            self.table("After the partition", &after),
+            self.table(Load::Peak, "Resources at the evening peak", &costs),
+            self.table(Load::Peak, "Latency at the evening peak", &latencies),
+            self.table(Load::Light, "Resources under light load", &costs),
+            self.table(Load::Light, "Latency under light load", &latencies),
+            self.table(Load::Light, "While `eu` is isolated for a minute", &during),
+            self.table(Load::Light, "After the partition", &after),
         ]
         .concat()
     }
 
-    fn table(&self, heading: &str, columns: &[Column]) -> String {
-        // Only a run with `--all` has the long partition.
-        let is_measured = |column: &&Column| self.trials.iter().any(|trial| (column.figure)(trial).is_some());
+    fn table(&self, load: Load, heading: &str, columns: &[Column]) -> String {
+        // The long partition is optional.
+        let is_measured = |column: &&Column| self.trials(load).any(|trial| (column.figure)(trial).is_some());
         let columns: Vec<_> = columns.iter().filter(is_measured).collect();
         let mut head = vec![""];
         head.extend(columns.iter().map(|column| column.head.as_str()));
         let mut rows = Vec::new();
-        for kind in self.kinds() {
+        for kind in self.kinds(load) {
             let mut row = vec![kind.name().to_owned()];
             for Column { unit, figure, .. } in &columns {
-                row.push(self.spread(kind, figure).map_or("–".to_owned(), |spread| cell(spread, unit)));
+                row.push(self.spread(load, kind, figure).map_or("–".to_owned(), |spread| cell(spread, unit)));
             }
             rows.push(row);
         }
@@ -143,14 +149,14 @@ impl Results {
     /// Returns `None` if a design lacks a figure.
     fn chart(&self) -> Option<BarChart<3>> {
         let columns = [
-            BarColumn { heading: "CPU time", detail: "of all servers, for a heartbeat" },
-            BarColumn { heading: "Bytes between regions", detail: "for a heartbeat" },
+            BarColumn { heading: "CPU time", detail: "of all servers, per heartbeat" },
+            BarColumn { heading: "Bytes between regions", detail: "per heartbeat" },
             BarColumn { heading: "Memory", detail: "of all servers, without history" },
         ];
         let mut rows = Vec::new();
-        for kind in self.kinds() {
+        for kind in self.kinds(Load::Light) {
             let bar = |column: Column| {
-                let Spread { least, median, greatest } = self.spread(kind, column.figure)?;
+                let Spread { least, median, greatest } = self.spread(Load::Light, kind, column.figure)?;
                 Some(Bar { value: median, range: least..=greatest, label: number(median) + column.unit })
             };
             let shade = match kind {
@@ -161,10 +167,10 @@ impl Results {
             let bars = [bar(Column::cpu_time())?, bar(Column::bytes())?, bar(Column::memory())?];
             rows.push(BarRow { name: kind.name(), shade, bars });
         }
-        let viewers = thousands(as_f64(self.trials.first()?.viewers as u64));
+        let viewers = thousands(as_f64(Load::Light.viewers(Region::Eu) as u64));
         Some(BarChart {
             title: format!(
-                "Three regions, 80 to 160 ms apart, with {viewers} viewers who report once a second. Less is better."
+                "Light load: three regions with {viewers} heartbeats per second each. Lower is better."
             ),
             columns,
             rows,

@@ -7,14 +7,14 @@ use std::{cell::Cell, sync::Arc, time::Duration};
 use anyhow::{Context, Result, ensure};
 use futures_util::future::{join_all, try_join_all};
 use load::{
-    Audience, Balancer, Connection, Event, Habits, Interval, Meter, Player, Position, Tally, Viewer, check,
-    uuid_profile, wait_until_readable,
+    Audience, Balancer, Connection, Event, Habits, Interval, Latencies, Meter, Player, Position, Tally,
+    Viewer, check, uuid_profile, wait_until_readable,
 };
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
-    ACTION_INTERVAL, INTERVAL, ISOLATED,
+    ACTION_INTERVAL, INTERVAL, ISOLATED, Load,
     designs::{Design, Kind},
     travellers::{TRAVELLERS, Traveller},
     wan::{Region, Wan},
@@ -26,6 +26,15 @@ const WARM_UP: Duration = Duration::from_secs(12);
 
 /// Time in which costs are measured. It has two windows of deferral, and two batches of a lazy forwarder.
 const QUIET: Duration = Duration::from_secs(20);
+
+/// Time in which the replication delay is measured. Its reads would distort the costs, so it follows them.
+const PROBING: Duration = Duration::from_secs(10);
+
+/// Time between two pauses that measure the delay. A prime, so that they hit all phases of a design's batching.
+const PROBE_INTERVAL: Duration = Duration::from_millis(97);
+
+/// Time between two reads that wait for such a pause.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Time from the partition until the crash.
 const PARTITION_BEFORE_CRASH: Duration = Duration::from_secs(10);
@@ -51,8 +60,10 @@ const EPISODE_PERCENT: u32 = 80;
 pub(super) struct Trial {
     pub(super) design: Kind,
     pub(super) round: usize,
-    pub(super) viewers: usize,
+    pub(super) load: Load,
     pub(super) costs: Costs,
+    /// Time from sending a pause to `eu` until `us` returns it.
+    pub(super) replication: Latency,
     pub(super) partitions: Vec<Partition>,
     /// Number of titles with an acknowledged position at the end. Each was read in each region.
     pub(super) checked: usize,
@@ -102,17 +113,19 @@ struct Crowd {
 pub(super) async fn run(
     kind: Kind,
     round: usize,
-    viewers: usize,
+    load: Load,
     partitions: &[Duration],
     wan: &Wan,
 ) -> Result<Trial> {
     let mut design = Design::start(kind).await.context("starting")?;
-    let mut crowd = Crowd::open(&design, viewers).await.context("opening sessions")?;
-    let mut profiles = Profiles { next: viewers };
+    let mut profiles = Profiles { next: 0 };
+    let mut crowd = Crowd::open(&design, load, &mut profiles).await.context("opening sessions")?;
     wait_until_replicating(&design, &mut profiles).await?;
     check_late_retry(&design, &mut profiles).await?;
 
     let costs = measure_costs(&design, &mut crowd, wan).await.context("without a partition")?;
+    let ((), replication) = tokio::join!(crowd.play(PROBING), measure_replication(&design, &mut profiles));
+    let replication = replication.context("measuring the replication delay")?;
     let mut measured = Vec::new();
     for &partition in partitions {
         eprintln!("  isolated for {} s", partition.as_secs());
@@ -131,7 +144,7 @@ pub(super) async fn run(
     wait_until_replicating(&design, &mut profiles).await.context("after the crash")?;
     let checked = crowd.audiences.iter().flat_map(Audience::positions).count();
     let lost = count_lost(&design, &crowd).await?;
-    Ok(Trial { design: kind, round, viewers, costs, partitions: measured, checked, lost })
+    Ok(Trial { design: kind, round, load, costs, replication, partitions: measured, checked, lost })
 }
 
 async fn measure_costs(design: &Design, crowd: &mut Crowd, wan: &Wan) -> Result<Costs> {
@@ -152,13 +165,40 @@ async fn measure_costs(design: &Design, crowd: &mut Crowd, wan: &Wan) -> Result<
         }
         let heartbeats = as_f64(tallies.iter().map(count_heartbeats).sum());
         Ok(Costs {
-            acknowledgements: tallies.each_ref().map(Latency::of),
+            acknowledgements: tallies
+                .each_ref()
+                .map(|tally| Latency::of(&tally.latencies(load::Kind::Report))),
             cpu_us: cpu_time.as_secs_f64() * 1e6 / heartbeats,
             bytes: as_f64(bytes) / heartbeats,
             memory_mb: as_f64(design.memory()) / 1e6,
         })
     };
     tokio::join!(crowd.play(WARM_UP + QUIET), measure).1
+}
+
+/// Sends pauses to `eu` on a fixed schedule, and polls `us` for each.
+async fn measure_replication(design: &Design, profiles: &mut Profiles) -> Result<Latency> {
+    let player = Player { event: Event::Paused, ..design.kind.player() };
+    let probe = async |offset, profile| {
+        sleep(offset).await;
+        let [mut source, mut target] =
+            [Region::Eu, Region::Us].map(|region| Connection::new(design.endpoint(region).clone()));
+        let mut viewer = Viewer::new(&uuid_profile(profile), 0);
+        viewer.open(&mut source, player).await?;
+        let sent_at = Instant::now();
+        viewer.report(&mut source, player).await?;
+        let position = viewer.position();
+        ensure!(position.acknowledged_ms().is_some(), "the pause was not stored");
+        while position.read(&mut target).await? != position.acknowledged_ms() {
+            ensure!(sent_at.elapsed() < CONVERGENCE_MAX, "a pause has not reached us");
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(sent_at.elapsed())
+    };
+    let offsets = (0..).map(|number| PROBE_INTERVAL * number).take_while(|&offset| offset < PROBING);
+    let mut delays = Latencies::default();
+    delays.extend(try_join_all(offsets.map(|offset| probe(offset, profiles.take(1)))).await?);
+    Ok(Latency::of(&delays))
 }
 
 async fn measure_partition(
@@ -282,17 +322,17 @@ fn count_heartbeats(tally: &Tally) -> u64 {
 }
 
 impl Latency {
-    fn of(tally: &Tally) -> Self {
-        let latencies = tally.latencies(load::Kind::Report);
+    fn of(latencies: &Latencies) -> Self {
         let quantile_ms = |per_mille| latencies.quantile(per_mille).as_secs_f64() * 1e3;
         Self { p50_ms: quantile_ms(500), p99_ms: quantile_ms(990) }
     }
 }
 
 impl Crowd {
-    async fn open(design: &Design, viewers: usize) -> Result<Self> {
+    async fn open(design: &Design, load: Load, profiles: &mut Profiles) -> Result<Self> {
         let mut audiences = Region::ALL.map(|region| {
-            let numbers = (region as usize..viewers).step_by(Region::ALL.len());
+            let viewers = load.viewers(region);
+            let numbers = (profiles.take(viewers)..).take(viewers);
             Audience {
                 viewers: numbers.map(|number| Viewer::new(&uuid_profile(number), EPISODE_PERCENT)).collect(),
                 player: design.kind.player(),
