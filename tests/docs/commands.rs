@@ -44,6 +44,8 @@ const NOT_RUN: &[&str] = &[
     // Builds and runs a cluster until it is stopped. `tests/run cluster` tests all its commands.
     "cluster/up",
     "cluster/scripts/soak",
+    // Needs the local cluster. `cluster/tests/programs/release.rs` runs these blocks of the README.
+    "cluster/ctl ",
     // Needs root, and certificates of certbot.
     "/etc/letsencrypt",
     // Need Kubernetes. `tests/run kubernetes` installs the chart in a real one.
@@ -123,7 +125,6 @@ async fn commands_work_as_pasted() {
             let replacements = [
                 ("127.0.0.1:7080", node.address.to_string()),
                 ("127.0.0.1:7081", node.admin_address.to_string()),
-                ("127.0.0.1:7180", node.address.to_string()),
                 ("127.0.0.1 8000", "127.0.0.1 0".to_owned()),
                 // The length of a film.
                 ("-t 120 ", "-t 1 ".to_owned()),

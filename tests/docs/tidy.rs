@@ -251,37 +251,33 @@ fn readme_starts_with_the_two_commands() {
     }
 }
 
-/// The README shows, for each rule, how many viewers start over 90 s off when they change the device.
 #[test]
 fn readme_repeats_the_simulated_figures() {
-    let readme = read("README.md");
+    let readme = read("README.md").replace('\n', " ");
     let results = read("docs/evidence/simulation.md");
-
-    // In the order of the columns of the results.
-    let systems = [
-        "Playmark",
-        "the same, but a position in the first 90 s counts only if she chose it",
-        "the latest one by a server's timestamp, with a conditional write",
-        "the latest one by the device's clock",
-        "the last one to arrive",
+    let claims = [
+        ("start on reopening, on another device", "corrected device time, from 90 s"),
+        ("start, after the end", "server time, from 90 s"),
     ];
-    for (number, system) in systems.into_iter().enumerate() {
-        let all = far_off(&results, "start on the next device", number);
-        let informed = far_off(&results, "start on the next device, if its node knows all", number);
-        let row = find_row(&readme, system);
-        assert!(
-            row.ends_with(&format!("| {all} | {informed} |")),
-            "update the README: {all}, {informed}: {row}"
-        );
+    for (question, rival) in claims {
+        let [own, other] = ["Playmark", rival].map(|system| cell(&results, question, system));
+        let [own, other] = [own, other].map(|cell| cell.split_once(" / ").expect("a cell has two figures").1);
+        let claim = format!("{own} % against {other} %");
+        assert!(readme.contains(&claim), "update the README: {question}: {claim}");
     }
 }
 
-/// The percentage of a system's answers to a question that are far off, as the README shows it.
-fn far_off(results: &str, question: &str, system: usize) -> String {
-    let cell = find_row(results, question).split('|').nth(3 + system).expect("a row has each system");
-    let (_, figure) = cell.split_once('/').expect("a cell has two figures");
-    let percent: f64 = figure.trim().parse().expect("it is a number");
-    if percent < 10.0 { format!("{percent:.1} %") } else { format!("{percent:.0} %") }
+/// The cell in the first row and the first column with these names.
+fn cell<'a>(page: &'a str, row: &str, column: &str) -> &'a str {
+    let index = page
+        .lines()
+        .filter(|line| line.starts_with("| |"))
+        .find_map(|line| line.split('|').position(|head| head.trim() == column));
+    find_row(page, row)
+        .split('|')
+        .nth(index.expect("the page has this column"))
+        .expect("the row is complete")
+        .trim()
 }
 
 fn find_row<'a>(page: &'a str, name: &str) -> &'a str {
@@ -374,7 +370,12 @@ fn tests_that_pages_name_exist() {
     for file in ["cluster", "simulations", "src", "tests"].into_iter().flat_map(rust_files) {
         sources.push_str(&read(file));
     }
-    for page in ["docs/evidence/failures.md", "docs/evidence/guarantees.md", "docs/design/storage.md"] {
+    for page in [
+        "docs/evidence/failures.md",
+        "docs/evidence/guarantees.md",
+        "docs/design/storage.md",
+        "docs/reference/compatibility.md",
+    ] {
         for name in read(page).split('`').skip(1).step_by(2).filter(|code| code.matches('_').count() >= 4) {
             let function = name.rsplit("::").next().unwrap_or(name);
             assert!(sources.contains(&format!("fn {function}(")), "{page} names {name}, which is no test");

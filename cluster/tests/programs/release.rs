@@ -8,11 +8,23 @@ use std::{
 
 use cluster::local::StateDir;
 use harness::direct_client;
+use serde_json::Value;
 use tokio::process::Command;
 
 use crate::harness::LOW_LATENCY;
 
+const README: &str = include_str!("../../../README.md");
 const GUIDE: &str = include_str!("../../../docs/guides/local-cluster.md");
+
+/// Starts a cluster for the README's examples, and makes curl print each response on its own line.
+const README_PRELUDE: &str = r#"
+set -e
+export PLAYMARK_CLUSTER_DIR="$(mktemp -d)"
+cluster/up >"$PLAYMARK_CLUSTER_DIR/log" &
+trap "kill $!; wait" EXIT
+eu=$(cluster/ctl url eu) us=$(cluster/ctl url us)
+curl() { command curl -fsS "$@" && echo; }
+"#;
 
 /// Packs the programs of this build, and unpacks them in a folder.
 async fn unpack_release(home: &Path) -> PathBuf {
@@ -44,12 +56,55 @@ async fn unpacked_release_runs_the_local_cluster() {
     let release = unpack_release(home.path()).await;
     check_console(&release).await;
     tokio::join!(run_script_of_the_guide(&release), run_script_of_the_guide(&release));
+    run_examples_of_the_readme(&release).await;
+}
+
+/// Each response must match the next JSON in the README, which is either a block or a shell comment.
+async fn run_examples_of_the_readme(release: &Path) {
+    let mut script = README_PRELUDE.to_owned();
+    let mut excerpts = Vec::new();
+    let blocks = pages::blocks(README);
+    // The first block starts the cluster and these tests.
+    for pages::Block { language, code, line } in &blocks[1..] {
+        match language.as_str() {
+            "sh" => {
+                script += &code.replace("127.0.0.1:7080", "$eu").replace("127.0.0.1:7180", "$us");
+                excerpts.extend(code.lines().filter_map(|line| line.strip_prefix("# ")));
+            }
+            "json" => excerpts.push(code),
+            // `tests/run browser` runs the first such block.
+            "js" if *code == pages::first_block(README, "js") => {}
+            _ => panic!("no test runs the block at README.md:{line}"),
+        }
+    }
+    let output = run_script(release, &script).await;
+    let responses: Vec<_> = output.lines().filter(|line| line.starts_with('{')).collect();
+    assert!(!responses.is_empty() && responses.len() == excerpts.len(), "{output}");
+    for pair in excerpts.into_iter().zip(responses) {
+        let [excerpt, response] = <[&str; 2]>::from(pair).map(|text| text.parse().expect("it is JSON"));
+        assert!(is_excerpt(&excerpt, &response), "the README shows {excerpt} for {response}");
+    }
+}
+
+/// Whether two values are equal, except that objects in the first may omit fields.
+fn is_excerpt(excerpt: &Value, whole: &Value) -> bool {
+    match (excerpt, whole) {
+        (Value::Object(fields), _) => fields.iter().all(|(name, value)| is_excerpt(value, &whole[name])),
+        (Value::Array(items), Value::Array(all)) => {
+            items.len() == all.len() && items.iter().zip(all).all(|(item, whole)| is_excerpt(item, whole))
+        }
+        _ => excerpt == whole,
+    }
 }
 
 async fn run_script_of_the_guide(release: &Path) {
-    let (_, rest) = GUIDE.split_once("```sh\n").expect("the guide has a script");
-    let (script, _) = rest.split_once("```").expect("the script ends");
+    let script = pages::first_block(GUIDE, "sh");
     assert!(script.contains("partition eu") && !script.contains("sleep"), "{script}");
+    run_script(release, &script).await;
+}
+
+/// Runs a script in the unpacked release, and returns its output.
+async fn run_script(release: &Path, script: &str) -> String {
     let folder = StateDir::temporary().expect("the temporary directory is writable");
     let mut shell = Command::new("sh");
     shell.args(["-xc", script]).current_dir(release).stdin(Stdio::null());
@@ -57,6 +112,7 @@ async fn run_script_of_the_guide(release: &Path) {
     let output = shell.output().await.expect("every system has a shell");
     let [stdout, stderr] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
     assert!(output.status.success(), "{stdout}\n{stderr}");
+    stdout.into_owned()
 }
 
 async fn check_console(release: &Path) {

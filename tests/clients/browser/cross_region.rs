@@ -223,3 +223,26 @@ async fn documentation_example_resumes_at_its_last_position() {
     browser.open(&site.example(eu.address)).await;
     browser.wait_until("video.readyState > 2 && !video.seeking && video.currentTime > 4").await;
 }
+
+#[tokio::test]
+async fn readme_example_resumes_an_episode_and_reports_its_progress() {
+    let (_authority, eu, us) = start_regions().await;
+    eu.store_in_new_session("dunes/s1e2", 100_000, "paused").await;
+    us.wait_for_resume_point("dunes/s1e2", |point| point["position_ms"] == 100_000).await;
+    let site = TestSite::start(Some(eu.address)).await;
+    let example = pages::first_block(include_str!("../../../README.md"), "js")
+        .replace("./playmark.js", "/example/playmark.js")
+        .replace("127.0.0.1:7080", &eu.address.to_string())
+        .replace("127.0.0.1:7180", &us.address.to_string());
+    let tv = Browser::start().await;
+    tv.open(&site.page("tv", None, &[us.address])).await;
+    tv.wait_until("window.playmark").await;
+    let script = json!({ "type": "module", "text": example });
+    tv.evaluate(&format!("document.body.append(Object.assign(document.createElement('script'), {script}))"))
+        .await;
+    tv.wait_until("video.currentTime === 100 && !video.seeking").await;
+
+    tv.evaluate("void video.play()").await;
+    us.wait_for_resume_point("dunes/s1e2", |point| point["device"] == "TV" && point["next"] == "dunes/s1e3")
+        .await;
+}
