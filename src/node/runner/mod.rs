@@ -113,11 +113,20 @@ impl Runner {
         // This runtime only waits for channels and timers.
         let runtime =
             runtime::Builder::new_current_thread().enable_time().build().expect("a timer needs only memory");
+        if let Err(error) = self.serve(&runtime).and_then(|()| self.hand_off(&runtime)) {
+            return Err(runtime.block_on(self.syncer.add_sync_error(error)));
+        }
+        self.driver.close(self.host.context.clock.now(), &mut self.host)?.close()?;
+        Ok(())
+    }
+
+    /// Runs turns until the inbox is closed and empty.
+    fn serve(&mut self, runtime: &Runtime) -> Result<(), StoreError> {
         while !self.commands.is_closed() || !self.commands.is_empty() {
-            let commands = self.wait_for_work(&runtime, self.driver.next_due())?;
+            let commands = self.wait_for_work(runtime, self.driver.next_due())?;
             self.turn(commands)?;
         }
-        self.finish(&runtime)
+        Ok(())
     }
 
     /// Sleeps until there is work or `deadline` has passed. Returns the commands for the next turn.

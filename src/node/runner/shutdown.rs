@@ -20,7 +20,7 @@ impl Runner {
     /// Syncs, then replicates until a peer has synced all writes of this node.
     ///
     /// Gives up on the peers after [`HANDOFF_TIMEOUT`].
-    pub(super) fn finish(mut self, runtime: &Runtime) -> Result<(), StoreError> {
+    pub(super) fn hand_off(&mut self, runtime: &Runtime) -> Result<(), StoreError> {
         let clock = self.host.context.clock;
         let deadline = clock.now().mono.plus(HANDOFF_TIMEOUT);
         let committed = self.driver.replica().vector().clone();
@@ -33,7 +33,6 @@ impl Runner {
             let commands = self.wait_for_work(runtime, self.driver.next_due().min(deadline))?;
             self.turn(commands)?;
         }
-        self.driver.close(clock.now(), &mut self.host)?.close()?;
         Ok(())
     }
 

@@ -1,12 +1,15 @@
 //! Syncs the write-ahead log on a separate thread, so that the driver keeps working meanwhile.
 
-use std::{io, sync::Arc, thread};
+use std::{io, sync::Arc, thread, time::Duration};
 
 use playmark_core::store::StoreError;
 use playmark_rocks::RocksReader;
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::timeout};
 
 use crate::lifecycle::context::NodeContext;
+
+/// Maximum time that a failed driver waits for the running sync. Then it reports only its own error.
+const LAST_SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The driver's handle to the sync thread. Dropping it ends the thread after the current sync.
 ///
@@ -41,5 +44,52 @@ impl Syncer {
     /// Waits for the result of the requested sync. This method is cancel safe.
     pub(super) async fn finished(&mut self) -> Result<(), StoreError> {
         self.results.recv().await.expect("the sync thread outlives its handle")
+    }
+
+    /// Ends the thread after the driver has failed with `error`, and adds the error of the running sync.
+    ///
+    /// Commits and syncs share the log. RocksDB gives the disk's error only to the one that fails
+    /// first, and tells the other that there was an earlier error. Either can be the first.
+    pub(super) async fn add_sync_error(mut self, error: StoreError) -> StoreError {
+        let StoreError::Io(reason) = &error else { return error };
+        drop(self.requests);
+        match timeout(LAST_SYNC_TIMEOUT, self.results.recv()).await {
+            Ok(Some(Err(StoreError::Io(sync)))) => StoreError::Io(format!("{sync}; {reason}")),
+            _ => error,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A handle whose sync is running, and the sender of its result.
+    fn running_sync() -> (Syncer, mpsc::Sender<Result<(), StoreError>>) {
+        let (finished, results) = mpsc::channel(1);
+        (Syncer { requests: mpsc::channel(1).0, results }, finished)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn failed_commit_does_not_hide_the_error_of_a_sync_that_returns_later() {
+        let (syncer, finished) = running_sync();
+        tokio::spawn(async move { finished.send(Err(StoreError::Io("bad disk".into()))).await });
+        let error = syncer.add_sync_error(StoreError::Io("earlier error".into())).await;
+        assert_eq!(error.to_string(), "the store failed: bad disk; earlier error");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn hung_sync_does_not_hide_a_failed_commit() {
+        let (syncer, _finished) = running_sync();
+        let error = syncer.add_sync_error(StoreError::Io("bad disk".into())).await;
+        assert_eq!(error.to_string(), "the store failed: bad disk");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn corruption_stays_corruption_if_the_sync_fails_too() {
+        let (syncer, finished) = running_sync();
+        finished.try_send(Err(StoreError::Io("bad disk".into()))).expect("the channel is empty");
+        let error = syncer.add_sync_error(StoreError::Corrupt("bad checksum".into())).await;
+        assert!(matches!(error, StoreError::Corrupt(_)), "{error}");
     }
 }
