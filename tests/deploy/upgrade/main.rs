@@ -75,9 +75,10 @@ async fn cluster_keeps_working_during_a_rolling_upgrade() {
     wait_until_linked_and_ready(&[&eu, &us, &ap]).await;
     assert_eq!(ap.position("before-0").await, Some(61_000));
     assert_replicated_to_all(&[&eu, &us, &ap], "one").await;
-    // The procedure of an upgrade waits for this before the next node.
+    // The procedure of an upgrade waits for this before the next node. Peers report their health
+    // periodically, so `eu` can still have the report from before `ap` was ready.
     for node in [&ap, &eu] {
-        node.run_command(&["status"]).await.expect_success();
+        wait_until(async || node.run_command(&["status"]).await.code() == Some(0)).await;
     }
 
     us.kill().await;
