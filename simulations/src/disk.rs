@@ -31,9 +31,7 @@ use crate::invariants::{Violation, recovery};
 /// Reads a title as the readers of a node do.
 pub(crate) fn read_title_state(store: &dyn Read, title: &TitleId) -> TitleState {
     let entry = store.title(&title.profile.profile_entry()).expect("memory can be read");
-    let profile = ProfileState::new(&entry);
-    let registers = profile.deletions.apply(store.title(title).expect("memory can be read").into());
-    TitleState { registers, profile }
+    TitleState::new(store.title(title).expect("memory can be read").into(), ProfileState::new(&entry))
 }
 
 /// State outside a title that deletes registers in it.

@@ -64,7 +64,7 @@ pub(crate) fn at(position_ms: u64) -> Sample {
 pub(crate) fn title_state(registers: &[(Slot, Register)]) -> TitleState {
     let mut registers = registers.to_vec();
     registers.sort_by_key(|(slot, _)| *slot);
-    TitleState { registers: registers.into(), profile: ProfileState::default() }
+    TitleState::new(registers.into(), ProfileState::default())
 }
 
 /// Options of a standalone replica with the real retain rule.

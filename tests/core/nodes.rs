@@ -136,8 +136,7 @@ impl Node {
         let profile = ProfileState::new(&store.title(&profile.profile_entry()).expect("memory can be read"));
         let mut states = Vec::new();
         for entry in titles {
-            let registers = profile.deletions.apply(entry.registers.into());
-            states.push((entry.title.content, TitleState { registers, profile: profile.clone() }));
+            states.push((entry.title.content, TitleState::new(entry.registers.into(), profile.clone())));
         }
         states
     }
@@ -153,7 +152,7 @@ impl Node {
         let profile =
             ProfileState::new(&store.title(&title.profile.profile_entry()).expect("memory can be read"));
         let registers = store.title(title).expect("memory can be read");
-        TitleState { registers: profile.deletions.apply(registers.into()), profile }
+        TitleState::new(registers.into(), profile)
     }
 
     /// The slots that a title holds.
@@ -169,7 +168,7 @@ impl Node {
 
     pub(crate) fn title_state(&self) -> TitleState {
         let entry = self.replica.store().title(&title().profile.profile_entry()).expect("memory can be read");
-        TitleState { registers: self.registers().into(), profile: ProfileState::new(&entry) }
+        TitleState::new(self.registers().into(), ProfileState::new(&entry))
     }
 
     pub(crate) fn resume(&self) -> ResumePoint {

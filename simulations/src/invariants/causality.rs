@@ -7,15 +7,9 @@ use playmark_core::playback::Claims;
 use super::Violation;
 use crate::disk::DiskImage;
 
-/// The value with which the erasure of a span overwrites a register.
-const ERASED: &[u8] = &[0xFF];
-
 /// Checks a token before the node returns it.
 pub(crate) fn check(claims: &Claims, image: &DiskImage) -> Result<(), Violation> {
-    let mut registers = image.title(&claims.title);
-    // An erased register keeps its stamp, even one beyond the margin, but no player is shown it.
-    registers.retain(|(_, register)| *register.value != *ERASED);
-    let observed = registers.iter().map(|(_, register)| register.stamp).max();
+    let observed = image.title(&claims.title).iter().map(|(_, register)| register.stamp).max();
     match observed.filter(|observed| observed.time >= claims.anchor) {
         None => Ok(()),
         Some(observed) => {

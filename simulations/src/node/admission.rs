@@ -56,7 +56,7 @@ pub(super) fn erase(erasure: &Erasure, disk: &Disk, origin: Origin, wall: WallTi
     let mut writes = Vec::new();
     for title in image.store().titles(&title.profile, None, usize::MAX).expect("memory can be read") {
         // An empty profile state also exposes the registers that earlier erasures hide.
-        let stored = TitleState { registers: image.title(&title).into(), profile: ProfileState::default() };
+        let stored = TitleState::new(image.title(&title).into(), ProfileState::default());
         writes.extend(erasure.erase_stored(&title, &stored));
     }
     writes.push(erasure.to_write());

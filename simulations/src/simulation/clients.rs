@@ -259,7 +259,7 @@ impl Simulation {
         let entry = page.expect("memory can be read").into_iter().find(|entry| entry.title == *title);
         let alone = read_title_state(store, title);
         let registers = entry.map(|entry| entry.registers).unwrap_or_default().into();
-        let listed = TitleState { registers, profile: alone.profile.clone() };
+        let listed = TitleState { registers, ..alone.clone() };
         [listed, alone].map(|state| state.resume().position.map(|position| position.sample.position_ms))
     }
 

@@ -157,6 +157,15 @@ impl Deletions {
         self.0.as_ref()?.iter().map(|deletion| deletion.tombstone.stamp).max()
     }
 
+    /// The greatest stamp among the blanked registers of a title that [`Self::apply`] leaves out.
+    pub(super) fn latest_blanked(&self, registers: &[(Slot, Register)]) -> Option<Stamp> {
+        if self.is_empty() {
+            return None;
+        }
+        let blanked = registers.iter().filter(|(_, register)| *register.value == *ERASED);
+        blanked.map(|(_, register)| register.stamp).max()
+    }
+
     /// The last event time that a deletion may cover in a title of this series.
     pub(super) fn reach(&self, series: Option<&Series>) -> Option<WallTime> {
         let reaches =

@@ -319,7 +319,8 @@ fn write_line(piece: &mut Vec<u8>, line: &impl Serialize) {
 
 impl ExportedProfile {
     fn read(app: &App, profile: &ProfileId) -> Result<Self, ReadError> {
-        let TitleState { registers, profile: scope } = app.node.profiles().title(&profile.profile_entry())?;
+        let TitleState { registers, profile: scope, .. } =
+            app.node.profiles().title(&profile.profile_entry())?;
         Ok(Self {
             profile: profile.as_str().to_owned(),
             exported_ms: app.node.now().wall.as_ms(),

@@ -65,8 +65,11 @@ impl ProfileReader<'_> {
     ) -> Result<TitleState, ReadError> {
         let stored =
             self.read_profile(&title.profile, |store| store.shared_title(title))?.unwrap_or_default();
-        let registers = if title.is_profile_entry() { stored } else { profile_state.without_erased(stored) };
-        Ok(TitleState { registers, profile: profile_state.clone() })
+        let profile = profile_state.clone();
+        if title.is_profile_entry() {
+            return Ok(TitleState { registers: stored, profile, latest_blanked: None });
+        }
+        Ok(TitleState::new(stored, profile))
     }
 
     /// Reads the registers that apply to all titles of a profile: tombstones and settings.
@@ -99,8 +102,7 @@ impl ProfileReader<'_> {
             self.read_profile(profile, |store| store.titles_with_registers(profile, after, registers))?;
         let mut titles = Vec::with_capacity(stored.len());
         for it in stored {
-            let registers = profile_state.without_erased(it.registers.into());
-            titles.push((it.title, TitleState { registers, profile: profile_state.clone() }));
+            titles.push((it.title, TitleState::new(it.registers.into(), profile_state.clone())));
         }
         Ok(titles)
     }

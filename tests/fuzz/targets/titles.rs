@@ -41,8 +41,7 @@ pub(crate) fn check_title(id: &TitleId, registers: Arc<[(Slot, Register)]>) {
     let removed = retain(&stamps, None, WallTime::from_ms(NOW_MS));
     assert!(removed.iter().all(|slot| stamps.iter().any(|(found, _)| found == slot)));
     let deletions = Deletions::new(&registers);
-    let registers = deletions.apply(registers);
-    let title = TitleState { registers, profile: ProfileState { deletions, ..ProfileState::default() } };
+    let title = TitleState::new(registers, ProfileState { deletions, ..ProfileState::default() });
     let point = title.resume();
     let explained = explain(&title);
     assert!(point.position.is_none() || !explained.is_empty(), "a position without a session");

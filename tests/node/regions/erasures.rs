@@ -236,3 +236,34 @@ async fn closing_during_a_partition_erases_what_the_other_side_plays_later() {
         assert!(!node.get_text("/v1/changes").await.contains("200000"));
     }
 }
+
+#[tokio::test]
+async fn writes_after_an_erased_span_win_over_erased_registers_from_a_clock_that_was_ahead() {
+    let authority = Authority::create().await;
+    let serve_eu = authority.prepare_node("eu", &[]).await;
+    let eu = serve_eu.start().await;
+    let serve_us = authority.prepare_node("us", &[("eu", serve_eu.replication_address())]).await;
+    let us = serve_us.with_variable(CLOCK_OFFSET, "50000").start_for_players().await;
+    let write_all = async |node: &Node| {
+        node.put(&title_path("watched", "ada", "marked"), &json!({ "watched": true })).await;
+        node.store_position("dismissed", 600_000).await;
+        node.put(&title_path("dismissed", "ada", "dismissed"), &json!({})).await;
+        node.store_position("played", 600_000).await;
+    };
+    write_all(&us).await;
+    eu.wait_until_position("played", 600_000).await;
+    assert_eq!(
+        eu.delete("/v1/profiles/ada/history?from_ms=1700000000000").await.status(),
+        StatusCode::ACCEPTED
+    );
+    assert!(eu.history_titles().await.is_empty());
+
+    write_all(&eu).await;
+    wait_until(async || eu.status_view().await.digest == us.status_view().await.digest).await;
+    for node in [&eu, &us] {
+        assert_eq!(node.get_json(&title_path("resume-points", "ada", "marked")).await["watched"], true);
+        assert_eq!(node.position("dismissed").await, Some(600_000));
+        let row = node.get_json("/v1/profiles/ada/continue-watching").await;
+        assert_eq!((&row["titles"][0]["content"], &row["titles"][1]), (&json!("played"), &Value::Null));
+    }
+}

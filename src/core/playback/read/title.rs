@@ -55,8 +55,7 @@ impl ProfileState {
     }
 
     /// Leaves out the registers of a title that the profile has erased, but that are still stored.
-    #[must_use]
-    pub fn without_erased(&self, mut registers: Arc<[(Slot, Register)]>) -> Arc<[(Slot, Register)]> {
+    fn without_erased(&self, mut registers: Arc<[(Slot, Register)]>) -> Arc<[(Slot, Register)]> {
         // The tombstone of a large profile takes several commits to delete them.
         if let Some(tombstone) = self.erased_up_to()
             && registers.iter().any(|(_, register)| register.stamp <= tombstone)
@@ -75,9 +74,20 @@ pub struct TitleState {
     pub registers: Arc<[(Slot, Register)]>,
     /// State of the title's profile.
     pub profile: ProfileState,
+    /// The greatest stamp among the registers that the erasure of a span has blanked.
+    ///
+    /// Reads leave such a register out, but it keeps its stamp, which can be ahead of the erasure's own.
+    /// A new write to its slot must still beat it.
+    pub latest_blanked: Option<Stamp>,
 }
 
 impl TitleState {
+    /// Creates the state that requests see: the stored registers, without those that were erased.
+    pub fn new(stored: Arc<[(Slot, Register)]>, profile: ProfileState) -> Self {
+        let latest_blanked = profile.deletions.latest_blanked(&stored);
+        Self { registers: profile.without_erased(stored), profile, latest_blanked }
+    }
+
     /// The register of a slot.
     pub fn register(&self, slot: Slot) -> Option<&Register> {
         self.registers.iter().find(|(found, _)| *found == slot).map(|(_, register)| register)
@@ -120,7 +130,8 @@ impl TitleState {
     /// seen, through any node and with any clock.
     pub fn next_time(&self, now: WallTime) -> WallTime {
         let known = self.registers.iter().map(|(_, register)| register.stamp).max();
-        let latest = known.max(self.profile.erased_up_to()).max(self.profile.deletions.latest());
+        let erased = self.profile.erased_up_to().max(self.profile.deletions.latest());
+        let latest = known.max(erased).max(self.latest_blanked);
         latest.map_or(now, |latest| latest.time.plus_ms(1).max(now))
     }
 

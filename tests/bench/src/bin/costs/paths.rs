@@ -195,7 +195,7 @@ fn worst_resume_point(meter: &mut Meter) {
     while meter.next().is_some() {
         meter.count(&mut || {
             let profile = ProfileState::new(&read(title().profile.profile_entry()));
-            let registers = profile.without_erased(read(title()).into());
+            let registers = TitleState::new(read(title()).into(), profile).registers;
             assert!(registers.len() > 256, "no erasure covers the title");
             black_box(resume(&registers, None));
         });
@@ -220,8 +220,7 @@ fn continue_watching_page(meter: &mut Meter) {
                 .titles_with_registers(black_box(&profile), None, usize::MAX)
                 .expect("memory can be read");
             let entries = titles.into_iter().filter_map(|entry| {
-                let title =
-                    TitleState { registers: entry.registers.into(), profile: ProfileState::default() };
+                let title = TitleState::new(entry.registers.into(), ProfileState::default());
                 RowEntry::from_title(entry.title.content, &title, NOW.wall)
             });
             let mut page = PageBuilder::new(None, 20);
