@@ -23,6 +23,8 @@ pub const SLICE_BYTES: usize = 4 * 1024;
 thread_local! {
     /// Queue of the long requests on this thread.
     static QUEUE: Arc<Semaphore> = Arc::new(Semaphore::new(1));
+    /// Queue of the long requests on this thread that have a commit for the driver.
+    static COMMIT_QUEUE: Arc<Semaphore> = Arc::new(Semaphore::new(1));
 }
 
 /// Waits until this request may do one slice of work. Call it before each slice.
@@ -37,24 +39,23 @@ pub async fn next_slice() {
     // accepts no data, and that must not block the other long requests.
     let waiting = spawn(async move {
         let _permit = queue.acquire().await.expect("the semaphore is never closed");
+        // The runtime resumes a yielded task after it has polled the sockets and run the requests found there.
         yield_now().await;
     });
     waiting.await.expect("it does not panic");
 }
 
-/// Waits for this request's next slice, which lasts until `work` is done. `work` must not wait for
-/// another slice.
+/// Runs one commit of a long request, after those that other long requests on this thread have queued.
+///
+/// A heartbeat therefore shares its turn of the driver with at most one such commit per thread. The commit
+/// holds no slice, so reads continue while the driver stalls.
 ///
 /// # Panics
-/// If the runtime shuts down meanwhile.
-pub async fn run_as_slice<T>(work: impl Future<Output = T>) -> T {
-    let queue = QUEUE.with(Arc::clone);
-    let _permit = queue.acquire_owned().await.expect("the semaphore is never closed");
-    // The runtime resumes a yielded task after it has polled the sockets and run the requests found
-    // there. A separate task is needed, because the HTTP server may poll a response again
-    // immediately. A future that only yields would then be ready.
-    spawn(yield_now()).await.expect("it does not panic");
-    work.await
+/// Never: the semaphore stays open.
+pub async fn commit_in_turn<T>(commit: impl Future<Output = T>) -> T {
+    let queue = COMMIT_QUEUE.with(Arc::clone);
+    let _permit = queue.acquire().await.expect("the semaphore is never closed");
+    commit.await
 }
 
 /// The slice of a request that works through a list.
@@ -122,6 +123,15 @@ mod tests {
         let mut stalled = pin!(next_slice());
         assert!(stalled.as_mut().now_or_never().is_none());
         assert!(tokio::time::timeout(Duration::from_secs(1), next_slice()).await.is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn commit_that_hangs_blocks_other_commits_but_no_slice() {
+        let second = Duration::from_secs(1);
+        let mut hung = pin!(commit_in_turn(std::future::pending::<()>()));
+        assert!(tokio::time::timeout(second, &mut hung).await.is_err());
+        assert!(tokio::time::timeout(second, commit_in_turn(async {})).await.is_err());
+        assert!(tokio::time::timeout(second, next_slice()).await.is_ok());
     }
 
     #[tokio::test(start_paused = true)]

@@ -149,6 +149,8 @@ impl Ingest<'_> {
             // A span can cover millions of registers, so they do not wait for the end of the scan.
             while tombstones.len() >= TOMBSTONES_MAX {
                 let part = tombstones.drain(..TOMBSTONES_MAX).collect();
+                // The driver's queue limits this memory now, and other viewers' lists must not wait for a sync.
+                scan.release();
                 // If no peer responds, only the first write waits for one.
                 durability = self.write_synced(part, durability).await?.durability;
             }

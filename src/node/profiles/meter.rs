@@ -17,7 +17,7 @@ pub(crate) struct LargeReads(Semaphore);
 impl LargeReads {
     /// Allows as many large reads as keep about `bytes`. Further ones wait.
     pub(crate) fn new(bytes: usize) -> Self {
-        // At least two, so that one slow erasure does not stop all large lists.
+        // At least two, so that one long scan does not stop all large lists.
         Self(Semaphore::new((bytes / READ_BYTES_MAX).max(2)))
     }
 

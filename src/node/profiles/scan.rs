@@ -60,4 +60,9 @@ impl TitleScan<'_> {
         next_slice().await;
         Ok(Some(titles))
     }
+
+    /// Lets other large scans run. Call it only when nothing that was collected so far is kept.
+    pub(crate) fn release(&mut self) {
+        self.meter = self.reader.start_read();
+    }
 }

@@ -8,7 +8,7 @@ use playmark_core::{
     playback::{RejectReason, Write},
 };
 use playmark_util::{
-    fairness::{next_slice, run_as_slice},
+    fairness::{commit_in_turn, next_slice},
     timeout::with_timeout,
 };
 use quick_cache::DefaultHashBuilder;
@@ -237,11 +237,11 @@ impl Handle {
         for writes in batches {
             let own_permits = permits.split(writes.len()).expect("there is a permit for each write");
             let commit = self.send_to_driver(Commit { writes, earlier, ..Commit::default() }, own_permits);
-            earlier = run_as_slice(commit).await?.outcomes;
+            earlier = commit_in_turn(commit).await?.outcomes;
         }
         let commit = self.send_to_driver(Commit { writes: last, earlier, durability }, permits);
         // The wait for a sync or a peer takes long, and must not hold up the other long requests.
-        let written = if durability.requires_sync() { commit.await? } else { run_as_slice(commit).await? };
+        let written = if durability.requires_sync() { commit.await? } else { commit_in_turn(commit).await? };
         // If the store failed in between, it may have lost the first commits, which the last sync
         // does not cover.
         if self.counters().incarnations.total() != incarnation {

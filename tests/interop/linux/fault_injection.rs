@@ -20,15 +20,18 @@ impl FaultInjection {
 
     /// Like `start`, but only for the threads that handle requests. The node must have answered one.
     pub(crate) async fn start_in_requests(node: &Node, calls: &str, fault: &str) -> Self {
-        let mut workers = Vec::new();
+        Self::start_in_threads(node, "http_worker", calls, fault).await
+    }
+
+    /// Like `start`, but only for the threads whose names begin with `prefix`.
+    pub(crate) async fn start_in_threads(node: &Node, prefix: &str, calls: &str, fault: &str) -> Self {
+        let mut threads = Vec::new();
         for thread in fs::read_dir(format!("/proc/{}/task", node.pid())).expect("the node runs").flatten() {
-            if fs::read_to_string(thread.path().join("comm"))
-                .is_ok_and(|name| name.starts_with("http_worker"))
-            {
-                workers.push(thread.file_name().into_string().expect("it is a number"));
+            if fs::read_to_string(thread.path().join("comm")).is_ok_and(|name| name.starts_with(prefix)) {
+                threads.push(thread.file_name().into_string().expect("it is a number"));
             }
         }
-        Self::attach(&workers, &[], calls, fault).await
+        Self::attach(&threads, &[], calls, fault).await
     }
 
     async fn attach(ids: &[String], options: &[&str], calls: &str, fault: &str) -> Self {

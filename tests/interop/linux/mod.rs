@@ -6,4 +6,5 @@ mod full_disk;
 mod overload;
 mod slow_disk;
 mod slow_peer;
+mod stalled_driver;
 mod system_calls;

@@ -1,0 +1,38 @@
+//! A driver whose commit hangs.
+
+use harness::{HttpClient, Node, wait_until};
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+
+use crate::linux::fault_injection::FaultInjection;
+
+#[tokio::test]
+async fn row_does_not_wait_for_the_batches_of_a_gateway() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    node.store_position("film", 600_000).await;
+    let fault = FaultInjection::start_in_threads(&node, "driver", "write", "delay_enter=600000000").await;
+    let heartbeats: Value =
+        (0..100).map(|n| json!({"profile": format!("p{n}"), "content": "film", "position_ms": 1})).collect();
+    let mut batches = JoinSet::new();
+    // Each client has its own connection, so batches and rows meet on the worker threads.
+    let send_batch = |batches: &mut JoinSet<_>| {
+        let gateway = HttpClient::new(node.address);
+        let heartbeats = heartbeats.clone();
+        batches.spawn(async move { gateway.post_heartbeat(&heartbeats).await.status() });
+    };
+    // Once this batch has timed out, the status knows of the stall and does not wait for the driver.
+    send_batch(&mut batches);
+    batches.join_next().await;
+    let queued = node.status_view().await.write_queue.len;
+    for _ in 0..16 {
+        send_batch(&mut batches);
+    }
+    wait_until(async || node.status_view().await.write_queue.len >= queued + 200).await;
+
+    for _ in 0..8 {
+        let row = HttpClient::new(node.address).get_json("/v1/profiles/ada/continue-watching").await;
+        assert_eq!(row["titles"][0]["content"], "film", "{row}");
+    }
+    assert!(batches.try_join_next().is_none(), "the rows waited until a batch had timed out");
+    fault.stop().await;
+}
