@@ -111,7 +111,7 @@ impl Pod {
             sleep(TICKET_INTERVAL).await;
         }
         // After the deletion: a crash in between leaves no cluster, which is better than two.
-        match node.operator().init_cluster() {
+        match node.operator().init_cluster().await {
             Ok(()) => tracing::info!("ticket claimed: initialising a cluster, unless this node knows one"),
             Err(error) => tracing::error!(%error, "cannot initialise the cluster: run `playmark init`"),
         }

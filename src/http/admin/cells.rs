@@ -247,19 +247,19 @@ pub(crate) async fn run_cell_step(State(app): State<App>, body: Body) -> Result<
             Ok(respond(&node.cell().write_descriptor(&descriptor.retired(&directory.layout, own)).await?))
         }
         CellStep::Serve => Ok(respond(&node.cell().write_descriptor(&descriptor.serving()).await?)),
-        CellStep::Alarms => Ok(respond(&list_critical_alarms(&app).await?)),
+        CellStep::Alarms => Ok(respond(&list_critical_alarms(&app).await)),
     }
 }
 
-async fn list_critical_alarms(app: &App) -> Result<Vec<String>, Problem> {
+async fn list_critical_alarms(app: &App) -> Vec<String> {
     let mut alarms = Vec::new();
-    let status = collect_status(app).await?;
+    let status = collect_status(app).await;
     for member in &status.members {
         let name = status.label(&member.name, &member.region);
         let critical = member.health.alarms.iter().filter(|alarm| alarm.is_critical);
         alarms.extend(critical.map(|alarm| format!("{name} {}", alarm.text)));
     }
-    Ok(alarms)
+    alarms
 }
 
 async fn read_page(app: &App, from: ReadFrom, pass: Pass) -> Result<CopyPage, Problem> {
@@ -279,7 +279,7 @@ async fn read_page(app: &App, from: ReadFrom, pass: Pass) -> Result<CopyPage, Pr
     let corrupt = node.operator().corrupt_registers();
     let page = node.cell().read_copy(from).await?;
     // A corrupt register counts as absent. Without peers, no better copy exists.
-    if node.operator().corrupt_registers() != corrupt && !node.operator().status().await?.peers.is_empty() {
+    if node.operator().corrupt_registers() != corrupt && !node.operator().status().await.peers.is_empty() {
         let detail =
             format!("{} has read a corrupt register, and must get it from a peer first", node.name());
         return Err(Problem::UNAVAILABLE.because(detail));

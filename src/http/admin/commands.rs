@@ -76,9 +76,9 @@ pub(crate) async fn init_cluster(
         );
         return Err(Problem::CONFLICT.because(detail));
     }
-    app.node.operator().init_cluster()?;
+    app.node.operator().init_cluster().await?;
     // The driver answers this query after the command.
-    app.node.operator().status().await?;
+    app.node.operator().status().await;
     if app.node.operator().stall().is_some() {
         return Err(Problem::OUTCOME_UNKNOWN);
     }

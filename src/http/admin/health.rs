@@ -98,6 +98,6 @@ pub(crate) async fn readyz_reads(
     description = "Stored versions, peers, queues and counters.",
     responses((status = 200, description = "The status.", body = StatusView)),
 )]
-pub(crate) async fn get_status(State(app): State<App>) -> Result<Json<StatusView>, Problem> {
-    collect_status(&app).await.map(Json)
+pub(crate) async fn get_status(State(app): State<App>) -> Json<StatusView> {
+    Json(collect_status(&app).await)
 }

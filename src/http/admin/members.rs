@@ -117,23 +117,15 @@ impl Alarm {
 pub async fn share_health(app: App) {
     let mut logged_percent = 0;
     loop {
-        let mut interval = UNREADY_SHARE_INTERVAL;
-        // If too many queries wait, the peers keep the last message for one more interval.
-        if let Ok(status) = collect_status(&app).await {
-            if let Some(percent) = status.copied_percent.filter(|&percent| percent > logged_percent) {
-                tracing::info!(percent, "copying data from peers");
-                logged_percent = percent;
-            }
-            // Without the alarm of isolation, which would be outdated when it reaches a peer.
-            let health = own_health(&app, &status, Refusal::find(&app).as_ref());
-            app.node
-                .operator()
-                .share_health(&serde_json::to_string(&health).expect("it can be encoded as JSON"));
-            if health.is_ready == Some(true) {
-                interval = SHARE_INTERVAL;
-            }
+        let status = collect_status(&app).await;
+        if let Some(percent) = status.copied_percent.filter(|&percent| percent > logged_percent) {
+            tracing::info!(percent, "copying data from peers");
+            logged_percent = percent;
         }
-        sleep(interval).await;
+        // Without the alarm of isolation, which would be outdated when it reaches a peer.
+        let health = own_health(&app, &status, Refusal::find(&app).as_ref());
+        app.node.operator().share_health(&serde_json::to_string(&health).expect("it can be encoded as JSON"));
+        sleep(if health.is_ready == Some(true) { SHARE_INTERVAL } else { UNREADY_SHARE_INTERVAL }).await;
     }
 }
 

@@ -25,7 +25,6 @@ use crate::{
         status::{PeerStatusView, StatusView, collect_status},
     },
     listener::connections::Counts,
-    problems::Problem,
     server::App,
 };
 
@@ -240,9 +239,9 @@ metrics! {
     description = "The status as counters and gauges, in the text format of Prometheus.",
     responses((status = 200, description = "The metrics.", content_type = "text/plain", body = String)),
 )]
-pub(crate) async fn get_metrics(State(app): State<App>) -> Result<Response, Problem> {
+pub(crate) async fn get_metrics(State(app): State<App>) -> Response {
     let responses = app.metrics.responses.counts();
-    let status = collect_status(&app).await?;
+    let status = collect_status(&app).await;
     let cells = CellFacts::collect(&app, &status);
     let verdicts = app.metrics.failures.verdicts();
     let backlog = app.node.operator().storage_backlog();
@@ -253,7 +252,7 @@ pub(crate) async fn get_metrics(State(app): State<App>) -> Result<Response, Prob
         metric.write(&source, &mut text);
     }
     write_histograms(&app, &mut text);
-    Ok(([(header::CONTENT_TYPE, TEXT)], text).into_response())
+    ([(header::CONTENT_TYPE, TEXT)], text).into_response()
 }
 
 fn write_histograms(app: &App, text: &mut String) {

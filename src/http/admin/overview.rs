@@ -137,8 +137,8 @@ pub(crate) struct MetricsHistory {
         has rates.",
     responses((status = 200, description = "The overview.", body = ClusterOverview)),
 )]
-pub(crate) async fn get_overview(State(app): State<App>) -> Result<Json<ClusterOverview>, Problem> {
-    Ok(Json(build_overview(&app, &collect_status(&app).await?, None)))
+pub(crate) async fn get_overview(State(app): State<App>) -> Json<ClusterOverview> {
+    Json(build_overview(&app, &collect_status(&app).await, None))
 }
 
 #[utoipa::path(
@@ -184,7 +184,7 @@ impl EventSource for OverviewStream {
         if self.app.node.is_shutting_down() {
             return None;
         }
-        let status = collect_status(&self.app).await.ok()?;
+        let status = collect_status(&self.app).await;
         let overview = build_overview(&self.app, &status, self.previous.as_ref());
         self.previous = Some(status);
         let overview = serde_json::to_string(&overview).expect("an overview can be encoded as JSON");

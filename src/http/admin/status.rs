@@ -13,7 +13,6 @@ use crate::{
         members::{MemberView, estimate_copied_percent, list_members},
         refusal::Refusal,
     },
-    problems::Problem,
     server::App,
 };
 
@@ -251,9 +250,9 @@ pub struct WriteQueue {
 }
 
 /// Collects the status of the node.
-pub(super) async fn collect_status(app: &App) -> Result<StatusView, Problem> {
+pub(super) async fn collect_status(app: &App) -> StatusView {
     let node = &app.node;
-    let NodeStatus { origins, region_lags, peers, join_errors, gc } = node.operator().status().await?;
+    let NodeStatus { origins, region_lags, peers, join_errors, gc } = node.operator().status().await;
     let now = node.now();
     let counters = node.counters();
     let name = node.name();
@@ -336,7 +335,7 @@ pub(super) async fn collect_status(app: &App) -> Result<StatusView, Problem> {
         write_queue: WriteQueue { len, max },
     };
     status.members = list_members(app, &status, Refusal::find(app).as_ref(), &peers);
-    Ok(status)
+    status
 }
 
 /// The settings that must be the same on every node, by key.

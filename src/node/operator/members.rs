@@ -6,10 +6,7 @@ use playmark_core::replica::Readiness;
 use playmark_transport::{NodeName, PeerState, RemovalMode, RemovalReceipt, RemoveError, Transport};
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    Operator, WriteError,
-    runner::{Command, Upkeep},
-};
+use crate::{Operator, WriteError};
 
 /// Time for the peers to notice that a node has stopped, and to confirm its removal.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(6);
@@ -28,12 +25,12 @@ impl Operator<'_> {
     /// Initializes the cluster, if this node is new and has not met a peer that has caught up or has data.
     ///
     /// [`Handle::health`](crate::Handle::health) shows the result after the next [`Self::status`].
-    pub fn init_cluster(&self) -> Result<(), WriteError> {
-        let step: Upkeep = Box::new(|replica| {
+    pub async fn init_cluster(&self) -> Result<(), WriteError> {
+        let initialized = self.node.upkeep(|replica| {
             replica.init_cluster();
             Ok(())
         });
-        self.node.enqueue(Command::Upkeep(step, self.node.query_permit()?))
+        initialized.await
     }
 
     /// Returns the configured addresses and known nodes that this node does not reach, or whose first status it

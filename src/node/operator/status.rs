@@ -11,7 +11,7 @@ use playmark_core::{
 use playmark_rocks::{Backlog, RocksStore};
 use playmark_transport::{PeerStatus, Transport};
 
-use crate::{LastFailure, Operator, PurgeStatus, Stall, WriteError};
+use crate::{LastFailure, Operator, PurgeStatus, Stall};
 
 /// The status of a node at one moment.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,17 +46,13 @@ impl Operator<'_> {
     /// Returns the status of the node. The driver answers after its next turn.
     ///
     /// If it has stalled or is not running, the status contains only what is known without it.
-    ///
-    /// # Errors
-    /// [`WriteError::Full`] if too many queries are waiting.
-    pub async fn status(&self) -> Result<NodeStatus, WriteError> {
+    pub async fn status(&self) -> NodeStatus {
         let mut origins = Vec::new();
         let mut gc = None;
-        let answer = if self.stall().is_some() { None } else { Some(self.node.query(read_status).await) };
+        let answer = if self.stall().is_some() { None } else { self.node.query(read_status).await.ok() };
         match answer {
-            Some(Err(WriteError::Full)) => return Err(WriteError::Full),
-            Some(Ok(status)) => (origins, gc) = status,
-            Some(Err(_)) | None => {
+            Some(status) => (origins, gc) = status,
+            None => {
                 for (&origin, &version) in &self.node.vector() {
                     origins.push(OriginView { origin, version, lag: Duration::ZERO, source: None });
                 }
@@ -65,7 +61,7 @@ impl Operator<'_> {
         let join_errors = self.node.read_links(Transport::join_errors).unwrap_or_default();
         let peers = self.node.peers();
         let region_lags = self.measure_lags(&peers, &mut origins);
-        Ok(NodeStatus { origins, region_lags, peers, join_errors, gc })
+        NodeStatus { origins, region_lags, peers, join_errors, gc }
     }
 
     /// Returns the lag behind each other region, and raises that of its origins accordingly.

@@ -20,7 +20,8 @@ pub(crate) const PLAYER_WRITES_MAX: usize = 64;
 /// Permits that larger requests leave free, so that they cannot make the node reject players.
 pub(crate) const PLAYER_PERMITS: usize = INBOX_WRITES_MAX / 4;
 
-/// Maximum number of status queries and operator commands that wait in addition to the writes.
+/// Maximum number of status queries and operator commands that wait in addition to the writes. Further
+/// ones wait for a permit.
 pub const INBOX_QUERIES_MAX: usize = 16;
 
 /// Capacity of the channel.

@@ -25,7 +25,7 @@ use tokio::{
 pub(super) use chunk_server::ChunkServer;
 use host::NodeHost;
 pub use inbox::{COMMIT_WRITES_MAX, INBOX_QUERIES_MAX, INBOX_WRITES_MAX};
-pub(super) use inbox::{Command, INBOX_COMMANDS_MAX, Reply, Upkeep};
+pub(super) use inbox::{Command, INBOX_COMMANDS_MAX, Reply};
 pub use links::Links;
 pub use shutdown::HANDOFF_TIMEOUT;
 pub(super) use syncer::Syncer;

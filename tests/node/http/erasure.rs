@@ -1,5 +1,6 @@
 //! Erasing titles, and which members have confirmed it.
 
+use futures_util::future::join_all;
 use harness::{Node, anonymous_heartbeat, expect_invalid, expect_problem, session_heartbeat, title_path};
 use reqwest::{StatusCode, header};
 use serde_json::{Value, json};
@@ -160,5 +161,17 @@ async fn erasure_covers_all_that_its_node_has_whatever_the_event_times_are() {
         node.post_heartbeat(&ahead).await;
         let history = node.get_json(&format!("/v1/profiles/{profile}/history")).await;
         assert_eq!(history["titles"], json!([]), "{path}");
+    }
+}
+
+#[tokio::test]
+async fn many_erasures_can_be_checked_at_once() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    let path = path_of(&erase(&node).await);
+    // Later rounds use open connections, so their requests arrive together.
+    for _ in 0..10 {
+        for response in join_all((0..64).map(|_| node.get(&path))).await {
+            assert_eq!(response.status(), StatusCode::OK, "{:?}", response.text().await);
+        }
     }
 }

@@ -158,9 +158,9 @@ async fn restarted_node_without_peers_serves_its_data_after_a_timeout() {
             "init_cluster {init_cluster}, solo_timeout {solo_timeout:?}"
         );
         if init_cluster {
-            handle.operator().init_cluster().expect("the node runs");
+            handle.operator().init_cluster().await.expect("the node runs");
             // The driver answers this query after the command.
-            handle.operator().status().await.expect("the node runs");
+            handle.operator().status().await;
         }
         wait_until(async || handle.health().readiness == Some(expected)).await;
         with_timeout(node.shut_down()).await.expect("the store is sound");

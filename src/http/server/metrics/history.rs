@@ -73,12 +73,9 @@ impl MetricsHistory {
         let mut previous_heartbeats = node.counters().heartbeats.total();
         loop {
             sleep(SNAPSHOT_INTERVAL).await;
-            let mut lag_ms = None;
-            if let Ok(status) = node.operator().status().await {
-                let lags =
-                    status.origins.iter().map(|origin| origin.lag).chain(status.region_lags.into_values());
-                lag_ms = Some(to_ms(lags.max().unwrap_or_default()));
-            }
+            let status = node.operator().status().await;
+            let lags = status.origins.iter().map(|origin| origin.lag).chain(status.region_lags.into_values());
+            let lag_ms = Some(to_ms(lags.max().unwrap_or_default()));
             let now = Instant::now();
             let counts = latency.counts();
             let new = counts.since(&previous);
