@@ -64,7 +64,8 @@ fn format_status(status: &StatusView) -> String {
         lines.push(format!("frames dropped {}", status.frames_dropped_total));
     }
     if let Some(stall) = &status.stalled {
-        lines.push(format!("driver stalled: {} for {}", stall.phase, format_duration(stall.duration_ms)));
+        let cause = if stall.phase == "syncing" { "disk is slow" } else { "driver stalled" };
+        lines.push(format!("{cause}: {} for {}", stall.phase, format_duration(stall.duration_ms)));
     }
     if let Some(damage) = &status.damage {
         lines.push(format!("store damaged: {damage}"));

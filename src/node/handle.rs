@@ -25,8 +25,11 @@ use crate::{
     runner::Command,
 };
 
-/// Timeout of a write: far longer than a slow sync. After it, the outcome is unknown.
-pub const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout of a write, after which its outcome is unknown.
+///
+/// The timeout exceeds [`STALL_TIMEOUT`](crate::STALL_TIMEOUT), so a node with a slow disk steps aside
+/// before its pauses fail.
+pub const WRITE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Maximum time that a read waits for a write that another node has acknowledged.
 pub const COVERED_TIMEOUT: Duration = Duration::from_secs(2);

@@ -34,7 +34,7 @@ groups:
       - record: playmark:node_fault
         # The range bridges the short gaps between the stalls of a disk that hangs.
         expr: count by (instance) (max_over_time(playmark_driver_stalled_seconds[45s]) > 0)
-        labels: { cause: Its driver has stalled }
+        labels: { cause: Its disk is slow or its driver has stalled }
       - record: playmark:node_fault
         # On a busy machine, a majority of peers is missing now and then.
         expr: >-

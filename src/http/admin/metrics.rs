@@ -161,7 +161,7 @@ metrics! {
     "playmark_driver_busy_seconds_total" counter ""
         "time that the driver has spent in turns: the node is at its limit if it grows by a second each second"
         |s| one(s.app.node.operator().driver_busy().as_secs_f64());
-    "playmark_driver_stalled_seconds" gauge "" "time for which the driver has stalled, 0 if it runs"
+    "playmark_driver_stalled_seconds" gauge "" "time for which the driver has stalled or syncs have been slow, otherwise 0"
         |s| one(seconds(s.status.stalled.as_ref().map_or(0, |stall| stall.duration_ms)));
     "playmark_storage_bytes" gauge "" "size of the store on disk"
         |s| count_if_known(s.app.node.operator().storage_bytes());

@@ -29,8 +29,8 @@ pub(super) enum Refusal {
     WrongClock(i64),
     /// The disk is full, so the node accepts no writes except erasures.
     DiskFull,
-    /// A commit or a sync hangs. The node still attempts all writes, but those that need a sync
-    /// time out.
+    /// A commit hangs, or syncs are slow. The node still attempts all writes, but those that need a
+    /// sync take seconds or time out.
     Stalled,
 }
 
@@ -119,7 +119,7 @@ impl Refusal {
                 format!("rejects writes until its clock is set, which is off by {offset_ms} ms")
             }
             Self::DiskFull => "rejects writes until its disk has free space".to_owned(),
-            Self::Stalled => "cannot store pauses until its disk responds".to_owned(),
+            Self::Stalled => "delays or fails pauses until its disk responds faster".to_owned(),
         }
     }
 

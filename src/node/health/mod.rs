@@ -6,6 +6,7 @@ mod counters;
 mod disk_space;
 mod gap;
 mod load;
+mod slow_disk;
 mod watchdog;
 
 use std::{
@@ -20,6 +21,8 @@ pub use disk_space::RESERVE_BYTES;
 pub(super) use disk_space::watch_disk;
 use gap::GapDetector;
 use load::DriverLoad;
+use slow_disk::SyncTimer;
+pub(super) use slow_disk::probe_slow_disk;
 pub use watchdog::{STALL_TIMEOUT, Stall};
 pub(super) use watchdog::{StallTimer, start_watchdog};
 
@@ -39,7 +42,7 @@ pub(super) struct Health {
     pub(super) turn_timer: StallTimer,
     pub(super) load: DriverLoad,
     /// Times each sync.
-    pub(super) sync_timer: StallTimer,
+    pub(super) sync_timer: SyncTimer,
 }
 
 /// What every request checks.
@@ -74,7 +77,7 @@ impl Health {
         self.gap.is_behind(now)
     }
 
-    /// Returns the turn or the sync that takes too long.
+    /// Returns the turn that takes too long, or else the verdict on a slow disk.
     pub(super) fn stall(&self, now: Monotonic) -> Option<Stall> {
         self.turn_timer.stall(now).or_else(|| self.sync_timer.stall(now))
     }

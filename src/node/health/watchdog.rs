@@ -1,4 +1,4 @@
-//! A watchdog that reports when the driver has stalled.
+//! A watchdog that reports when the driver has stalled, or the disk is [slow](super::slow_disk).
 //!
 //! A commit that hangs blocks the driver, and all writes wait. Only a separate thread can
 //! report that. The node is not ready meanwhile. If the disk responds again, the turn continues. If
@@ -19,45 +19,36 @@ use super::Health;
 /// Minimum duration of a stall. A busy device responds much sooner, and viewers give up later.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Minimum duration of a stall that directly follows another. A disk that takes 7 s per sync would
+/// Minimum duration of a stall that directly follows another. A disk that takes 7 s per commit would
 /// otherwise look healthy for 5 s of them.
 const REPEATED_STALL_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Interval of the watchdog's checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A turn or a sync that takes too long.
+/// A turn that takes too long, or a period of slow syncs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Stall {
     /// The current phase.
     pub phase: DriverPhase,
-    /// Time since the turn or the sync began.
+    /// Time since the turn or the period began.
     pub duration: Duration,
 }
 
-/// Times turns or syncs.
+/// Times turns.
 #[derive(Debug, Default)]
 pub(crate) struct StallTimer(Mutex<Timing>);
 
 #[derive(Debug, Default)]
 struct Timing {
-    /// The current phase, and when the turn or the sync began; `None` while idle.
+    /// The current phase, and when the turn began; `None` while idle.
     running: Option<(DriverPhase, Monotonic)>,
-    /// Whether the previous turn or sync took [`STALL_TIMEOUT`] or longer.
+    /// Whether the previous turn took [`STALL_TIMEOUT`] or longer.
     follows_stall: bool,
 }
 
-const fn hint(phase: DriverPhase) -> &'static str {
-    match phase {
-        DriverPhase::Committing | DriverPhase::Syncing => "the disk does not respond",
-        DriverPhase::Staging | DriverPhase::Responding | DriverPhase::Sending => {
-            "the disk does not respond to a read, or the machine is paused"
-        }
-    }
-}
-
 impl StallTimer {
-    /// Starts a turn or a sync.
+    /// Starts a turn.
     pub(crate) fn start(&self, phase: DriverPhase, now: Monotonic) {
         self.0.lock().running = Some((phase, now));
     }
@@ -69,19 +60,19 @@ impl StallTimer {
         }
     }
 
-    /// Ends the turn or the sync.
+    /// Ends the turn.
     pub(crate) fn stop(&self, now: Monotonic) {
         let mut timing = self.0.lock();
         timing.follows_stall =
             timing.running.take().is_some_and(|(_, since)| now.since(since) >= STALL_TIMEOUT);
     }
 
-    /// Forgets all turns or syncs.
+    /// Forgets all turns.
     pub(super) fn reset(&self) {
         *self.0.lock() = Timing::default();
     }
 
-    /// Returns the turn or the sync if it takes too long.
+    /// Returns the turn if it takes too long.
     pub(super) fn stall(&self, now: Monotonic) -> Option<Stall> {
         let timing = self.0.lock();
         let (phase, since) = timing.running?;
@@ -112,20 +103,25 @@ fn report(stall: Option<Stall>, reported: &mut Duration) {
     match stall {
         Some(Stall { phase, duration }) if duration >= *reported * 2 => {
             *reported = duration;
-            let hint = hint(phase);
-            let phase = phase.as_str();
-            tracing::error!(
-                phase,
-                ?duration,
-                hint,
-                "driver stalled: writes wait, and are rejected if the queue is full"
-            );
+            tracing::error!(phase = phase.as_str(), ?duration, "{}", describe(phase));
         }
         None if !reported.is_zero() => {
-            tracing::info!(duration = ?*reported, "driver resumed");
+            tracing::info!(duration = ?*reported, "stall ended");
             *reported = Duration::ZERO;
         }
         Some(_) | None => {}
+    }
+}
+
+const fn describe(phase: DriverPhase) -> &'static str {
+    match phase {
+        DriverPhase::Syncing => {
+            "disk is slow: pauses and commands wait for its syncs, other heartbeats continue"
+        }
+        DriverPhase::Committing => "driver stalled: all writes wait, because the disk does not respond",
+        DriverPhase::Staging | DriverPhase::Responding | DriverPhase::Sending => {
+            "driver stalled: all writes wait, because a disk read hangs or the machine is paused"
+        }
     }
 }
 
@@ -153,12 +149,12 @@ mod tests {
     #[test]
     fn disk_that_stays_slow_does_not_look_healthy_in_between() {
         let timer = StallTimer::default();
-        timer.start(DriverPhase::Syncing, at(0));
+        timer.start(DriverPhase::Committing, at(0));
         timer.stop(at(7_000));
-        timer.start(DriverPhase::Syncing, at(7_000));
+        timer.start(DriverPhase::Committing, at(7_000));
         assert!(timer.stall(at(7_100)).is_some());
         timer.stop(at(7_200));
-        timer.start(DriverPhase::Syncing, at(7_200));
+        timer.start(DriverPhase::Committing, at(7_200));
         assert_eq!(timer.stall(at(12_000)), None, "the disk has recovered");
     }
 

@@ -35,7 +35,7 @@ use crate::{
     deferral::{Deferrals, run_backpressure, run_sweeps},
     health::{
         arrivals::{Arrivals, RECORD_INTERVAL},
-        start_watchdog, watch_disk,
+        probe_slow_disk, start_watchdog, watch_disk,
     },
     lifecycle::{
         context::NodeContext,
@@ -128,6 +128,7 @@ impl Node {
             let file = options.members.with_extension("unreachable");
             tasks.spawn(watch_regions(handle.clone(), Arc::clone(&context), file));
         }
+        tasks.spawn(probe_slow_disk(handle.clone()));
         tasks.spawn(run_sweeps(handle.clone()));
         tasks.spawn(run_backpressure(handle.clone()));
         tasks.spawn(run_purges(handle.clone()));

@@ -11,7 +11,7 @@ use playmark_core::{
 use playmark_rocks::{Backlog, RocksStore};
 use playmark_transport::{PeerStatus, Transport};
 
-use crate::{LastFailure, Operator, PurgeStatus, Stall};
+use crate::{DriverPhase, LastFailure, Operator, PurgeStatus, Stall};
 
 /// The status of a node at one moment.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,7 +49,9 @@ impl Operator<'_> {
     pub async fn status(&self) -> NodeStatus {
         let mut origins = Vec::new();
         let mut gc = None;
-        let answer = if self.stall().is_some() { None } else { self.node.query(read_status).await.ok() };
+        // Slow syncs do not block the driver.
+        let is_blocked = self.stall().is_some_and(|stall| stall.phase != DriverPhase::Syncing);
+        let answer = if is_blocked { None } else { self.node.query(read_status).await.ok() };
         match answer {
             Some(status) => (origins, gc) = status,
             None => {

@@ -210,7 +210,7 @@ impl Runner {
     fn start_sync(&mut self, due_by: Monotonic) {
         if self.driver.start_sync(due_by) {
             let NodeContext { clock, health, .. } = &*self.host.context;
-            health.sync_timer.start(DriverPhase::Syncing, clock.now().mono);
+            health.sync_timer.start(clock.now().mono);
             self.syncer.request();
         }
     }

@@ -122,7 +122,7 @@ tests:
         exp_alerts:
           - exp_labels: { instance: eu-1, severity: critical }
             exp_annotations:
-              summary: "Players of eu-1 depend on other nodes. It is not ready. Its driver has stalled."
+              summary: "Players of eu-1 depend on other nodes. It is not ready. Its disk is slow or its driver has stalled."
               runbook: docs/operations/runbooks.md#playmarknodeunavailable
 
   - name: The node has started without the issuer's keys. It is the only one, and still gets requests.

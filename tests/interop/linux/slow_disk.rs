@@ -5,7 +5,7 @@ use harness::{Node, ThreeRegions, anonymous_heartbeat, expect_problem, wait_unti
 use crate::linux::fault_injection::FaultInjection;
 
 /// Delay of each fsync, longer than the watchdog's limit and the write timeout.
-const FSYNC_DELAY: &str = "delay_enter=7000000";
+const FSYNC_DELAY: &str = "delay_enter=10000000";
 
 /// Delay of an fsync that outlasts any test.
 const FSYNC_HANG: &str = "delay_enter=600000000";

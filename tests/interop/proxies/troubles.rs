@@ -14,7 +14,7 @@ use std::{
 };
 
 use harness::{
-    Authority, HttpClient, Issuer, JwksServer, NO_URL, ada_claims, anonymous_heartbeat, cell_entry,
+    Authority, HttpClient, Issuer, JwksServer, NO_URL, ada_claims, anonymous_heartbeat, cell_entry, playmark,
     resume_point_path, session_heartbeat, wait_until,
 };
 use reqwest::{Response, StatusCode};
@@ -365,6 +365,40 @@ async fn nodes_whose_disks_all_hang_still_read_and_accept_playing_titles() {
     for fault in faults {
         fault.stop().await;
     }
+}
+
+#[tokio::test]
+async fn nodes_whose_disks_are_all_slow_step_aside_once_and_fail_no_request() {
+    let tutorial = Tutorial::start().await;
+    let viewers = tutorial.start_viewers().await;
+    let mut faults = Vec::new();
+    for member in tutorial.members() {
+        faults.push(FaultInjection::start(&member.node, "fdatasync", "delay_enter=3000000").await);
+    }
+    wait_until_no_node_is_ready(&tutorial, "disk").await;
+    let before = viewers.titles.load(Ordering::Relaxed);
+    wait_until(async || viewers.titles.load(Ordering::Relaxed) >= before + 2 * VIEWERS).await;
+    viewers.expect_no_failure().await;
+    let Tutorial { eu, us, .. } = &tutorial;
+    playmark(["probe", "ready", "--node", &eu.address, "--peers", &us.address]).await.expect_success();
+
+    // Without viewers, the verdict must outlast the 10 s that a fast disk needs to clear it.
+    let operator = eu.node.with_bearer(&tutorial.issuer.sign("EdDSA", "one", &claims()));
+    let stalled_ms = async || operator.status_view().await.stalled.expect("the disk is slow").duration_ms;
+    let idle_from_ms = stalled_ms().await;
+    wait_until(async || {
+        sleep(VIEWER_PAUSE).await;
+        stalled_ms().await > idle_from_ms + 18_000
+    })
+    .await;
+    for member in tutorial.members() {
+        let log = member.node.log();
+        assert!(log.contains("disk is slow") && !log.contains("stall ended"), "{log}");
+    }
+    for fault in faults {
+        fault.stop().await;
+    }
+    eu.node.wait_until_ready().await;
 }
 
 #[tokio::test]
