@@ -208,6 +208,11 @@ impl Handle {
         flags
     }
 
+    /// Says which file of the store is missing or not writable. The node must then reject all writes.
+    pub fn files_fault(&self) -> Option<Arc<String>> {
+        self.shared.context.health.files_fault.load_full()
+    }
+
     /// Watches the version vector of committed state. The channel closes when the incarnation ends.
     pub(crate) fn commits(&self) -> watch::Receiver<VersionVector> {
         self.incarnation().vector.clone()

@@ -4,11 +4,11 @@
 //! before RocksDB opens. So a directory with other content or an unknown format stays unchanged.
 //! RocksDB's lock keeps other processes out.
 
-use std::{fmt::Display, fs, io, path::Path};
+use std::{collections::BTreeSet, fmt::Display, fs, io, path::Path};
 
 use playmark_core::store::StoreError;
 use playmark_util::durable;
-use rocksdb::ErrorKind;
+use rocksdb::{ErrorKind, LiveFile};
 
 use crate::error::store_error;
 
@@ -63,6 +63,26 @@ pub(super) fn check_exists(directory: &Path) -> Result<(), StoreError> {
 pub(super) fn check_is_store(directory: &Path) -> Result<(), StoreError> {
     let format = fs::read_to_string(directory.join(FORMAT_FILE));
     check_format(directory, &format.map_err(|error| io_error(directory, &error))?)
+}
+
+/// Returns the name of a file that the next opening needs, but the directory lacks.
+pub(super) fn find_missing_file(directory: &Path, tables: &[LiveFile]) -> io::Result<Option<String>> {
+    let mut present = BTreeSet::new();
+    for entry in fs::read_dir(directory)? {
+        present.insert(entry?.file_name().to_string_lossy().into_owned());
+    }
+    if !present.contains(CURRENT_FILE) {
+        return Ok(Some(CURRENT_FILE.to_owned()));
+    }
+    let manifest = fs::read_to_string(directory.join(CURRENT_FILE))?;
+    let mut needed = vec![FORMAT_FILE, manifest.trim_end()];
+    needed.extend(tables.iter().map(|table| table.name.trim_start_matches('/')));
+    if let Some(missing) = needed.into_iter().find(|name| !present.contains(*name)) {
+        return Ok(Some(missing.to_owned()));
+    }
+    // The bindings cannot list the write-ahead logs, but an open store has at least one.
+    let has_log = present.iter().any(|name| Path::new(name).extension().is_some_and(|it| it == "log"));
+    Ok((!has_log).then(|| "*.log".to_owned()))
 }
 
 /// Rejects any format but the current one.

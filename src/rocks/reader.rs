@@ -1,7 +1,7 @@
 //! Concurrent reads of committed state.
 
 use std::{
-    fmt,
+    fmt, io,
     ops::{ControlFlow, Range},
     path::Path,
     sync::{
@@ -129,6 +129,16 @@ impl RocksReader {
         let checkpoint = Checkpoint::new(self.db()).map_err(store_error)?;
         checkpoint.create_checkpoint(directory).map_err(store_error)?;
         directory::finish_checkpoint(directory)
+    }
+
+    /// Returns the name of a file that was deleted although the store needs it.
+    ///
+    /// A concurrent flush or compaction can cause a false result, so confirm it with a second call.
+    ///
+    /// # Errors
+    /// The directory cannot be read.
+    pub fn find_missing_file(&self) -> io::Result<Option<String>> {
+        directory::find_missing_file(self.db().path(), &self.db().live_files().map_err(io::Error::other)?)
     }
 
     /// Number of syncs of the write-ahead log since the store was opened.

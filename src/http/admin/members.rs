@@ -329,6 +329,10 @@ fn service_warnings(app: &App, status: &StatusView, health: &HealthView) -> Vec<
                 .push(Alarm::warning("has missed a backup", "Run `playmark backup` there to see the error."));
         }
     }
+    if let Some(error) = app.node.operator().erasure_log_error() {
+        let text = format!("cannot write its erasure log, which a restore needs: {error}");
+        alarms.push(Alarm::warning(&text, "Check that backup.dir is writable and has free space."));
+    }
     let now = UNIX_EPOCH + Duration::from_millis(status.now_ms);
     if app.last_backup.uploaded_at.lock().is_some_and(|at| at + UPLOAD_WARNING < now) {
         let text = "has not uploaded its backups for over an hour";

@@ -156,8 +156,8 @@ metrics! {
     "playmark_incarnations_total" counter ""
         "started incarnations of the replica, which restarts after a storage error"
         |s| count(s.status.incarnations_total);
-    "playmark_store_failed" gauge "" "1 while the node reopens its store after a failure, and rejects all requests"
-        |s| one(flag(matches!(Refusal::find(s.app), Some(Refusal::Reopening))));
+    "playmark_store_failed" gauge "" "1 while the node reopens its store after a failure, or its files are missing or read-only"
+        |s| one(flag(matches!(Refusal::find(s.app), Some(Refusal::Reopening | Refusal::FilesLost(_)))));
     "playmark_driver_busy_seconds_total" counter ""
         "time that the driver has spent in turns: the node is at its limit if it grows by a second each second"
         |s| one(s.app.node.operator().driver_busy().as_secs_f64());

@@ -4,6 +4,8 @@
 //! so a client cannot take a node out of its load balancer. A full queue and the rate limits reject single
 //! requests instead.
 
+use std::sync::Arc;
+
 use playmark_node::{ReadError, Readiness, WriteError};
 
 use crate::{problems::Problem, server::App};
@@ -27,6 +29,8 @@ pub(super) enum Refusal {
     NoIssuerKeys,
     /// The node's peers agree that its clock is off by this number of milliseconds.
     WrongClock(i64),
+    /// Files of the store are missing or read-only, as this text says.
+    FilesLost(Arc<String>),
     /// The disk is full, so the node accepts no writes except erasures.
     DiskFull,
     /// A commit hangs, or syncs are slow. The node still attempts all writes, but those that need a
@@ -80,6 +84,9 @@ impl Refusal {
         if let Some(offset_ms) = health.clock_offset_ms {
             return Some(Self::WrongClock(offset_ms));
         }
+        if let Some(fault) = node.files_fault() {
+            return Some(Self::FilesLost(fault));
+        }
         if health.is_disk_full {
             return Some(Self::DiskFull);
         }
@@ -99,7 +106,7 @@ impl Refusal {
             Self::WrongClock(_) if app.guard.auth.as_ref().is_some_and(|auth| auth.verifies_tokens()) => {
                 Refused::AccessTokens
             }
-            Self::WrongClock(_) | Self::DiskFull | Self::Stalled => Refused::Writes,
+            Self::WrongClock(_) | Self::FilesLost(_) | Self::DiskFull | Self::Stalled => Refused::Writes,
         }
     }
 
@@ -117,6 +124,9 @@ impl Refusal {
             Self::NoIssuerKeys => "rejects access tokens until it has the keys of the issuer".to_owned(),
             Self::WrongClock(offset_ms) => {
                 format!("rejects writes until its clock is set, which is off by {offset_ms} ms")
+            }
+            Self::FilesLost(fault) => {
+                format!("rejects writes until its files are back and writable: {fault}")
             }
             Self::DiskFull => "rejects writes until its disk has free space".to_owned(),
             Self::Stalled => "delays or fails pauses until its disk responds faster".to_owned(),
@@ -139,6 +149,7 @@ impl Refusal {
             Self::Starting | Self::ShuttingDown => "Wait a few seconds.",
             Self::NoIssuerKeys => "Check the issuer, and the network or proxy to it.",
             Self::WrongClock(_) => "Start the time service of its machine.",
+            Self::FilesLost(_) => "Check its data_dir. A restart loses what is only in deleted files.",
             Self::DiskFull => "Grow its disk, or delete old backups.",
             Self::Stalled => "Check the dashboard for write stalls, and its disk with `dmesg` and `iostat`.",
         }
@@ -156,6 +167,10 @@ impl From<Refusal> for Problem {
             Refusal::Reopening => ReadError::Restarting.into(),
             Refusal::WrongCells(problem) => problem,
             Refusal::ShuttingDown => WriteError::ShuttingDown.into(),
+            // Anybody can ask for `/readyz`, so only the status names the path.
+            Refusal::FilesLost(_) => {
+                Self::UNAVAILABLE.because("this node's files are missing or read-only; use another node")
+            }
             Refusal::Starting
             | Refusal::NoIssuerKeys
             | Refusal::WrongClock(_)

@@ -244,11 +244,15 @@ pub(crate) fn check_caught_up(node: &Handle) -> Result<(), Problem> {
     }
 }
 
-/// Returns an error if the clock is wrong or the disk is full. Erasures work on a full disk.
+/// Returns an error if the clock is wrong, files are lost or the disk is full. Erasures work on a full disk.
 pub(crate) fn check_writable(node: &Handle, method: &Method) -> Result<(), Problem> {
     if let Some(offset_ms) = node.health().clock_offset_ms {
         let detail =
             format!("this node's clock differs from its peers' by {offset_ms} ms; write to another node");
+        return Err(Problem::UNAVAILABLE.because(detail));
+    }
+    if node.files_fault().is_some() {
+        let detail = "this node's files are missing or read-only; write to another node";
         return Err(Problem::UNAVAILABLE.because(detail));
     }
     if node.health().is_disk_full && method != Method::DELETE {

@@ -72,6 +72,8 @@ pub(crate) struct ErasureLog {
     cluster: String,
     /// When the last watermark was written. The lock also keeps two writers of the file apart.
     watermarked_at: Mutex<Option<Monotonic>>,
+    /// Why the last attempt to write the log failed.
+    error: Mutex<Option<String>>,
 }
 
 /// Whether an update of the log ends with a watermark.
@@ -241,14 +243,15 @@ pub(crate) async fn log_erasures<S: Read + Clone + Send + 'static>(
             }
             writer.compact_if_doubled(&reader, compacted_bytes)
         };
-        match spawn_blocking(update).await {
-            Ok(Ok(bytes)) => compacted_bytes = bytes,
-            Ok(Err(error)) => {
+        let Ok(result) = spawn_blocking(update).await else { return };
+        *log.error.lock() = result.as_ref().err().map(ToString::to_string);
+        match result {
+            Ok(bytes) => compacted_bytes = bytes,
+            Err(error) => {
                 tracing::error!(file = %log.file.display(), %error, "cannot write erasure log");
                 sleep(RETRY_DELAY).await;
                 continue;
             }
-            Err(_) => return,
         }
         sleep(LINGER).await;
         // Without a commit, a node can still catch up.
@@ -266,7 +269,12 @@ impl ErasureLog {
             let id: u64 = rand::random();
             directory.join(format!("{node}.{id:016x}.{ERASURES_EXTENSION}"))
         });
-        Self { file, cluster: cluster.to_owned(), watermarked_at: Mutex::default() }
+        Self { file, cluster: cluster.to_owned(), watermarked_at: Mutex::default(), error: Mutex::default() }
+    }
+
+    /// Why the log cannot be written. An idle node finds out with its next watermark.
+    pub(crate) fn error(&self) -> Option<String> {
+        self.error.lock().clone()
     }
 
     /// Logs the missing tombstones up to a vector, then saves the vector.

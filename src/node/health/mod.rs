@@ -1,5 +1,5 @@
 //! Whether the node can serve requests: it has caught up, its clock is right, its disk has free
-//! space, it reads its links, and the driver responds.
+//! space and still has its files, it reads its links, and the driver responds.
 
 pub(crate) mod arrivals;
 mod counters;
@@ -7,6 +7,7 @@ mod disk_space;
 mod gap;
 mod load;
 mod slow_disk;
+mod store_files;
 mod watchdog;
 
 use std::{
@@ -14,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 
 pub use counters::{Counter, Counters, DURATION_BOUNDS_US, DurationCounts, Histogram, PerThreadCounter};
 pub use disk_space::RESERVE_BYTES;
@@ -23,6 +24,7 @@ use gap::GapDetector;
 use load::DriverLoad;
 use slow_disk::SyncTimer;
 pub(super) use slow_disk::probe_slow_disk;
+pub(super) use store_files::StoreFiles;
 pub use watchdog::{STALL_TIMEOUT, Stall};
 pub(super) use watchdog::{StallTimer, start_watchdog};
 
@@ -37,6 +39,8 @@ pub(super) struct Health {
     flags: ArcSwap<HealthFlags>,
     /// Time of the newest write that the store had when it was opened, in milliseconds.
     newest_write_ms: AtomicU64,
+    /// What is wrong with the files of the open store.
+    pub(super) files_fault: ArcSwapOption<String>,
     pub(super) gap: GapDetector,
     /// Times the turns of the driver.
     pub(super) turn_timer: StallTimer,

@@ -22,7 +22,7 @@ use crate::{
     ExitReason, Options,
     backup::log_erasures,
     changes::follow_changes,
-    health::arrivals::newest_write,
+    health::{StoreFiles, arrivals::newest_write},
     identity,
     lifecycle::{cluster_name, context::NodeContext, damage},
     members,
@@ -113,6 +113,8 @@ impl RunningIncarnation {
         context.purges.load(&mut store, context.clock.now())?;
         let reader = store.with_reader(store.tables().share_reader());
         let log = store.tables().share_reader();
+        let files =
+            StoreFiles::open(&options.store, store.tables().share_reader()).map_err(StoreError::from)?;
         let (vector, published) = watch::channel(store.reader().vector()?);
         context.subscribers.start_incarnation(&store.reader().vector()?);
         context.publish_descriptor(CellDescriptor::read(store.reader())?);
@@ -153,6 +155,7 @@ impl RunningIncarnation {
 
         // The tasks start last, so that none keeps the store open after an error.
         let mut tasks = JoinSet::new();
+        tasks.spawn(files.watch(Arc::clone(&context.health)));
         if let Some(links) = &transport {
             tasks.spawn(context.members_file.clone().keep_saved(links.members()));
         }

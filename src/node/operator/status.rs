@@ -116,6 +116,11 @@ impl Operator<'_> {
         self.node.shared.context.damage.read()
     }
 
+    /// Why the erasure log in the backup directory cannot be written.
+    pub fn erasure_log_error(&self) -> Option<String> {
+        self.node.shared.context.erasures.as_ref()?.error()
+    }
+
     /// Number of times that this incarnation has read a corrupt register.
     pub fn corrupt_registers(&self) -> u64 {
         self.node.read(|store| Ok(store.tables().corrupt_registers())).unwrap_or_default()

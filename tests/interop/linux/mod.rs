@@ -4,6 +4,7 @@ pub(crate) mod fault_injection;
 mod firewall;
 mod full_disk;
 mod overload;
+mod read_only;
 mod slow_disk;
 mod slow_peer;
 mod stalled_driver;

@@ -9,6 +9,7 @@ mod cursors;
 mod data_directory;
 mod file_reload;
 mod kills;
+mod lost_files;
 mod machine;
 mod machine_folders;
 mod memory;
