@@ -187,10 +187,10 @@ impl Routes {
 impl Respond for Routes {
     async fn respond(&self, request: Request, peer: SocketAddr) -> Response {
         let Self { app, listener, router } = self;
-        if let Some(response) = steps::answer_preflight(app, *listener, &request) {
+        let mut exchange = Exchange::begin(app, router, *listener, peer, &request);
+        if let Some(response) = steps::answer_preflight(app, &exchange, &request) {
             return response;
         }
-        let mut exchange = Exchange::begin(app, router, *listener, peer, &request);
         let response = match steps::authorize(app, &mut exchange, &request) {
             Ok(auth) => {
                 let handler = Handler { app, exchange: &exchange, auth: &auth };

@@ -105,7 +105,7 @@ impl Secrets {
 impl TokenVerifier {
     /// Verifies a token and its claims.
     pub(super) fn verify(&self, token: &str, now: WallTime) -> Result<Credential, Problem> {
-        self.claims.check(&self.decode(token)?, now)
+        self.claims.check(&self.decode(token)?, now).map_err(Problem::of_signed_token)
     }
 
     /// A number that grows whenever a secret or a key is replaced.

@@ -34,6 +34,8 @@ pub struct Problem {
     fields: Vec<(&'static str, Value)>,
     headers: Vec<(HeaderName, HeaderValue)>,
     is_expected: bool,
+    /// Whether the error rejects the claims of a token whose signature is valid.
+    pub(crate) is_of_signed_token: bool,
 }
 
 /// An extension of a response whose error is [expected](Problem::expected).
@@ -69,6 +71,7 @@ impl Problem {
             fields: Vec::new(),
             headers: Vec::new(),
             is_expected: false,
+            is_of_signed_token: false,
         }
     }
 
@@ -98,6 +101,11 @@ impl Problem {
     /// Marks a server error that a healthy node returns too, or that any client can provoke. It pages nobody.
     pub(crate) fn expected(self) -> Self {
         Self { is_expected: true, ..self }
+    }
+
+    /// Marks the rejection of a token that the issuer has signed, which no stranger can provoke.
+    pub(crate) fn of_signed_token(self) -> Self {
+        Self { is_of_signed_token: true, ..self }
     }
 
     /// Adds a field that programs can use. The table must list it.

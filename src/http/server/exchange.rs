@@ -8,8 +8,8 @@ use tokio::time::Instant;
 use crate::{
     auth::Access,
     server::{
-        app::App, caller::Caller, endpoint::Endpoint, guard::Listener, path::PathParameters, permits::Viewer,
-        policy::Policy, request_log::LoggedRequest,
+        app::App, caller::Caller, endpoint::Endpoint, guard::Listener, metrics::Familiarity,
+        path::PathParameters, permits::Viewer, policy::Policy, request_log::LoggedRequest,
     },
 };
 
@@ -24,6 +24,7 @@ pub(crate) struct Exchange<'a> {
     pub(crate) caller: Caller,
     /// The viewer whose share of the node the request uses. `None` for a service.
     pub(super) viewer: Option<Viewer>,
+    pub(super) familiarity: Familiarity,
     /// Whether all or part of the request was forwarded to another cell.
     pub(crate) is_forwarded: AtomicBool,
     pub(super) logged: LoggedRequest,
@@ -59,6 +60,7 @@ impl<'a> Exchange<'a> {
             is_forwarded: AtomicBool::new(false),
             logged: LoggedRequest::new(request, caller.network()),
             viewer: caller.network().map(Viewer::Address),
+            familiarity: Familiarity::Stranger,
             caller,
             allowed_origin: app.guard.origins(listener).allow_origin(request.headers()),
             started,

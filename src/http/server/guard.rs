@@ -18,7 +18,7 @@ use crate::{
     },
     problems::Problem,
     server::{
-        cors::Origins,
+        cors::{ORIGIN_NOT_ALLOWED, Origins},
         hosts::{is_allowed_host, is_allowed_origin},
         limits::{LimitOptions, Limits},
         policy::Purpose,
@@ -162,9 +162,7 @@ impl RequestGuard {
         }
         if !hosts.allows_origin(request.headers(), self.origins(listener)) {
             return Err(Problem::FORBIDDEN.because(match listener {
-                Listener::Players => {
-                    "pages of this origin may not use this node; add the origin to http.cors_origins"
-                }
+                Listener::Players => ORIGIN_NOT_ALLOWED,
                 Listener::Operators => "pages of this origin may not use admin.listen; use http.listen",
             }));
         }

@@ -27,7 +27,7 @@ use crate::{
         exchange::Exchange,
         guard::Listener,
         handler::Handler,
-        metrics::requested_wait,
+        metrics::{Familiarity, requested_wait},
         permits::Viewer,
         policy::{Policy, Purpose},
         request_log::REQUEST_ID,
@@ -45,13 +45,20 @@ const REJECT_DELAY: Duration = Duration::from_millis(100);
 
 /// Answers a CORS preflight request. Runs before all checks, because browsers send preflights
 /// without credentials.
-pub(crate) fn answer_preflight(app: &App, listener: Listener, request: &Request) -> Option<Response> {
-    let origins = app.guard.origins(listener);
+pub(crate) fn answer_preflight(app: &App, exchange: &Exchange<'_>, request: &Request) -> Option<Response> {
+    let origins = app.guard.origins(exchange.listener);
     if request.method() != Method::OPTIONS || *origins == Origins::None {
         return None;
     }
-    let mut response = cors::preflight_response();
-    origins.add_headers(origins.allow_origin(request.headers()), response.headers_mut());
+    let mut response = if exchange.allowed_origin.is_some() {
+        // Not counted, because it would pass for a success of the endpoint.
+        cors::preflight_response()
+    } else {
+        // The browser sends no request after this, so nothing else shows that its viewer is locked out.
+        app.metrics.responses.record(exchange.pattern(), StatusCode::FORBIDDEN, "cors-preflight");
+        Problem::FORBIDDEN.because(cors::ORIGIN_NOT_ALLOWED).into_response()
+    };
+    origins.add_headers(exchange.allowed_origin.clone(), response.headers_mut());
     Some(response)
 }
 
@@ -72,8 +79,8 @@ pub(crate) fn authorize(
 }
 
 /// Authenticates a request, and checks the rate limits, the listener, the host and the origin.
-fn authenticate(app: &App, exchange: &Exchange<'_>, request: &Request) -> Result<RequestAuth, Problem> {
-    let Exchange { listener, peer, caller, policy: Policy { access, .. }, .. } = exchange;
+fn authenticate(app: &App, exchange: &mut Exchange<'_>, request: &Request) -> Result<RequestAuth, Problem> {
+    let Exchange { listener, peer, caller, familiarity, policy: Policy { access, .. }, .. } = exchange;
     let guard = &app.guard;
     if let Caller::Unproven(network, problem) = caller {
         guard.limits.check_address(*network)?;
@@ -102,6 +109,9 @@ fn authenticate(app: &App, exchange: &Exchange<'_>, request: &Request) -> Result
         Some(auth) => auth.authenticate(request.headers(), app.node.now().wall),
         None => Ok(Principal::Anonymous),
     };
+    if matches!(principal, Ok(_) | Err(Problem { is_of_signed_token: true, .. })) {
+        *familiarity = Familiarity::Known;
+    }
     if let Ok(principal) = &principal {
         guard.limits.check_principal(principal)?;
     }
@@ -156,7 +166,7 @@ pub(crate) async fn finish(app: &App, exchange: Exchange<'_>, mut response: Resp
         && purpose != Purpose::Operate
         && response.extensions().get::<Expected>().is_none()
     {
-        app.metrics.failures.record(pattern, status, viewer);
+        app.metrics.failures.record(pattern, status, viewer, exchange.familiarity);
     }
     caller.add_proof(&mut response);
     adapt_to_method(&logged.method, &mut response);

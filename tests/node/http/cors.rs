@@ -128,6 +128,22 @@ async fn unauthenticated_node_rejects_pages_of_other_origins() {
 }
 
 #[tokio::test]
+async fn refused_preflights_are_counted_and_raise_no_alarm() {
+    let (_home, node) = Node::start_with_config(CONFIGURATION).await;
+    let node = node.entry().unwrap_or(&node);
+    node.status().await;
+    for _ in 0..150 {
+        request(node, "https://www.tv.example", Method::OPTIONS, "/v1/sessions").await;
+    }
+    request(node, ALLOWED_ORIGIN, Method::OPTIONS, "/v1/sessions").await;
+    assert!(node.status_view().await.members[0].health.alarms.is_empty());
+    let metrics = node.get_text("/metrics").await;
+    let prefix = r#"playmark_requests_total{handler="/v1/sessions","#;
+    let counted: Vec<_> = metrics.lines().filter_map(|line| line.strip_prefix(prefix)).collect();
+    assert_eq!(counted, [r#"code="403",reason="cors-preflight"} 150"#]);
+}
+
+#[tokio::test]
 async fn wildcard_allows_every_origin() {
     let (_home, node) = Node::start_with_config("http.cors_origins = '*'").await;
     for origin in ["https://evil.example", "null"] {

@@ -15,6 +15,7 @@ mod machine_folders;
 mod memory;
 #[cfg(target_os = "linux")]
 mod package;
+mod rejected_rows;
 mod request_log;
 mod shutdown;
 mod store_failures;

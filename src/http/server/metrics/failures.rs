@@ -5,8 +5,8 @@
 //!
 //! 1. over 1 % of its requests got a server error, or
 //! 2. it has rejected many clients, and more clients than it has served requests, or
-//! 3. playback needs it, many requests have failed, and nobody else succeeds. Behind a gateway, all viewers are
-//!    one client, so only this rule notices that they are rejected.
+//! 3. it serves starts, heartbeats or rows, many requests have failed, and nobody else succeeds. Behind a gateway,
+//!    all viewers are one client, so only this rule notices that they are rejected.
 //!
 //! The verdict never affects `/readyz`, so clients cannot take a node out of its load balancer.
 
@@ -46,6 +46,18 @@ const CLIENTS_MAX: usize = 4_096;
 const PLAYBACK: [&[&str]; 2] =
     [&["/v1/sessions", "/v1/profiles/{profile}/resume-points/{*content}"], &["/v1/heartbeats"]];
 
+/// The "continue watching" row. Some services never use it, so a stranger's requests could be the only ones.
+const ROW: &str = "/v1/profiles/{profile}/continue-watching";
+
+/// Whether the operator has given a client its credential.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::server) enum Familiarity {
+    /// The client has a known key or a validly signed token, or the node needs no credential.
+    Known,
+    /// Anybody could have sent the request.
+    Stranger,
+}
+
 /// The recent responses of each endpoint, by its pattern. `None` while the node is not ready.
 #[derive(Debug, Default)]
 pub(crate) struct RecentFailures(Mutex<Option<BTreeMap<String, EndpointHealth>>>);
@@ -79,10 +91,20 @@ struct Clients(HashMap<Option<Viewer>, Instant>);
 
 impl RecentFailures {
     /// Records a response with a 4xx or 5xx status.
-    pub(in crate::server) fn record(&self, pattern: &str, status: StatusCode, client: Option<Viewer>) {
-        // Anybody can get 401 from an endpoint that no app uses. If credentials really fail, so does playback.
-        let is_stranger = status == StatusCode::UNAUTHORIZED && !PLAYBACK.concat().contains(&pattern);
-        if is_stranger || status == StatusCode::NOT_FOUND {
+    pub(in crate::server) fn record(
+        &self,
+        pattern: &str,
+        status: StatusCode,
+        client: Option<Viewer>,
+        familiarity: Familiarity,
+    ) {
+        let is_ignored = if pattern == ROW {
+            familiarity == Familiarity::Stranger
+        } else {
+            // Anybody can get 401 from an endpoint that no app uses. If credentials really fail, so does playback.
+            status == StatusCode::UNAUTHORIZED && !PLAYBACK.concat().contains(&pattern)
+        };
+        if is_ignored || status == StatusCode::NOT_FOUND {
             return;
         }
         let Some(endpoints) = &mut *self.0.lock() else { return };
@@ -120,9 +142,10 @@ impl RecentFailures {
             endpoints.get(pattern).and_then(|it| it.succeeded_at).is_some_and(|at| at.elapsed() <= within)
         };
         let is_anybody_playing = PLAYBACK.concat().iter().any(|pattern| has_succeeded(pattern, WINDOW));
+        let lifetime = if is_anybody_playing { SUCCESS_LIFETIME } else { WINDOW };
         let mut unproven = Vec::new();
-        for group in PLAYBACK {
-            if !is_anybody_playing || !group.iter().any(|pattern| has_succeeded(pattern, SUCCESS_LIFETIME)) {
+        for group in PLAYBACK.into_iter().chain([[ROW].as_slice()]) {
+            if !group.iter().any(|pattern| has_succeeded(pattern, lifetime)) {
                 unproven.extend_from_slice(group);
             }
         }
@@ -214,7 +237,10 @@ mod tests {
 
     use tokio::time::advance;
 
-    use super::*;
+    use super::{
+        Familiarity::{Known, Stranger},
+        *,
+    };
     use crate::{auth::Subject, listener::client_network::ClientNetwork};
 
     const SESSIONS: &str = "/v1/sessions";
@@ -251,7 +277,12 @@ mod tests {
             let failures = RecentFailures::default();
             check(&failures, &[]);
             for number in 0..count {
-                failures.record(pattern, StatusCode::from_u16(status).expect("a status"), client(number));
+                failures.record(
+                    pattern,
+                    StatusCode::from_u16(status).expect("a status"),
+                    client(number),
+                    Known,
+                );
             }
             let served = [(HEARTBEATS, 1_000_000), (pattern, successes)];
             assert_eq!(
@@ -271,15 +302,36 @@ mod tests {
         check(&failures, &[(SESSIONS, 1)]);
         for minute in 1..=6 {
             advance(WINDOW).await;
-            (0..200).for_each(|_| failures.record(SESSIONS, StatusCode::UNAUTHORIZED, None));
+            (0..200).for_each(|_| failures.record(SESSIONS, StatusCode::UNAUTHORIZED, None, Stranger));
             assert_eq!(check(&failures, &[(SESSIONS, 1), (HEARTBEATS, minute)]), minute == 6, "{minute}");
+        }
+    }
+
+    #[test]
+    fn rows_fail_if_known_clients_are_rejected_and_nobody_gets_one() {
+        for (status, familiarity, successes, is_failing) in [
+            (StatusCode::FORBIDDEN, Known, 0, true),
+            (StatusCode::UNAUTHORIZED, Known, 0, true),
+            (StatusCode::FORBIDDEN, Known, 1, false),
+            (StatusCode::UNAUTHORIZED, Stranger, 0, false),
+            (StatusCode::TOO_MANY_REQUESTS, Stranger, 0, false),
+        ] {
+            let failures = RecentFailures::default();
+            check(&failures, &[]);
+            (0..=FAILURES_MAX).for_each(|_| failures.record(ROW, status, None, familiarity));
+            assert_eq!(
+                check(&failures, &[(ROW, successes)]),
+                is_failing,
+                "{status} {familiarity:?} {successes}"
+            );
         }
     }
 
     #[test]
     fn failures_of_a_node_that_is_not_ready_do_not_count() {
         let failures = RecentFailures::default();
-        let fail = || (0..100).for_each(|_| failures.record(SESSIONS, StatusCode::SERVICE_UNAVAILABLE, None));
+        let fail =
+            || (0..100).for_each(|_| failures.record(SESSIONS, StatusCode::SERVICE_UNAVAILABLE, None, Known));
         check(&failures, &[]);
         fail();
         failures.reset();

@@ -8,6 +8,7 @@ mod requests;
 
 use playmark_util::throttle::Throttle;
 
+pub(super) use failures::Familiarity;
 pub(crate) use failures::RecentFailures;
 pub(crate) use history::{MetricsHistory, MetricsSnapshot, SNAPSHOT_INTERVAL};
 pub(crate) use latency::RequestLatency;
