@@ -38,7 +38,7 @@ impl Credentials {
         if let SecretFile::Provided(_) = &config.secret {
             load_tokens(&config.secret)?;
         }
-        let cells = config.cells.as_ref().map(|options| Cells::start(options, config.node.name.cluster()));
+        let cells = config.cells.as_ref().map(|options| Cells::start(options, &config.node.name));
         let cells = cells.transpose().map_err(|error| anyhow!(error))?;
         let mut expiry = None;
         if let Some(replication) = &config.node.replication {

@@ -21,6 +21,7 @@ pub(super) struct HaproxyFlags {
     #[arg(long, required_unless_present = "cells", value_parser = parse_node)]
     node: Vec<String>,
     /// `cells_file` of the region, in place of `--node`. Requests with `?cell=NAME` go to the nodes of that cell.
+    /// If the file lists addresses in other regions, name those with `--fallback` too.
     #[arg(long, value_name = "FILE", conflicts_with = "node")]
     cells: Option<PathBuf>,
     /// `http.listen` of a node of another region, for the time in which no `--node` is ready. Repeatable: the
@@ -132,7 +133,7 @@ pub(super) fn run(flags: HaproxyFlags) -> Result<(), Failure> {
 }
 
 impl Balancer {
-    /// Adds the cells of a `cells_file`, and their nodes.
+    /// Adds the cells of a `cells_file`, and those of their nodes that are not fallbacks.
     pub(super) fn add_cells(&mut self, file: &Path) -> anyhow::Result<()> {
         for entry in CellsFile::read(file)?.cells {
             let mut nodes = Vec::new();
@@ -144,6 +145,9 @@ impl Balancer {
                 );
                 let host = url.host().expect("a URL with a scheme has a host");
                 let address = format!("{host}:{}", url.port_u16().unwrap_or(80));
+                if self.fallbacks.contains(&address) {
+                    continue;
+                }
                 // HAProxy rejects a backend that has a server twice.
                 for list in [&mut nodes, &mut self.nodes] {
                     if !list.contains(&address) {
@@ -151,7 +155,10 @@ impl Balancer {
                     }
                 }
             }
-            self.cells.push(CellNodes { name: entry.name, nodes });
+            // Any node forwards the requests for a cell that is absent from this region.
+            if !nodes.is_empty() {
+                self.cells.push(CellNodes { name: entry.name, nodes });
+            }
         }
         Ok(())
     }

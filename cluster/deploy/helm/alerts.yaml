@@ -318,12 +318,12 @@ groups:
     rules:
       - alert: PlaymarkCellUnreachable
         # A cell on standby gets no requests yet, and need not run. Each region has its own addresses for a cell.
+        # No alert about a node suppresses this one, because those say that other nodes serve the viewers.
         expr: >-
           max by (node_region, peer_cell) (
             playmark_cell_up{role!="standby"}
             * on (instance) group_left (node_region) max by (instance, node_region) (playmark_build_info)
           ) == 0
-          unless on (node_region, peer_cell) label_replace(playmark:region_reported, "peer_cell", "$1", "node_cluster", "(.+)")
         for: 1m
         labels: { severity: critical }
         annotations:

@@ -47,7 +47,7 @@ pub(super) struct Machine {
 pub(super) struct CellMachines {
     pub(super) name: String,
     pub(super) shards: ShardRange,
-    machines: Vec<String>,
+    pub(super) machines: Vec<String>,
 }
 
 /// HAProxy on each machine, which serves players with TLS.

@@ -11,7 +11,7 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use playmark::config::{Config, OPERATOR_KEY};
-use playmark_http::listener::tls::Certificate;
+use playmark_http::{listener::tls::Certificate, server::cells::URLS_MAX};
 use playmark_transport::certs;
 use playmark_util::clock::Clock;
 use toml::{Table, Value};
@@ -137,17 +137,15 @@ impl Folder<'_> {
         self.write_file("playmark/playmark.toml", text)
     }
 
-    /// The cells, each with the addresses of its nodes in this region.
+    /// The cells, each with the addresses of its nodes: first those in this region, then the fallbacks.
     fn cells_file(&self, has_tls: bool) -> anyhow::Result<String> {
         let scheme = if has_tls { "https" } else { "http" };
         let mut text = String::new();
         for cell in &self.description.cells {
             let mut nodes: Vec<_> =
                 self.description.machines.iter().filter(|other| other.name.cluster() == cell.name).collect();
-            // A cell without a node here is reached in the other regions.
-            if nodes.iter().any(|other| self.is_near(other)) {
-                nodes.retain(|other| self.is_near(other));
-            }
+            nodes.sort_by_key(|other| !self.is_near(other));
+            nodes.truncate(URLS_MAX);
             let urls: Vec<_> =
                 nodes.iter().map(|other| format!("{scheme}://{}", socket(other, PLAYERS_PORT))).collect();
             writeln!(
@@ -221,15 +219,12 @@ impl Folder<'_> {
         };
         let bind = format!("{address} ssl crt /etc/haproxy/playmark.pem alpn h2,http/1.1");
         let mut balancer = Balancer { bind, ..Balancer::default() };
+        for other in &self.description.machines {
+            let list = if self.is_near(other) { &mut balancer.nodes } else { &mut balancer.fallbacks };
+            list.push(socket(other, PLAYERS_PORT));
+        }
         if !self.description.cells.is_empty() {
             balancer.add_cells(&self.path.join(CELLS_FILE))?;
-        }
-        for other in &self.description.machines {
-            let address = socket(other, PLAYERS_PORT);
-            if !balancer.nodes.contains(&address) {
-                let list = if self.is_near(other) { &mut balancer.nodes } else { &mut balancer.fallbacks };
-                list.push(address);
-            }
         }
         // HAProxy starts as root, to read the key and to open the port.
         let text = balancer.configuration().replacen("global\n", "global\n    user haproxy\n", 1);

@@ -16,7 +16,10 @@ use anyhow::Context;
 use clap::Args;
 
 use self::{authority::Authority, description::Description, folder::Folder};
-use super::{Failure, output::print_line};
+use super::{
+    Failure,
+    output::{print_line, print_note},
+};
 
 #[derive(Args, Debug)]
 pub(super) struct MachinesFlags {
@@ -36,6 +39,15 @@ pub(super) fn run(MachinesFlags { description: file, out }: &MachinesFlags) -> R
         folder.write(&authority)?;
         let path = folder.path.display();
         print_line(format_args!("{path}: copy it to {}, and run its `install` as root", machine.address))?;
+    }
+    for cell in &description.cells {
+        if let [machine] = cell.machines.as_slice() {
+            print_note(format_args!(
+                "playmark: warning: {machine} is the only machine of the cell {}, whose viewers get errors \
+                 whenever it stops: add another one",
+                cell.name
+            ));
+        }
     }
     if description.alerts.is_none() {
         print_line(format_args!("the description has no [alerts], so these machines notify no one"))?;

@@ -23,6 +23,7 @@ use crate::{
         app::App,
         budget,
         caller::Caller,
+        cells::REGION,
         cors::{self, Origins},
         exchange::Exchange,
         guard::Listener,
@@ -152,7 +153,10 @@ pub(crate) async fn finish(app: &App, exchange: Exchange<'_>, mut response: Resp
     }
     // Another cell probes a new connection before it sends the real request, so keep it open.
     let proves_connection = caller.is_cell() && policy.access == Access::HealthCheck;
-    if app.connections.is_draining() && !proves_connection {
+    if proves_connection {
+        let region = HeaderValue::from_str(app.node.name().region().as_str()).expect("regions are ASCII");
+        response.headers_mut().insert(REGION, region);
+    } else if app.connections.is_draining() {
         // The client connects to another node. hyper removes this header from HTTP/2 responses.
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }

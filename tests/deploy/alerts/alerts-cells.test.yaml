@@ -75,7 +75,7 @@ tests:
         exp_samples:
           - { labels: '{alertname="PlaymarkForwardingFails",node_region="eu",peer_cell="b"}', value: 1 }
 
-  - name: The only node of `b` in `eu` stops, and this Prometheus sees that.
+  - name: The only node of `b` in `eu` stops, and its `urls` have no fallback.
     interval: 1m
     input_series:
       - { series: 'playmark_build_info{instance="a-0",node_region="eu",node_cluster="a"}', values: 1x20 }
@@ -88,6 +88,7 @@ tests:
         eval_time: 15m
         exp_samples:
           - { labels: '{alertname="PlaymarkNodeUnavailable",instance="b-0"}', value: 1 }
+          - { labels: '{alertname="PlaymarkCellUnreachable",node_region="eu",peer_cell="b"}', value: 1 }
 
   - name: A node has started with a file that contradicts its cell.
     interval: 1m

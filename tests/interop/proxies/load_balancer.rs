@@ -140,7 +140,7 @@ async fn play(
 }
 
 /// An address for a proxy, which cannot report which free port it has chosen.
-fn free_address() -> SocketAddr {
+pub(super) fn free_address() -> SocketAddr {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     listener.local_addr().expect("it is bound")
 }
@@ -156,8 +156,17 @@ pub(crate) async fn start_haproxy_with(home: &Path, flags: Vec<String>) -> (Chil
     let mut args =
         vec!["generate".to_owned(), "haproxy".to_owned(), "--bind".to_owned(), address.to_string()];
     args.extend(flags);
+    run_haproxy(home, &playmark(args).await.expect_success(), address).await
+}
+
+/// Runs HAProxy with a configuration that binds `address`.
+pub(super) async fn run_haproxy(
+    home: &Path,
+    configuration: &str,
+    address: SocketAddr,
+) -> (Child, HttpClient) {
     let file = home.join("haproxy.cfg");
-    fs::write(&file, playmark(args).await.expect_success()).expect("a file can be written");
+    fs::write(&file, configuration).expect("a file can be written");
     let mut command = Command::new("haproxy");
     let log = fs::File::create(home.join("haproxy.log")).expect("a file can be made");
     command.arg("-db").arg("-f").arg(file).stdout(Stdio::null()).stderr(log).kill_on_drop(true);

@@ -113,7 +113,8 @@ async fn cells_share_the_secrets_and_replicate_separately() {
             { name = 'a', shards = '0-2047', machines = ['ap-a', 'za-a'] },
             { name = 'b', shards = '2048-4095', machines = ['ap-b'] },
         ]";
-    write_folders(home, &format!("{DESCRIPTION}{more}")).await.expect_success();
+    let [_, warnings] = write_folders(home, &format!("{DESCRIPTION}{more}")).await.expect_code(0);
+    assert!(warnings.contains("only machine of the cell b") && !warnings.contains("cell a"), "{warnings}");
     for machine in ["eu-1", "ap-a", "ap-b"] {
         check_node(home, machine).await;
         assert_eq!(read(home, &format!("out/{machine}/playmark/cluster.secret")), secret);
@@ -122,7 +123,11 @@ async fn cells_share_the_secrets_and_replicate_separately() {
     assert_eq!(configuration["cluster"].as_str(), Some("a"));
     assert_eq!(configuration["replication"]["join"], vec!["10.3.0.1:7090"].into());
     let file: Table = read(home, "out/za-a/playmark/cells.toml").parse().expect("it is TOML");
-    assert_eq!(file["cells"][1]["urls"], vec!["http://10.3.0.1:7080"].into(), "a is in this region");
+    assert_eq!(
+        file["cells"][1]["urls"],
+        vec!["http://10.3.0.1:7080", "http://10.2.0.1:7080"].into(),
+        "this region first"
+    );
     assert_eq!(file["cells"][2]["urls"], vec!["http://10.2.0.2:7080"].into(), "b is only in another one");
     assert!(read(home, "out/ap-a/haproxy/haproxy.cfg").contains("backend cell_b"));
     assert!(read(home, "out/eu-1/upload/playmark-upload.service").contains(" s3:bucket/eu-1 "));

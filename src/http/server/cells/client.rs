@@ -19,13 +19,17 @@ use hyper_util::{
     client::legacy::{self, Client, connect::HttpConnector},
     rt::{TokioExecutor, TokioTimer},
 };
-use playmark_core::{cells::Hop, crdt::WallTime};
+use playmark_core::{
+    cells::Hop,
+    crdt::{Region, WallTime},
+};
 use playmark_node::Handle;
 use playmark_util::pem;
 use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::ServerName};
 use tokio::time::{sleep, timeout};
 
 use super::{
+    REGION,
     connector::{ProvingConnector, SILENCE_TIMEOUT, Unproven},
     directory::{Address, AddressHealth, RemoteCell},
     signature::{FORWARDED, Forwarding, PROOF, is_proof},
@@ -85,10 +89,12 @@ pub(super) type Pool = Client<ProvingConnector, Full<Bytes>>;
 /// The client for other cells.
 pub(super) struct CellClient {
     transport: HttpsConnector<HttpConnector>,
+    /// This node's region, whose addresses requests prefer.
+    region: Region,
 }
 
 impl CellClient {
-    pub(super) fn new(CellTls { ca, server_name }: &CellTls) -> Result<Self, String> {
+    pub(super) fn new(CellTls { ca, server_name }: &CellTls, region: Region) -> Result<Self, String> {
         let mut authorities = RootCertStore::empty();
         // A system without any is no error, because most cells use plain HTTP.
         authorities.add_parsable_certificates(match ca {
@@ -110,7 +116,7 @@ impl CellClient {
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        Ok(Self { transport: builder.enable_http1().wrap_connector(tcp) })
+        Ok(Self { transport: builder.enable_http1().wrap_connector(tcp), region })
     }
 
     /// Sends a request to a cell. If a connection fails, it tries the next address, as a client would.
@@ -221,7 +227,10 @@ impl CellClient {
         let forwarding = Forwarding { cell, hop: Hop::Forwarded, time, client: None, body: None };
         let check = self.send_to(address, &request, tokens, forwarding);
         let (health, reason) = match timeout(SILENCE_TIMEOUT, check).await {
-            Ok(Ok(response)) if response.status().is_success() => (AddressHealth::Ready, String::new()),
+            Ok(Ok(response)) if response.status().is_success() => {
+                let is_local = response.headers().get(REGION).is_none_or(|name| name == self.region.as_str());
+                (if is_local { AddressHealth::Ready } else { AddressHealth::ReadyElsewhere }, String::new())
+            }
             Ok(Ok(response)) => (AddressHealth::NotReady, describe_error(response).await),
             Ok(Err(error)) if innermost(&*error).is::<Unproven>() => {
                 (AddressHealth::Stranger, innermost(&*error).to_string())
@@ -262,7 +271,7 @@ fn record_health(cell: &str, address: &Address, health: AddressHealth, reason: &
     }
     address.set_health(health);
     let url = &address.url;
-    if health == AddressHealth::Ready {
+    if health.is_ready() {
         tracing::info!(cell, %url, "address of another cell is ready");
     } else {
         tracing::warn!(cell, %url, reason, "address of another cell is not ready");
@@ -311,7 +320,8 @@ mod tests {
         let socket = TcpSocket::new_v4().expect("a socket can be made");
         socket.bind(([127, 0, 0, 1], 0).into()).expect("a port is free");
         let port = socket.local_addr().expect("it is bound");
-        let client = CellClient::new(&CellTls::default()).expect("it reads no file");
+        let client =
+            CellClient::new(&CellTls::default(), "eu".parse().expect("a region")).expect("it reads no file");
         let address = Address::new(format!("http://{port}").parse().expect("it is a URL"));
         let tokens = Tokens::from(TokenKeys::new(&[1; 32]).expect("it is long enough"));
         let check = || client.check_address(&address, &tokens, "b", WallTime::default());

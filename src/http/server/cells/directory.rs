@@ -50,9 +50,12 @@ pub(super) struct Address {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::FromRepr)]
 #[repr(u8)]
 pub(super) enum AddressHealth {
+    /// A node in this region is ready.
     Ready,
     /// The file is new.
     Unchecked,
+    /// A node in another region is ready.
+    ReadyElsewhere,
     /// A node of the cell has answered that it is not ready. It may still serve some requests.
     NotReady,
     /// The connection failed. Such a failure is immediate, so a request may try the address again.
@@ -66,7 +69,12 @@ pub(super) enum AddressHealth {
 impl AddressHealth {
     /// Whether the address has proven its cell, and may get the requests of viewers.
     pub(super) fn is_proven(self) -> bool {
-        matches!(self, Self::Ready | Self::NotReady)
+        self.is_ready() || self == Self::NotReady
+    }
+
+    /// Whether the address has passed its health check, in any region.
+    pub(super) fn is_ready(self) -> bool {
+        matches!(self, Self::Ready | Self::ReadyElsewhere)
     }
 }
 
@@ -127,12 +135,18 @@ impl RemoteCell {
         let healths: Vec<_> = self.addresses.iter().map(|address| (address, address.health())).collect();
         let with_health =
             |wanted| healths.iter().filter(move |(_, health)| *health == wanted).map(|&(address, _)| address);
-        let mut chosen: Vec<_> =
-            with_health(AddressHealth::Ready).chain(with_health(AddressHealth::Unchecked)).collect();
+        let mut chosen: Vec<_> = with_health(AddressHealth::Ready).collect();
         // Shuffle, because with round-robin a client that cycles through its requests could always
         // reach the same node with one of them.
         chosen.shuffle(&mut rand::rng());
-        for health in [AddressHealth::NotReady, AddressHealth::Unreachable, AddressHealth::Stranger] {
+        // The others keep the order of the file, which lists the nearest first.
+        for health in [
+            AddressHealth::Unchecked,
+            AddressHealth::ReadyElsewhere,
+            AddressHealth::NotReady,
+            AddressHealth::Unreachable,
+            AddressHealth::Stranger,
+        ] {
             chosen.extend(with_health(health));
         }
         chosen
@@ -140,7 +154,7 @@ impl RemoteCell {
 
     /// Whether an address has passed its last health check.
     pub(crate) fn is_ready(&self) -> bool {
-        self.addresses.iter().any(|address| address.health() == AddressHealth::Ready)
+        self.addresses.iter().any(|address| address.health().is_ready())
     }
 
     pub(super) fn count(&self, is_answered: bool) {

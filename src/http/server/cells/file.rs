@@ -8,7 +8,7 @@ use playmark_core::cells::{Cell, Layout, LayoutError, ShardRange};
 use serde::Deserialize;
 
 /// Maximum number of addresses of a cell. Every node checks each of them every second.
-const URLS_MAX: usize = 32;
+pub const URLS_MAX: usize = 32;
 
 /// The content of `cells_file`.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
@@ -26,7 +26,8 @@ pub struct CellEntry {
     pub name: String,
     /// The shards that the cell owns.
     pub shards: ShardRange,
-    /// `http.listen` of its nodes in this region, or a load balancer for them.
+    /// `http.listen` of its nodes in this region, or a load balancer for them. Addresses in other regions
+    /// may follow, as fallbacks in this order.
     pub urls: Vec<String>,
 }
 

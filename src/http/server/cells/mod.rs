@@ -10,7 +10,7 @@ mod file;
 mod signature;
 
 pub use client::{CellTls, FORWARDS_MAX};
-pub use file::{CellEntry, CellsFile};
+pub use file::{CellEntry, CellsFile, URLS_MAX};
 
 pub(crate) use client::{Outgoing, describe_error};
 pub(crate) use directory::Directory;
@@ -29,7 +29,7 @@ use playmark_core::{
     cells::{CellDescriptor, Contradiction},
     playback::to_ms,
 };
-use playmark_node::{Handle, MemberInfo, Readiness, WriteError};
+use playmark_node::{Handle, MemberInfo, NodeName, Readiness, WriteError};
 use playmark_util::{
     file_watch::Reloaded,
     per_thread::{LocalRef, LocalRefs},
@@ -47,6 +47,9 @@ use crate::{
 
 /// Names the cell that has answered a request.
 pub(crate) const CELL: HeaderName = HeaderName::from_static("playmark-cell");
+
+/// Tells another cell's health check the region of the node that has answered it.
+pub(crate) const REGION: HeaderName = HeaderName::from_static("playmark-region");
 
 /// Interval between two updates of the info for the members of the own cell.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -78,15 +81,15 @@ pub struct Cells {
 }
 
 impl Cells {
-    /// Reads the file for a node of this cluster, and again when it changes. Call it on a runtime.
+    /// Reads the file for the node with this name, and again when it changes. Call it on a runtime.
     ///
     /// # Errors
     /// Describes why the file or a setting is invalid.
-    pub fn start(CellsOptions { file, tls }: &CellsOptions, cluster: &str) -> Result<Self, String> {
+    pub fn start(CellsOptions { file, tls }: &CellsOptions, name: &NodeName) -> Result<Self, String> {
         let node = Arc::new(OnceLock::new());
         let read = {
             let file = file.clone();
-            let cluster = cluster.to_owned();
+            let cluster = name.cluster().to_owned();
             let node = Arc::clone(&node);
             move |_: Option<&_>| {
                 read_directory(&file, &cluster, node.get())
@@ -98,7 +101,7 @@ impl Cells {
             directory,
             directory_refs: LocalRefs::default(),
             descriptor_refs: LocalRefs::default(),
-            client: CellClient::new(tls)?,
+            client: CellClient::new(tls, name.region().clone())?,
             waiting: Permits::default(),
             node,
         })
