@@ -7,7 +7,6 @@ use std::{
 };
 
 use axum::{Json, extract::State, http::StatusCode};
-use playmark_core::cells::CellState;
 use playmark_node::{Backup, list_backups};
 use serde::{Deserialize, Serialize};
 use tokio::{task::spawn_blocking, time::sleep};
@@ -113,8 +112,7 @@ pub async fn run_backup_schedule(app: App) {
         // If peers know that the clock is wrong, the backup would get a wrong name and displace a good one.
         let is_clock_wrong = app.node.health().clock_offset_ms.is_some();
         // A new cell has its descriptor when it opens that address. While it fills, its backup would be useless.
-        let lacks_data =
-            !*app.is_open_to_players.borrow() || app.node.cell().descriptor().state == CellState::Filling;
+        let lacks_data = !*app.is_open_to_players.borrow() || app.node.cell().is_filling();
         if !is_due || is_clock_wrong || lacks_data || check_caught_up(&app.node).is_err() {
             sleep(SCHEDULE_INTERVAL).await;
             continue;

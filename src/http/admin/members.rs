@@ -320,7 +320,9 @@ fn service_warnings(app: &App, status: &StatusView, health: &HealthView) -> Vec<
         let text = format!("cannot fetch the keys of the issuer: {error}");
         alarms.push(Alarm::warning(&text, "Check the issuer, and the network or proxy to it."));
     }
-    if let Some(interval) = app.backups.as_ref().and_then(|options| options.interval) {
+    if let Some(interval) = app.backups.as_ref().and_then(|options| options.interval)
+        && !app.node.cell().is_filling()
+    {
         let age_ms =
             health.last_backup_ms.map_or(status.uptime_ms, |at_ms| status.now_ms.saturating_sub(at_ms));
         // A backup takes time, so one interval is not enough.

@@ -177,7 +177,7 @@ metrics! {
         "1 if the disk is full, except for the reserve: the node accepts only reads and erasures"
         |s| one(flag(s.status.disk_full));
     "playmark_backup_last_success_timestamp_seconds" gauge ""
-        "time of the latest backup, 0 if there is none; only with `backup.interval_h`"
+        "time of the latest backup, 0 if there is none; only with `backup.interval_h`, and not while a cell is filling"
         |s| last_backup(s.app);
     "playmark_upload_last_success_timestamp_seconds" gauge ""
         "time of the last upload of the backups; only if `backup.dir` has the file `uploaded`"
@@ -376,7 +376,12 @@ fn closed_connections<'a>(counts: &Counts) -> Vec<Point<'a>> {
 
 fn last_backup<'a>(app: &App) -> Vec<Point<'a>> {
     let is_scheduled = app.backups.as_ref().is_some_and(|options| options.interval.is_some());
-    if is_scheduled { one(seconds(app.last_backup.made_at_ms.load(Relaxed))) } else { Vec::new() }
+    // A filling cell makes no backups, so none is overdue.
+    if is_scheduled && !app.node.cell().is_filling() {
+        one(seconds(app.last_backup.made_at_ms.load(Relaxed)))
+    } else {
+        Vec::new()
+    }
 }
 
 fn last_upload<'a>(app: &App) -> Vec<Point<'a>> {

@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use arc_swap::Guard;
 use playmark_core::{
-    cells::{CellDescriptor, CellStatus, CopyPage, Merged, PAGE_BYTES_MAX, ReadFrom, without_stored},
+    cells::{
+        CellDescriptor, CellState, CellStatus, CopyPage, Merged, PAGE_BYTES_MAX, ReadFrom, without_stored,
+    },
     crdt::{VersionVector, WallTime, WriteResult},
     playback::Write,
 };
@@ -134,6 +136,11 @@ impl CellMember<'_> {
             return Err(WriteError::OutcomeUnknown);
         }
         Ok(merged)
+    }
+
+    /// Whether the cell is still receiving the data of its predecessors.
+    pub fn is_filling(&self) -> bool {
+        self.descriptor().state == CellState::Filling
     }
 
     /// Whether no replica that this one knows has ever written anything.

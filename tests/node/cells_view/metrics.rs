@@ -49,6 +49,22 @@ async fn request_that_a_cell_rejects_counts_as_failed() {
 }
 
 #[tokio::test]
+async fn filling_cell_has_no_overdue_backup() {
+    let backups = tempfile::TempDir::new().expect("a directory can be made");
+    let lines = format!("backup = {{ dir = {:?}, interval_h = 24 }}", backups.path());
+    let mut service = Service::start_with_config("demo=0-4095", &lines).await;
+    service.add_cells("a=0-4095").await;
+    for (cell, has_metric) in [("demo", true), ("a", false)] {
+        let metrics = service.cell(cell).get_text("/metrics").await;
+        assert_eq!(
+            metrics.contains("\nplaymark_backup_last_success_timestamp_seconds "),
+            has_metric,
+            "{cell}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn states_and_roles_follow_a_split() {
     let mut service = Service::start("demo=0-4095").await;
     service.cell("demo").store_heartbeat(&heartbeat("ada")).await;
