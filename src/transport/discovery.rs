@@ -42,6 +42,7 @@ pub(super) async fn discover(shared: Arc<Shared>, address: String) {
         dialled.retain(|_, task| !task.is_finished());
         match resolve(&shared, &address).await {
             Ok(sockets) => {
+                shared.peers.record_resolved(&address, &sockets);
                 for socket in sockets.into_iter().take(RESOLVED_MAX) {
                     if let Entry::Vacant(entry) = dialled.entry(socket) {
                         entry.insert(tasks.spawn(dial_any(Arc::clone(&shared), address.clone(), socket)));

@@ -185,7 +185,8 @@ impl Transport {
 
     /// The last errors at addresses of the `join` list where no node has answered since.
     pub fn join_errors(&self) -> BTreeMap<String, String> {
-        self.shared.peers.join_errors()
+        let errors = self.shared.peers.join_errors();
+        errors.into_iter().map(|(address, error)| (address, error.to_string())).collect()
     }
 
     /// The addresses of the `join` list where no node has ever answered, and the known nodes without a link.

@@ -103,12 +103,21 @@ pub(super) struct Peers {
     pub(super) entries: watch::Sender<Entries>,
     /// Limits the errors of unknown peers in the log. Any host can cause them.
     unknown_error_log: Throttle,
-    /// The last errors at addresses of the `join` list, until a node answers there.
-    join_errors: Mutex<BTreeMap<String, CloseReason>>,
-    /// The addresses of that list where no node has ever answered, also if no dial has failed yet.
-    unanswered: Mutex<BTreeSet<String>>,
+    /// The addresses of the `join` list.
+    joins: Mutex<BTreeMap<String, JoinAddress>>,
     /// What this node tells its peers about its health.
     health: Mutex<Option<Arc<str>>>,
+}
+
+/// What is known about an address of the `join` list.
+#[derive(Default)]
+struct JoinAddress {
+    /// What the address last resolved to.
+    sockets: Vec<SocketAddr>,
+    /// Whether a node has ever answered a dial there.
+    has_answered: bool,
+    /// The last error, until a node answers.
+    error: Option<CloseReason>,
 }
 
 pub(super) type Entries = BTreeMap<NodeName, Entry>;
@@ -145,8 +154,7 @@ impl Peers {
             members: watch::Sender::new(members),
             entries: watch::Sender::default(),
             unknown_error_log: Throttle::default(),
-            join_errors: Mutex::default(),
-            unanswered: Mutex::new(options.join.iter().cloned().collect()),
+            joins: Mutex::new(options.join.iter().map(|it| (it.clone(), JoinAddress::default())).collect()),
             health: Mutex::default(),
         };
         peers.update_entries();
@@ -156,31 +164,60 @@ impl Peers {
     /// Records whether a node of the cluster has answered at an address of the `join` list. Logs only the
     /// first error, because a node may be unable to reach its own public address.
     pub(super) fn record_join(&self, address: &str, error: Option<&CloseReason>) {
-        let mut errors = self.join_errors.lock();
+        let mut joins = self.joins.lock();
+        let join = joins.entry(address.to_owned()).or_default();
         match error {
             Some(error) if !error.is_expected() => {
-                let previous = errors.get(address);
                 // Other addresses of the same name may be unreachable, which matters less.
-                if previous.is_none_or(|previous| !previous.is_refusal() && error.is_refusal()) {
+                if join.error.as_ref().is_none_or(|previous| !previous.is_refusal() && error.is_refusal()) {
                     tracing::warn!(address, %error, "cannot join");
-                    errors.insert(address.to_owned(), error.clone());
+                    join.error = Some(error.clone());
                 }
             }
             Some(_) | None => {
-                errors.remove(address);
-                self.unanswered.lock().remove(address);
+                join.error = None;
+                join.has_answered = true;
             }
         }
     }
 
-    pub(super) fn join_errors(&self) -> BTreeMap<String, String> {
-        let errors = self.join_errors.lock();
-        errors.iter().map(|(address, error)| (address.clone(), error.to_string())).collect()
+    /// Records what an address of the `join` list resolves to.
+    pub(super) fn record_resolved(&self, address: &str, sockets: &[SocketAddr]) {
+        self.joins.lock().entry(address.to_owned()).or_default().sockets =
+            sockets.iter().copied().map(canonical).collect();
+    }
+
+    /// Whether the node at an address of the `join` list has a link, whichever side has dialled.
+    fn is_linked(&self, address: &str, join: &JoinAddress) -> bool {
+        self.entries.borrow().values().filter_map(Entry::current_link).any(
+            |ActiveLink { link, hello, .. }| {
+                hello.address.as_deref() == Some(address)
+                    || join.sockets.contains(&canonical(link.connection().quic.remote_address()))
+            },
+        )
+    }
+
+    /// The errors at addresses of the `join` list, except those that a link disproves.
+    pub(super) fn join_errors(&self) -> BTreeMap<String, CloseReason> {
+        let mut errors = BTreeMap::new();
+        for (address, join) in &*self.joins.lock() {
+            let Some(error) = &join.error else { continue };
+            let may_be_another_node = error.is_refusal() && join.sockets.len() > 1;
+            if may_be_another_node || !self.is_linked(address, join) {
+                errors.insert(address.clone(), error.clone());
+            }
+        }
+        errors
     }
 
     /// The addresses of the `join` list where no node has ever answered, and the known nodes without a link.
     pub(super) fn unreached(&self) -> Vec<String> {
-        let mut unreached: Vec<_> = self.unanswered.lock().iter().cloned().collect();
+        let mut unreached = Vec::new();
+        for (address, join) in &*self.joins.lock() {
+            if !join.has_answered && !self.is_linked(address, join) {
+                unreached.push(address.clone());
+            }
+        }
         for (name, entry) in &*self.entries.borrow() {
             if entry.current_link().is_none() {
                 unreached.push(name.to_string());
@@ -191,7 +228,7 @@ impl Peers {
 
     /// Returns why a peer that this node dials has refused it, or the other way round.
     pub(super) fn refusal(&self) -> Option<String> {
-        for (address, error) in &*self.join_errors.lock() {
+        for (address, error) in self.join_errors() {
             if error.is_refusal() {
                 return Some(format!("{address}: {error}"));
             }

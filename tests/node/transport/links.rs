@@ -260,6 +260,23 @@ async fn later_process_of_a_replica_keeps_the_link() {
     earlier.wait_for_error(&demo.name("b"), &["was started again", "stop one of two nodes"]).await;
 }
 
+#[tokio::test]
+async fn link_from_a_join_address_clears_its_error() {
+    let demo = Authority::new("demo");
+    let silent = std::net::UdpSocket::bind("127.0.0.1:0").expect("a port is free");
+    let address = silent.local_addr().expect("it is bound");
+    // With this backoff, `a` dials only once.
+    let year = Duration::from_hours(365 * 24);
+    let options = join_options(&demo, "a", 1, address);
+    let mut a = Node::start(TransportOptions { backoff_min: year, backoff_max: year, ..options });
+    wait_until(async || !a.transport.join_errors().is_empty()).await;
+
+    drop(silent);
+    let _b = Node::start(TransportOptions { listen: address, ..join_options(&demo, "b", 2, a.address()) });
+    a.wait_up().await;
+    assert!(a.transport.unreached().is_empty() && a.transport.join_errors().is_empty());
+}
+
 fn frame_bytes(priority: Priority, number: u8) -> Vec<u8> {
     noise(u64::from(number) * 3 + priority as u64, 1 + 500 * (priority as usize))
 }
