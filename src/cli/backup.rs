@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context, anyhow};
 use playmark_http::admin::BackupView;
-use playmark_node::{ErasuresUnknown, MissingErasures, RestoreMode, Restored, restore};
+use playmark_node::{ErasuresUnknown, RestoreMode, RestoreOptions, Restored, restore};
 use playmark_util::clock::Clock;
 
 use super::{
@@ -52,14 +52,9 @@ pub(super) fn create(node: &OneNode) -> Result<(), Failure> {
 }
 
 /// Creates a data directory from a backup.
-pub(super) fn restore_data_dir(
-    from: &Path,
-    data: &Path,
-    mode: RestoreMode,
-    missing: MissingErasures,
-) -> Result<(), Failure> {
+pub(super) fn restore_data_dir(from: &Path, data: &Path, options: RestoreOptions) -> Result<(), Failure> {
     let bar = progress_bar(0, "bytes");
-    let restored = restore(from, data, mode, missing, |bytes, done| {
+    let restored = restore(from, data, options, |bytes, done| {
         bar.set_length(bytes);
         bar.set_position(done);
     });
@@ -74,7 +69,7 @@ pub(super) fn restore_data_dir(
         ))
     })?;
     give_to_owner_of_parent(data).with_context(|| data.display().to_string())?;
-    let next = match mode {
+    let next = match options.mode {
         RestoreMode::JoinPeers => "start the node: it serves requests once it has caught up with a peer",
         RestoreMode::LastCopy => {
             "start the node: it serves the backup's data, unless it finds a peer with newer data within 10 s"

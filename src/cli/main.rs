@@ -40,7 +40,7 @@ use playmark_http::{
     admin::{InitializedClusterView, RemovedNodeView},
     auth::Scope,
 };
-use playmark_node::{MissingErasures, RestoreMode};
+use playmark_node::{MissingErasures, RestoreMode, RestoreOptions, TargetCluster};
 use playmark_rocks::is_transient;
 use playmark_util::VERSION;
 
@@ -112,6 +112,11 @@ enum Command {
         /// No other node has any data, so serve the data of the backup.
         #[arg(long)]
         last_copy: bool,
+        /// Merge the backup into a cluster with another ID, such as one that was initialised after a disaster.
+        ///
+        /// The backup's positions, erasures and closed accounts then spread to all its nodes, for good.
+        #[arg(long)]
+        join_other_cluster: bool,
         /// Restore even if the erasure logs next to the backup are missing or old. Erased data may then return.
         #[arg(long)]
         force: bool,
@@ -304,10 +309,11 @@ fn main() -> ExitCode {
         Command::SupportBundle(node) => support::run(&node),
         Command::Probe(command) => probe::run(command),
         Command::Backup(node) => backup::create(&node),
-        Command::Restore { from, data_dir, last_copy, force } => {
+        Command::Restore { from, data_dir, last_copy, join_other_cluster, force } => {
             let mode = if last_copy { RestoreMode::LastCopy } else { RestoreMode::JoinPeers };
             let missing = if force { MissingErasures::Accept } else { MissingErasures::Refuse };
-            backup::restore_data_dir(&from, &data_dir, mode, missing)
+            let target = if join_other_cluster { TargetCluster::Any } else { TargetCluster::Own };
+            backup::restore_data_dir(&from, &data_dir, RestoreOptions { mode, target, missing })
         }
         Command::Purge(node) => purge::run(&node),
         Command::Import(flags) => migration::import(&flags),

@@ -326,7 +326,11 @@ async fn wait_until_caught_up(node: &Handle) {
             Some(Readiness::CaughtUp) => return,
             Some(Readiness::Uninitialized) if !is_notified && started_at.elapsed() >= OPERATOR_DELAY => {
                 if let Some(refusal) = node.operator().refusal() {
-                    tracing::warn!(refusal, "node is empty, and a peer has refused it");
+                    tracing::warn!(refusal, "node cannot catch up: a peer has refused it");
+                } else if node.operator().is_restored() {
+                    tracing::warn!(
+                        "node was restored, and no reachable peer has caught up: check the network"
+                    );
                 } else {
                     tracing::warn!(
                         "node is empty, and no reachable peer has caught up: for a new cluster, run \

@@ -13,6 +13,7 @@ use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 use playmark_core::{
     crdt::{Monotonic, Now, Origin, ReplicaId, VALUE_BYTES_MAX, VersionVector, WallTime},
+    membership::ClusterId,
     store::{CachedReader, StoreError},
 };
 use playmark_rocks::RocksReader;
@@ -140,6 +141,11 @@ impl Handle {
     /// Name, region and cluster of the node.
     pub fn name(&self) -> &NodeName {
         &self.shared.name
+    }
+
+    /// ID of the node's cluster.
+    pub fn cluster_id(&self) -> ClusterId {
+        self.shared.context.cluster.lock().id
     }
 
     /// ID of the node's replica.

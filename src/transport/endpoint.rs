@@ -116,6 +116,7 @@ impl Transport {
             started_at: options.started_at,
             uptime: Duration::ZERO,
             address: options.advertise.address(local),
+            cluster_identity: *options.cluster.lock(),
         };
         let mut members = options.members.clone();
         members.admit(hello.replica, member(&hello), true).expect("the name counts as free");

@@ -87,10 +87,12 @@ async fn exchange_hellos(
     dialled: Option<&NodeName>,
     name: &mut Option<NodeName>,
 ) -> Result<Established, CloseReason> {
-    let (mut control, hello) = ControlStream::open(connection, &shared.hello()).await?;
+    let ours = shared.hello();
+    let (mut control, hello) = ControlStream::open(connection, &ours).await?;
     verify_name(connection, &hello, dialled)?;
     *name = Some(hello.name.clone());
-    shared.hello.check(&hello)?;
+    ours.check(&hello)?;
+    let agreed = ours.cluster_identity.linked_to(hello.cluster_identity).ok_or(LinkRejection::ClusterId)?;
     shared.peers.admit(&hello)?;
 
     let tie_breaker =
@@ -105,6 +107,17 @@ async fn exchange_hellos(
     let is_cross_region = shared.hello.name.region() != hello.name.region();
     let (link, queues) = Link::new(shared.next_link_id(), hello.replica, connection.clone(), is_cross_region);
     let (ended_sender, ended) = oneshot::channel();
+
+    // Invariant: all links have this node's current cluster ID. The lock is held until this one is registered.
+    let mut cluster = shared.options.cluster.lock();
+    // Another handshake may have changed the identity since the hello was sent.
+    let linked = cluster.linked_to(hello.cluster_identity).filter(|linked| linked.id == agreed.id);
+    let linked = linked.ok_or(CloseReason::ClusterIdChanged)?;
+    if linked.id != cluster.id {
+        tracing::info!(cluster_id = %linked.id, peer = %hello.name, "adopted the cluster ID of a peer");
+        shared.peers.close_all(&CloseReason::ClusterIdChanged);
+    }
+    *cluster = linked;
     let previous = shared.peers.register(&hello, &link, ended, tie_breaker)?;
     Ok(Established { hello, tie_breaker, link, queues, control, previous, ended_sender })
 }

@@ -2,12 +2,15 @@
 
 use std::{error::Error, time::Duration};
 
-use playmark_core::crdt::{Origin, Region, ReplicaId, Version, decode, encode};
+use playmark_core::{
+    crdt::{Origin, Region, ReplicaId, Version, decode, encode},
+    membership::ClusterIdentity,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{LinkRejection, NodeName, ProtocolViolation, is_address};
 
-/// Maximum length of a hello in bytes: three labels, two ids and an address.
+/// Maximum length of a hello in bytes: three labels, three ids and an address.
 pub const HELLO_BYTES_MAX: usize = 1_024;
 
 /// Format of hellos and control messages.
@@ -29,6 +32,8 @@ pub struct PeerHello {
     pub uptime: Duration,
     /// The `host:port` at which the peer says that others reach it.
     pub address: Option<String>,
+    /// The cluster to which the peer's store belongs.
+    pub cluster_identity: ClusterIdentity,
 }
 
 /// The encoded hello: a MessagePack array.
@@ -42,6 +47,7 @@ struct HelloBody {
     started_at: Version,
     uptime_ms: u64,
     address: Option<String>,
+    cluster_identity: ClusterIdentity,
 }
 
 impl PeerHello {
@@ -56,6 +62,7 @@ impl PeerHello {
             started_at: self.started_at,
             uptime_ms: u64::try_from(self.uptime.as_millis()).unwrap_or(u64::MAX),
             address: self.address.clone(),
+            cluster_identity: self.cluster_identity,
         };
         encode(HELLO_VERSION, &body)
     }
@@ -69,14 +76,23 @@ impl PeerHello {
     }
 
     fn parse(bytes: &[u8]) -> Result<Self, Box<dyn Error>> {
-        let HelloBody { cluster, region, name, replica, origin, started_at, uptime_ms, address } =
-            decode(HELLO_VERSION, bytes)?;
+        let HelloBody {
+            cluster,
+            region,
+            name,
+            replica,
+            origin,
+            started_at,
+            uptime_ms,
+            address,
+            cluster_identity,
+        } = decode(HELLO_VERSION, bytes)?;
         if address.as_deref().is_some_and(|address| !is_address(address)) {
             return Err("the address must be host:port".into());
         }
         let name = NodeName::new(&name, region, &cluster)?;
         let uptime = Duration::from_millis(uptime_ms);
-        Ok(Self { replica, origin, name, started_at, uptime, address })
+        Ok(Self { replica, origin, name, started_at, uptime, address, cluster_identity })
     }
 
     /// Checks the hello of a peer whose name is proven against this node's own.
@@ -109,15 +125,17 @@ mod tests {
             started_at: Version::from_u64(258),
             uptime: Duration::from_millis(5),
             address: Some("h:1".to_owned()),
+            cluster_identity: ClusterIdentity::default(),
         }
     }
 
     #[test]
     fn encoding_of_hellos_never_changes() {
-        let golden = b"\x01\x98\xa4demo\xa2eu\xa4eu-1\
+        let golden = b"\x01\x99\xa4demo\xa2eu\xa4eu-1\
             \xc4\x10\0\0\0\0\0\0\x40\0\x80\0\0\0\0\0\0\x01\
             \xc4\x10\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x02\
-            \xcd\x01\x02\x05\xa3h:1";
+            \xcd\x01\x02\x05\xa3h:1\
+            \x92\xc4\x10\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\xa3new";
         assert_eq!(hello().encode(), golden);
         assert_eq!(PeerHello::decode(golden), Ok(hello()));
     }

@@ -21,7 +21,7 @@
 //! Every node dials the members that it knows, its configured peers, and the addresses of its `join`
 //! list. Both sides authenticate with TLS 1.3 certificates of the cluster's CA, which
 //! [`certs`] creates. A node that dials a peer by name also requires `name.region.cluster` in its
-//! certificate. Sessions are never resumed. The ALPN protocol is `playmark/2` ([`ALPN`]).
+//! certificate. Sessions are never resumed. The ALPN protocol is `playmark/3` ([`ALPN`]).
 //!
 //! Each side opens four streams, in this order, and keeps them open as long as the link:
 //!
@@ -47,11 +47,12 @@
 //! ```
 //!
 //! A **hello** is the version byte 1 and a MessagePack array: cluster, region, name, replica id,
-//! origin, start of the process, its uptime, and the address at which others reach the node.
+//! origin, start of the process, its uptime, the address at which others reach the node, and its
+//! [cluster identity](playmark_core::membership::ClusterIdentity).
 //!
 //! A node checks a hello in this order. The name must match the dialled name, if any, and appear in
-//! the certificate. The peer must be a different replica of the same cluster. No other replica may
-//! use the name, unless that replica is down and the peer has started since.
+//! the certificate. The peer must be a different replica of the same cluster, by name and by ID. No
+//! other replica may use the name, unless that replica is down and the peer has started since.
 //!
 //! A **control message** is the version byte 1 and a MessagePack enum (`control.rs`).
 //!

@@ -1,10 +1,11 @@
 //! Options of a transport.
 
-use std::{net::SocketAddr, path::PathBuf, time::Duration};
+use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use playmark_core::{
     crdt::{Origin, ReplicaId, Version},
-    membership::Members,
+    membership::{ClusterIdentity, Members},
 };
 
 use crate::NodeName;
@@ -22,6 +23,9 @@ pub struct TransportOptions {
     pub listen: SocketAddr,
     /// This node's name, as in its certificate.
     pub name: NodeName,
+    /// The identity of this node's cluster. The transport may adopt a peer's before it reports a link, and
+    /// the owner must save that before it stores anything from the link.
+    pub cluster: Arc<Mutex<ClusterIdentity>>,
     /// The id of this node's replica.
     pub replica: ReplicaId,
     /// The origin of the replica's writes.
@@ -65,6 +69,7 @@ impl TransportOptions {
         Self {
             listen,
             name,
+            cluster: Arc::default(),
             replica,
             origin,
             started_at: Version::ZERO,

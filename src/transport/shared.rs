@@ -19,7 +19,7 @@ pub(super) struct Shared {
     pub(super) local: SocketAddr,
     /// The current certificate. Existing links keep theirs, as TLS requires.
     pub(super) identity: Reloaded<Identity>,
-    /// This node's hello, without the uptime.
+    /// This node's hello as of its start.
     pub(super) hello: PeerHello,
     pub(super) started: Instant,
     pub(super) options: TransportOptions,
@@ -38,7 +38,8 @@ impl Shared {
 
     /// The hello that this node sends now.
     pub(super) fn hello(&self) -> PeerHello {
-        PeerHello { uptime: self.started.elapsed(), ..self.hello.clone() }
+        let cluster_identity = *self.options.cluster.lock();
+        PeerHello { uptime: self.started.elapsed(), cluster_identity, ..self.hello.clone() }
     }
 
     pub(super) fn next_link_id(&self) -> LinkId {

@@ -14,6 +14,10 @@
 //! Rejected: permanent removals, which would lock out the only copy of those writes. Also rejected:
 //! SWIM, whose cheap failure detection pays off only without a full mesh.
 
+mod cluster_id;
+
+pub use cluster_id::{ClusterId, ClusterIdentity, Standing};
+
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use serde::{Deserialize, Serialize};

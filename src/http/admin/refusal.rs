@@ -13,8 +13,10 @@ use crate::{problems::Problem, server::App};
 /// Why a node is not ready.
 #[derive(Clone, Debug)]
 pub(super) enum Refusal {
-    /// The node is empty, and a peer has refused it for this reason.
+    /// The node is empty or restored, and a peer has refused it for this reason.
     RefusedByPeer(String),
+    /// The node was restored from a backup, and has not reached a peer that has caught up.
+    Restored,
     /// The node lacks the data of its peers.
     NotCaughtUp(Readiness),
     /// The node's store has failed.
@@ -56,9 +58,11 @@ impl Refusal {
         match health.readiness {
             Some(Readiness::CaughtUp) => {}
             Some(readiness @ Readiness::Uninitialized) => {
-                return Some(
-                    node.operator().refusal().map_or(Self::NotCaughtUp(readiness), Self::RefusedByPeer),
-                );
+                return Some(match node.operator().refusal() {
+                    Some(reason) => Self::RefusedByPeer(reason),
+                    None if node.operator().is_restored() => Self::Restored,
+                    None => Self::NotCaughtUp(readiness),
+                });
             }
             Some(readiness) => return Some(Self::NotCaughtUp(readiness)),
             None if node.is_shutting_down() => return Some(Self::ShuttingDown),
@@ -96,6 +100,7 @@ impl Refusal {
     pub(super) fn refused(&self, app: &App) -> Refused {
         match self {
             Self::RefusedByPeer(_)
+            | Self::Restored
             | Self::NotCaughtUp(_)
             | Self::Reopening
             | Self::WrongCells(_)
@@ -117,6 +122,9 @@ impl Refusal {
             Self::NotCaughtUp(readiness) => {
                 format!("rejects all requests until it has caught up: {}", readiness.as_str())
             }
+            Self::Restored => {
+                "was restored, and rejects all requests until it reaches a ready peer".to_owned()
+            }
             Self::Reopening => "rejects all requests until it has reopened its store".to_owned(),
             Self::WrongCells(problem) => format!("rejects all requests: {problem}"),
             Self::Starting => "is starting".to_owned(),
@@ -136,11 +144,13 @@ impl Refusal {
     /// Says what the operator should do.
     pub(super) fn remedy(&self) -> &'static str {
         match self {
-            Self::RefusedByPeer(_) => "Check its name and its certificate.",
+            Self::RefusedByPeer(_) => "Check its name, its certificate and where its data is from.",
             Self::NotCaughtUp(Readiness::CatchingUp | Readiness::CaughtUp) => {
                 "Wait until it has copied the data."
             }
-            Self::NotCaughtUp(Readiness::NoReadyPeer) => "Check its network and the other nodes.",
+            Self::Restored | Self::NotCaughtUp(Readiness::NoReadyPeer) => {
+                "Check its network and the other nodes."
+            }
             Self::NotCaughtUp(Readiness::Uninitialized) => {
                 "For a new cluster, run `playmark init` on one node. Otherwise check its network."
             }
@@ -163,6 +173,7 @@ impl From<Refusal> for Problem {
             Refusal::RefusedByPeer(reason) => Self::UNAVAILABLE
                 .because(format!("a peer has refused this node: {reason}"))
                 .with("readiness", Readiness::Uninitialized.as_str()),
+            Refusal::Restored => Self::restored_without_peer(),
             Refusal::NotCaughtUp(readiness) => readiness.into(),
             Refusal::Reopening => ReadError::Restarting.into(),
             Refusal::WrongCells(problem) => problem,

@@ -27,6 +27,8 @@ pub struct StatusView {
     pub region: String,
     /// The cluster's name.
     pub cluster: String,
+    /// The cluster's ID, which tells it from another cluster with the same name.
+    pub cluster_id: String,
     /// The replica's id.
     pub replica: String,
     /// The running incarnation.
@@ -291,6 +293,7 @@ pub(super) async fn collect_status(app: &App) -> StatusView {
         name: name.name().to_owned(),
         region: name.region().to_string(),
         cluster: name.cluster().to_owned(),
+        cluster_id: node.cluster_id().to_string(),
         replica: node.replica().to_string(),
         origin: own.to_string(),
         readiness: node.health().readiness.map_or("recovering", Readiness::as_str).to_owned(),

@@ -93,6 +93,16 @@ impl From<Readiness> for Problem {
     }
 }
 
+impl Problem {
+    /// The error of a restored node that is [`Readiness::Uninitialized`], which `playmark init` cannot change.
+    pub(crate) fn restored_without_peer() -> Self {
+        Self::from(Readiness::Uninitialized).because(
+            "this node was restored, and cannot reach a node that has caught up; use another node, and \
+             check the network between them",
+        )
+    }
+}
+
 impl From<QueryRejection> for Problem {
     fn from(error: QueryRejection) -> Self {
         Self::invalid("query", error.body_text())

@@ -7,7 +7,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, Method, Uri, header, uri::Authority},
 };
 use ipnet::IpNet;
-use playmark_node::{Handle, ReadError, WriteError};
+use playmark_node::{Handle, ReadError, Readiness, WriteError};
 use playmark_util::throttle::Throttle;
 
 use crate::{
@@ -236,6 +236,9 @@ pub(crate) fn check_node(node: &Handle, purpose: Purpose, method: &Method) -> Re
 pub(crate) fn check_caught_up(node: &Handle) -> Result<(), Problem> {
     match node.health().readiness {
         Some(readiness) if readiness.is_caught_up() => Ok(()),
+        Some(Readiness::Uninitialized) if node.operator().is_restored() => {
+            Err(Problem::restored_without_peer())
+        }
         Some(readiness) => Err(readiness.into()),
         None if node.is_shutting_down() => Err(WriteError::ShuttingDown.into()),
         None => Err(ReadError::Restarting.into()),

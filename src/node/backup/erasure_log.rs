@@ -14,6 +14,8 @@
 //!
 //! `ID` is random, and lasts as long as the file. Suppose that all disks are lost, and a new cluster starts with the
 //! same names. With a fixed name, the upload of its empty log would replace the only copy of the old one.
+//!
+//! A log belongs to one cluster ID. A node whose store has another ID starts another log.
 
 use std::{
     fs::{self, File},
@@ -30,6 +32,7 @@ use playmark_core::{
         ContentId, Dot, Key, Monotonic, Now, ProfileId, Register, Span, Stamp, TitleId, VersionVector,
         WallTime, decode, encode,
     },
+    membership::ClusterId,
     playback::{Deletion, DeletionScope, Tombstone, Write, slot::TOMBSTONE},
     store::{Read, StoreError},
 };
@@ -40,6 +43,8 @@ use tokio::{
     task::spawn_blocking,
     time::{sleep, timeout},
 };
+
+use crate::identity;
 
 /// File extension of the erasure log.
 pub(super) const ERASURES_EXTENSION: &str = "erasures";
@@ -68,8 +73,11 @@ const COMPACTED_BYTES_MIN: u64 = 16 * 1024;
 /// The erasure log of a node.
 #[derive(Debug)]
 pub(crate) struct ErasureLog {
-    file: PathBuf,
+    directory: PathBuf,
+    node: String,
     cluster: String,
+    /// The file that was used last, and its cluster.
+    current: Mutex<Option<(PathBuf, ClusterId)>>,
     /// When the last watermark was written. The lock also keeps two writers of the file apart.
     watermarked_at: Mutex<Option<Monotonic>>,
     /// Why the last attempt to write the log failed.
@@ -98,8 +106,12 @@ enum JsonLine {
 /// A line that was read.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum LogLine {
-    /// The write that repeats an erasure.
-    Erasure(Write),
+    Erasure {
+        /// The write that repeats the erasure.
+        write: Write,
+        /// When a node of the log's cluster accepted it.
+        accepted_at: WallTime,
+    },
     Watermark(Watermark),
 }
 
@@ -107,6 +119,7 @@ pub(super) enum LogLine {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Watermark {
     pub(super) cluster: String,
+    pub(super) cluster_id: ClusterId,
     pub(super) complete_ms: WallTime,
     /// The cells that this one replaces.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -133,6 +146,8 @@ struct LogRecord {
     counter: u32,
     /// 32 hexadecimal digits.
     writer: String,
+    /// When a node accepted the erasure. The stamp of a closing has no real time.
+    accepted_ms: WallTime,
 }
 
 impl LogRecord {
@@ -159,12 +174,13 @@ impl LogRecord {
             time_ms: time,
             counter,
             writer: format!("{:032x}", u128::from_be_bytes(writer)),
+            accepted_ms: register.dot.version.wall(),
         })
     }
 
     /// The write that repeats the erasure; `None` if the line is invalid.
     fn into_write(self) -> Option<Write> {
-        let Self { profile, content, deletion, requested_ms, time_ms: time, counter, writer } = self;
+        let Self { profile, content, deletion, requested_ms, time_ms: time, counter, writer, .. } = self;
         let writer = u128::from_str_radix(&writer, 16).ok()?.to_be_bytes();
         let tombstone =
             Tombstone { stamp: Stamp { time, counter, writer }, requested_at: requested_ms.unwrap_or(time) };
@@ -197,7 +213,10 @@ pub(super) fn visit_lines(
             break;
         }
         let line = match serde_json::from_slice(&text) {
-            Ok(JsonLine::Erasure(record)) => record.into_write().map(LogLine::Erasure),
+            Ok(JsonLine::Erasure(record)) => {
+                let accepted_at = record.accepted_ms;
+                record.into_write().map(|write| LogLine::Erasure { write, accepted_at })
+            }
             Ok(JsonLine::Watermark(watermark)) => Some(LogLine::Watermark(watermark)),
             Err(_) => None,
         };
@@ -228,7 +247,7 @@ pub(crate) async fn log_erasures<S: Read + Clone + Send + 'static>(
     mut vector: watch::Receiver<VersionVector>,
     current_time: impl Fn() -> Option<Now>,
 ) {
-    let mut compacted_bytes = log.bytes();
+    let mut compacted_bytes = None;
     loop {
         // The time first, so that the vector covers everything before it.
         let watermarking = current_time().map_or(Watermarking::Never, Watermarking::IfDue);
@@ -237,18 +256,22 @@ pub(crate) async fn log_erasures<S: Read + Clone + Send + 'static>(
         let reader = store.clone();
         let update = move || {
             // If the file is lost while the node runs, an empty one would replace the uploaded copy.
-            let is_early = watermarking == Watermarking::Never && !writer.file.exists();
+            let (file, _) = writer.file(&reader)?;
+            let is_early = watermarking == Watermarking::Never && !file.exists();
             if !is_early {
                 writer.update(&reader, &up_to, watermarking)?;
             }
-            writer.compact_if_doubled(&reader, compacted_bytes)
+            match compacted_bytes {
+                Some(bytes) => writer.compact_if_doubled(&reader, bytes),
+                None => writer.bytes(&reader),
+            }
         };
         let Ok(result) = spawn_blocking(update).await else { return };
         *log.error.lock() = result.as_ref().err().map(ToString::to_string);
         match result {
-            Ok(bytes) => compacted_bytes = bytes,
+            Ok(bytes) => compacted_bytes = Some(bytes),
             Err(error) => {
-                tracing::error!(file = %log.file.display(), %error, "cannot write erasure log");
+                tracing::error!(directory = %log.directory.display(), %error, "cannot write erasure log");
                 sleep(RETRY_DELAY).await;
                 continue;
             }
@@ -263,13 +286,16 @@ pub(crate) async fn log_erasures<S: Read + Clone + Send + 'static>(
 }
 
 impl ErasureLog {
-    /// Continues the log that the node has in this directory, or chooses the name of a new one.
+    /// Creates the log of a node, without touching the directory yet.
     pub(crate) fn new(directory: &Path, node: &str, cluster: &str) -> Self {
-        let file = find_log(directory, node, cluster).unwrap_or_else(|| {
-            let id: u64 = rand::random();
-            directory.join(format!("{node}.{id:016x}.{ERASURES_EXTENSION}"))
-        });
-        Self { file, cluster: cluster.to_owned(), watermarked_at: Mutex::default(), error: Mutex::default() }
+        Self {
+            directory: directory.to_owned(),
+            node: node.to_owned(),
+            cluster: cluster.to_owned(),
+            current: Mutex::default(),
+            watermarked_at: Mutex::default(),
+            error: Mutex::default(),
+        }
     }
 
     /// Why the log cannot be written. An idle node finds out with its next watermark.
@@ -284,8 +310,8 @@ impl ErasureLog {
         up_to: &VersionVector,
         watermarking: Watermarking,
     ) -> io::Result<()> {
-        let file = &self.file;
         let mut watermarked_at = self.watermarked_at.lock();
+        let (ref file, cluster_id) = self.file(store)?;
         if !file.exists() {
             // An operator may have moved it away, so the next one starts at the beginning.
             match fs::remove_file(progress_path(file)) {
@@ -297,9 +323,7 @@ impl ErasureLog {
         let progress = fs::read(progress_path(file)).unwrap_or_default();
         let missing = up_to.missing_in(&decode(PROGRESS_FORMAT, &progress).unwrap_or_default());
         let has_advanced = !missing.is_empty();
-        if let Some(directory) = file.parent() {
-            fs::create_dir_all(directory)?;
-        }
+        fs::create_dir_all(&self.directory)?;
         // Open the log before the scan, which can be slow and is wasted if the disk is not
         // writable.
         let mut log = open_log(file)?;
@@ -319,8 +343,13 @@ impl ErasureLog {
         if let Some(now) = watermark.filter(|now| Some(now.mono) >= *watermarked_at) {
             let CellDescriptor { predecessors, successors, .. } =
                 CellDescriptor::read(store).map_err(io::Error::other)?;
-            let watermark =
-                Watermark { cluster: self.cluster.clone(), complete_ms: now.wall, predecessors, successors };
+            let watermark = Watermark {
+                cluster: self.cluster.clone(),
+                cluster_id,
+                complete_ms: now.wall,
+                predecessors,
+                successors,
+            };
             log.write_all(encode_line(&JsonLine::Watermark(watermark)).as_bytes())?;
             *watermarked_at = Some(now.mono);
         }
@@ -337,18 +366,33 @@ impl ErasureLog {
         fs::rename(unfinished, target)
     }
 
-    fn bytes(&self) -> u64 {
-        fs::metadata(&self.file).map_or(0, |file| file.len())
+    /// Returns the path of the log for the store's cluster, and that cluster's ID. Continues the log that the
+    /// node has in its directory, or chooses the name of a new one.
+    fn file(&self, store: &impl Read) -> io::Result<(PathBuf, ClusterId)> {
+        let mut current = self.current.lock();
+        let cluster_id = identity::read_cluster(store).map_err(io::Error::other)?.id;
+        current.take_if(|(_, id)| *id != cluster_id);
+        let file = current.get_or_insert_with(|| {
+            let Self { directory, node, cluster, .. } = self;
+            let new_name = format!("{node}.{:016x}.{ERASURES_EXTENSION}", rand::random::<u64>());
+            (find_log(directory, node, cluster, cluster_id).unwrap_or(directory.join(new_name)), cluster_id)
+        });
+        Ok(file.clone())
+    }
+
+    fn bytes(&self, store: &impl Read) -> io::Result<u64> {
+        let (file, _) = self.file(store)?;
+        Ok(fs::metadata(file).map_or(0, |file| file.len()))
     }
 
     /// Keeps a viewer from filling the disk by repeating one erasure. Takes and returns the size after the
     /// last compaction.
     fn compact_if_doubled(&self, store: &impl Read, compacted_bytes: u64) -> io::Result<u64> {
-        if self.bytes() < COMPACTED_BYTES_MIN.max(2 * compacted_bytes) {
+        if self.bytes(store)? < COMPACTED_BYTES_MIN.max(2 * compacted_bytes) {
             return Ok(compacted_bytes);
         }
         self.compact(store)?;
-        Ok(self.bytes())
+        self.bytes(store)
     }
 
     /// Removes the lines that a later erasure of their whole profile makes obsolete, because they name its titles
@@ -357,12 +401,13 @@ impl ErasureLog {
         let logged = store.vector().map_err(io::Error::other)?;
         self.update(store, &logged, Watermarking::Never)?;
         let _only_writer = self.watermarked_at.lock();
-        let unfinished = self.file.with_added_extension("compacted");
+        let (file, _) = self.file(store)?;
+        let unfinished = file.with_added_extension("compacted");
         let mut compacted = BufWriter::new(File::create(&unfinished)?);
         let mut last_watermark: Option<Watermark> = None;
-        visit_lines(&self.file, |line, text| {
+        visit_lines(&file, |line, text| {
             let write = match line {
-                LogLine::Erasure(write) => write,
+                LogLine::Erasure { write, .. } => write,
                 LogLine::Watermark(mut watermark) => {
                     // A retired cell no longer knows them.
                     if let Some(last) = last_watermark.take().filter(|_| watermark.predecessors.is_empty()) {
@@ -388,7 +433,7 @@ impl ErasureLog {
             compacted.write_all(encode_line(&JsonLine::Watermark(watermark)).as_bytes())?;
         }
         compacted.into_inner()?.sync_all()?;
-        durable::rename(&unfinished, &self.file)
+        durable::rename(&unfinished, &file)
     }
 }
 
@@ -409,26 +454,25 @@ fn is_repeated(erasure: &Write, store: &impl Read, logged: &VersionVector) -> Re
     Ok(store.register(key)?.is_some_and(|latest| latest.stamp > *stamp && logged.covers(latest.dot)))
 }
 
-/// Returns the log of a node that was written last. That of an earlier build has no ID.
-fn find_log(directory: &Path, node: &str, cluster: &str) -> Option<PathBuf> {
+/// Returns the log of a node that was written last.
+fn find_log(directory: &Path, node: &str, cluster: &str, cluster_id: ClusterId) -> Option<PathBuf> {
     let prefix = format!("{node}.");
     let entries = fs::read_dir(directory).ok()?.flatten();
     let files = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix));
     let logs = files.filter(|entry| entry.path().extension().is_some_and(|it| it == ERASURES_EXTENSION));
-    let without_id = directory.join(format!("{node}.{ERASURES_EXTENSION}"));
-    let own = logs.filter(|entry| entry.path() == without_id || is_of_cluster(&entry.path(), cluster));
+    let own = logs.filter(|entry| is_of_cluster(&entry.path(), cluster, cluster_id));
     Some(own.max_by_key(|entry| entry.metadata().and_then(|it| it.modified()).ok())?.path())
 }
 
 /// Whether the watermarks of a log name this cluster. A node of another cell can have the same name and directory.
 ///
 /// A log without watermarks may be anybody's. To leave it loses nothing, because a new log starts at the beginning.
-fn is_of_cluster(log: &Path, cluster: &str) -> bool {
+fn is_of_cluster(log: &Path, cluster: &str, cluster_id: ClusterId) -> bool {
     let mut is_own = false;
     // The watermarks before an invalid line decide.
     let _ = visit_lines(log, |line, _| {
         if let LogLine::Watermark(watermark) = line {
-            is_own = watermark.cluster == cluster;
+            is_own = watermark.cluster == cluster && watermark.cluster_id == cluster_id;
         }
         Ok(())
     });
@@ -510,7 +554,7 @@ mod tests {
     fn read(file: &Path) -> io::Result<Vec<Write>> {
         let mut erasures = Vec::new();
         visit_lines(file, |line, _| {
-            if let LogLine::Erasure(write) = line {
+            if let LogLine::Erasure { write, .. } = line {
                 erasures.push(write);
             }
             Ok(())
@@ -524,17 +568,20 @@ mod tests {
         let table = [
             (
                 tombstone("ada", Some("film"), 5),
-                r#"{"profile":"ada","content":"film","time_ms":5,"counter":2,"writer":"W"}"#,
+                r#"{"profile":"ada","content":"film","time_ms":5,"counter":2,"writer":"W","accepted_ms":0}"#,
             ),
             (
                 Tombstone { stamp: tombstone("cy", None, 9_007).stamp, requested_at: WallTime::from_ms(7) }
                     .to_write(&tombstone("cy", None, 9_007).key.title),
-                r#"{"profile":"cy","requested_ms":7,"time_ms":9007,"counter":2,"writer":"W"}"#,
+                r#"{"profile":"cy","requested_ms":7,"time_ms":9007,"counter":2,"writer":"W","accepted_ms":0}"#,
             ),
-            (tombstone("bob", None, 6), r#"{"profile":"bob","time_ms":6,"counter":2,"writer":"W"}"#),
+            (
+                tombstone("bob", None, 6),
+                r#"{"profile":"bob","time_ms":6,"counter":2,"writer":"W","accepted_ms":0}"#,
+            ),
             (
                 series_deletion("bob"),
-                r#"{"profile":"bob","deletion":{"s":"a"},"time_ms":7,"counter":2,"writer":"W"}"#,
+                r#"{"profile":"bob","deletion":{"s":"a"},"time_ms":7,"counter":2,"writer":"W","accepted_ms":0}"#,
             ),
         ];
         for (write, golden) in table {
@@ -556,6 +603,8 @@ mod tests {
         let directory = tempfile::TempDir::new().expect("a directory can be made");
         let log = ErasureLog::new(directory.path(), "eu-1", "demo");
         let mut store = MemoryStore::default();
+        identity::load_cluster(&mut store, WallTime::default()).expect("memory can be written");
+        let (file, _) = log.file(&store).expect("memory can be read");
         let mut compacted_bytes = 0;
         let content = "x".repeat(256);
         let profile = ProfileId::parse(&"y".repeat(100)).expect("it is an id");
@@ -576,8 +625,8 @@ mod tests {
             log.update(&store, &batch.vector, Watermarking::Never).expect("the disk can be written");
             compacted_bytes =
                 log.compact_if_doubled(&store, compacted_bytes).expect("the disk can be written");
-            assert!(log.bytes() < COMPACTED_BYTES_MIN);
-            assert_eq!(read(&log.file).expect("it is there").last(), Some(&write));
+            assert!(log.bytes(&store).expect("memory can be read") < COMPACTED_BYTES_MIN);
+            assert_eq!(read(&file).expect("it is there").last(), Some(&write));
         }
     }
 
@@ -585,8 +634,9 @@ mod tests {
     fn log_has_each_tombstone_once_and_ignores_a_torn_line() {
         let directory = tempfile::TempDir::new().expect("a directory can be made");
         let log = ErasureLog::new(&directory.path().join("backups"), "eu-1", "demo");
-        let file = log.file.clone();
         let mut store = MemoryStore::default();
+        identity::load_cluster(&mut store, WallTime::default()).expect("memory can be written");
+        let (file, _) = log.file(&store).expect("memory can be read");
         let tombstones =
             [tombstone("ada", Some("film"), 5), tombstone("bob", None, 6), series_deletion("bob")];
         for (version, write) in (1..).zip(&tombstones) {

@@ -11,8 +11,9 @@
 //! run. So a restored node gets a new replica ID and a new origin. It must catch up with a peer
 //! before it serves requests, unless the operator declares it the last copy.
 //!
-//! Erased data stays erased. Each node logs erasures next to its backups, and a restore applies all
-//! logs that it finds next to the backup. It refuses if they may lack erasures, unless it is forced.
+//! Erased data stays erased. Each node logs erasures next to its backups, and a restore applies the
+//! logs that it finds there, except what an earlier cluster with the same name has left. It refuses if
+//! they may lack erasures, unless it is forced.
 
 mod erasure_log;
 mod restore;
@@ -34,11 +35,14 @@ use serde::{Deserialize, Serialize};
 
 use erasure_log::ERASURES_EXTENSION;
 pub(super) use erasure_log::{ErasureLog, Watermarking, log_erasures};
-pub use restore::{ErasuresUnknown, MissingErasures, RestoreMode, Restored, restore};
+pub use restore::{
+    ErasuresUnknown, MissingErasures, RestoreMode, RestoreOptions, Restored, TargetCluster, restore,
+};
 pub use retention::{BackupOptions, list_backups};
 
 use playmark_core::{
     crdt::{Now, ReplicaId},
+    membership::ClusterId,
     store::{CachedReader, Read},
 };
 use playmark_rocks::RocksReader;
@@ -49,7 +53,7 @@ use self::retention::{remove_old_backups, remove_partial_backups};
 use crate::lifecycle::cluster_name;
 
 /// Format version of the manifest.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 
 /// Size of one read of a file that is hashed.
 const READ_BYTES: usize = 256 * 1024;
@@ -69,6 +73,8 @@ pub struct Manifest {
     pub region: String,
     /// Name of the cluster.
     pub cluster: String,
+    /// ID of the cluster.
+    pub cluster_id: ClusterId,
     /// ID of the replica.
     pub replica: String,
     /// Unix time in milliseconds, by the node's clock.
@@ -102,7 +108,13 @@ pub struct Backup {
 
 impl Backup {
     /// Names a backup of a node. [`Backup::create`] creates it.
-    pub(super) fn new(options: &BackupOptions, node: &NodeName, replica: ReplicaId, now: Now) -> Self {
+    pub(super) fn new(
+        options: &BackupOptions,
+        node: &NodeName,
+        cluster_id: ClusterId,
+        replica: ReplicaId,
+        now: Now,
+    ) -> Self {
         let name = format!("{}-{}", node.name(), now.wall.as_ms());
         let manifest = Manifest {
             format: FORMAT,
@@ -110,6 +122,7 @@ impl Backup {
             node: node.name().to_owned(),
             region: node.region().to_string(),
             cluster: node.cluster().to_owned(),
+            cluster_id,
             replica: replica.to_string(),
             made_at_ms: now.wall.as_ms(),
             files: Vec::new(),
@@ -218,11 +231,12 @@ fn list_directory(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
 fn read_manifest(from: &Path) -> anyhow::Result<Manifest> {
     let path = from.join(MANIFEST);
     let text = fs::read(&path).map_err(file_error(&path))?;
-    let manifest: Manifest = serde_json::from_slice(&text).map_err(file_error(&path))?;
-    if manifest.format != FORMAT {
-        let error = format!("its format is {}, but this build reads {FORMAT}", manifest.format);
+    let document: serde_json::Value = serde_json::from_slice(&text).map_err(file_error(&path))?;
+    if document["format"] != FORMAT {
+        let error = format!("its format is {}, but this build reads {FORMAT}", document["format"]);
         return Err(file_error(&path)(error));
     }
+    let manifest = Manifest::deserialize(document).map_err(file_error(&path))?;
     for ManifestEntry { name, .. } in &manifest.files {
         if name.contains(['/', '\\']) || name == ".." {
             return Err(file_error(&path)("it lists files outside of the backup"));
@@ -261,11 +275,12 @@ mod tests {
     use super::*;
 
     const GOLDEN: &str = r#"{
-  "format": 1,
+  "format": 2,
   "version": "0.1.0",
   "node": "eu-1",
   "region": "eu",
   "cluster": "demo",
+  "cluster_id": "00000000-0000-0000-0000-000000000000",
   "replica": "00000000-0000-4000-8000-000000000001",
   "made_at_ms": 1700000000000,
   "files": [
@@ -285,6 +300,7 @@ mod tests {
             node: "eu-1".into(),
             region: "eu".into(),
             cluster: "demo".into(),
+            cluster_id: ClusterId::default(),
             replica: "00000000-0000-4000-8000-000000000001".into(),
             made_at_ms: 1_700_000_000_000,
             files: vec![ManifestEntry { name: "CURRENT".into(), bytes: 16, sha256: "00ff".into() }],

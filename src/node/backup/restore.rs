@@ -11,6 +11,7 @@ use std::{
 use playmark_core::{
     cells::CellDescriptor,
     crdt::{WallTime, WriteResult},
+    membership::{ClusterIdentity, Standing},
     playback::Write,
     replica::{GcOptions, Linger, Replica, ReplicaOptions, StartMode},
     store::{CommitMode, Store},
@@ -23,10 +24,30 @@ use super::{
     erasure_log::{LogLine, Watermark, visit_lines},
     file_error, hash_file, list_directory, read_manifest,
 };
-use crate::{identity, lifecycle::cluster_name, options::RETAIN_RULE};
+use crate::{identity, options::RETAIN_RULE};
 
 /// Age up to which a log counts as current. A running node appends a watermark every minute.
 const CURRENT_LOG_AGE_MAX: Duration = Duration::from_mins(5);
+
+/// What the operator has said about a restore.
+#[derive(Clone, Copy, Debug)]
+pub struct RestoreOptions {
+    /// Whether the node must catch up with a peer.
+    pub mode: RestoreMode,
+    /// Which peers the node accepts.
+    pub target: TargetCluster,
+    /// Whether erased data may return.
+    pub missing: MissingErasures,
+}
+
+/// The cluster that a restored node may join.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TargetCluster {
+    /// Only the one that the backup is from.
+    Own,
+    /// Any with the same name, such as one that was initialised after a disaster. Their data is merged.
+    Any,
+}
 
 /// Whether other nodes may have newer data than the backup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -81,14 +102,13 @@ pub enum ErasuresUnknown {
 pub fn restore(
     from: &Path,
     data: &Path,
-    mode: RestoreMode,
-    missing: MissingErasures,
+    options: RestoreOptions,
     mut on_progress: impl FnMut(u64, u64),
 ) -> anyhow::Result<Restored> {
     let manifest = read_manifest(from)?;
-    let logs = ErasureLogs::find(from, &manifest.cluster)?;
-    if missing == MissingErasures::Refuse {
-        logs.check_complete(&manifest, mode, Clock::wall())?;
+    let logs = ErasureLogs::find(from, &manifest)?;
+    if options.missing == MissingErasures::Refuse {
+        logs.check_complete(&manifest, options.mode, Clock::wall())?;
     }
     let is_new = !data.exists();
     fs::create_dir_all(data).map_err(file_error(data))?;
@@ -101,7 +121,7 @@ pub fn restore(
     if list_directory(data)?.iter().any(|path| !path.ends_with("lost+found")) {
         return Err(file_error(data)("not an empty directory; choose an empty or a new one"));
     }
-    let restored = restore_into(data, from, &partial, &manifest, &logs.files, mode, &mut on_progress);
+    let restored = restore_into(data, from, &partial, &manifest, &logs.files, options, &mut on_progress);
     // If this fails, the next attempt reports the leftovers.
     let _ = fs::remove_dir_all(&partial);
     if restored.is_err() && is_new {
@@ -121,8 +141,8 @@ fn restore_into(
     from: &Path,
     partial: &Path,
     manifest: &Manifest,
-    logs: &[PathBuf],
-    mode: RestoreMode,
+    logs: &[LogFile],
+    options: RestoreOptions,
     on_progress: &mut dyn FnMut(u64, u64),
 ) -> anyhow::Result<usize> {
     let copy = partial.join(STORE);
@@ -141,10 +161,13 @@ fn restore_into(
         done += entry.bytes;
         on_progress(bytes, done);
     }
-    // The backups of earlier builds have the name only in their manifest.
-    cluster_name::name_copy(&copy, &manifest.cluster)?;
     let mut store = RocksStore::open(&copy, RocksOptions::default())?;
-    identity::replace_replica_id(&mut store, mode == RestoreMode::LastCopy)?;
+    let standing = match options.target {
+        TargetCluster::Own => Standing::Copy,
+        TargetCluster::Any => Standing::New,
+    };
+    identity::save_cluster(&mut store, ClusterIdentity { id: manifest.cluster_id, standing })?;
+    identity::replace_replica_id(&mut store, options.mode == RestoreMode::LastCopy)?;
     let erasures = apply_erasures(store, logs)?;
     let store = data.join(STORE);
     durable::rename(&copy, &store).map_err(file_error(&store))?;
@@ -154,9 +177,18 @@ fn restore_into(
 /// The erasure logs next to a backup.
 struct ErasureLogs {
     directory: PathBuf,
-    files: Vec<PathBuf>,
+    files: Vec<LogFile>,
+    /// The time of the latest watermark with the backup's cluster ID.
+    own_end: Option<WallTime>,
     /// The time up to which all cells that now serve the backup's profiles have logs, or a cell that has none.
     complete_up_to: Result<WallTime, String>,
+}
+
+/// A log that a restore applies.
+struct LogFile {
+    path: PathBuf,
+    /// Erasures that were accepted before this time do not concern the backup.
+    applies_from: WallTime,
 }
 
 /// What the watermarks of all logs in a directory say about their clusters.
@@ -171,7 +203,7 @@ struct Lineage {
 }
 
 impl Lineage {
-    fn add(&mut self, Watermark { cluster, complete_ms, predecessors, successors }: Watermark) {
+    fn add(&mut self, Watermark { cluster, complete_ms, predecessors, successors, .. }: Watermark) {
         self.changes.extend(predecessors.into_iter().map(|old| (old, cluster.clone())));
         self.changes.extend(successors.iter().map(|new| (cluster.clone(), new.clone())));
         // A retired cell can be restored, serve again, and get other successors.
@@ -214,11 +246,12 @@ impl Lineage {
 
 impl ErasureLogs {
     /// Reads and checks the logs. Leaves out those of other services, whose profiles can have the same ids.
-    fn find(backup: &Path, cluster: &str) -> anyhow::Result<Self> {
+    fn find(backup: &Path, manifest: &Manifest) -> anyhow::Result<Self> {
         let backup = fs::canonicalize(backup).map_err(file_error(backup))?;
         let directory = backup.parent().unwrap_or(&backup).to_owned();
         let mut lineage = Lineage::default();
-        let mut files = Vec::new();
+        let mut found = Vec::new();
+        let mut own_end = None;
         for file in list_directory(&directory)? {
             if file.extension().is_none_or(|extension| extension != ERASURES_EXTENSION) {
                 continue;
@@ -226,18 +259,32 @@ impl ErasureLogs {
             let mut owner = None;
             visit_lines(&file, |line, _| {
                 if let LogLine::Watermark(watermark) = line {
-                    owner = Some(watermark.cluster.clone());
+                    if watermark.cluster_id == manifest.cluster_id {
+                        own_end = own_end.max(Some(watermark.complete_ms));
+                    }
+                    owner = Some(watermark.clone());
                     lineage.add(watermark);
                 }
                 Ok(())
             })
             .map_err(file_error(&file))?;
-            files.push((file, owner));
+            found.push((file, owner));
         }
-        let relatives = lineage.relatives(cluster);
-        files.retain(|(_, owner)| owner.as_deref().is_none_or(|owner| relatives.contains(owner)));
-        let files = files.into_iter().map(|(file, _)| file).collect();
-        Ok(Self { directory, files, complete_up_to: lineage.complete_up_to(cluster) })
+        let relatives = lineage.relatives(&manifest.cluster);
+        let mut files = Vec::new();
+        for (path, owner) in found {
+            let applies_from = match owner {
+                // No clock matters for the backup's own cluster.
+                Some(owner) if owner.cluster_id == manifest.cluster_id => WallTime::default(),
+                // A namesake can be the successor after a disaster, but not while the backup's cluster still ran.
+                Some(owner) if owner.cluster == manifest.cluster => WallTime::from_ms(manifest.made_at_ms),
+                Some(owner) if !relatives.contains(owner.cluster.as_str()) => continue,
+                // Old and new cells run side by side, and a log without a watermark may be anybody's.
+                Some(_) | None => manifest.cluster_id.created_at(),
+            };
+            files.push(LogFile { path, applies_from });
+        }
+        Ok(Self { directory, files, own_end, complete_up_to: lineage.complete_up_to(&manifest.cluster) })
     }
 
     fn check_complete(
@@ -249,7 +296,11 @@ impl ErasureLogs {
         let directory = self.directory.clone();
         let end =
             self.complete_up_to.clone().map_err(|cell| ErasuresUnknown::NoLog(directory.clone(), cell))?;
-        if end.as_ms() < manifest.made_at_ms {
+        // The log of a later cluster with the same name lacks the erasures before the disaster.
+        let own_end = self
+            .own_end
+            .ok_or_else(|| ErasuresUnknown::NoLog(directory.clone(), manifest.cluster.clone()))?;
+        if end.min(own_end).as_ms() < manifest.made_at_ms {
             return Err(ErasuresUnknown::OlderThanBackup(directory));
         }
         // Negative if the node's clock was ahead. The true age is unknown then.
@@ -263,7 +314,7 @@ impl ErasureLogs {
 }
 
 /// Applies logged erasures. Returns the number of those that the backup lacked.
-fn apply_erasures(mut store: RocksStore, logs: &[PathBuf]) -> anyhow::Result<usize> {
+fn apply_erasures(mut store: RocksStore, logs: &[LogFile]) -> anyhow::Result<usize> {
     let now = Clock::start().now();
     // An incarnation without peers. It does not change whether the store has caught up.
     let options = ReplicaOptions {
@@ -281,9 +332,11 @@ fn apply_erasures(mut store: RocksStore, logs: &[PathBuf]) -> anyhow::Result<usi
     let mut replica = Replica::open(options, store, now)?;
     let mut applied = 0;
     for log in logs {
-        visit_lines(log, |line, _| {
-            let LogLine::Erasure(Write { key, stamp, value }) = line else { return Ok(()) };
-            if !shards.has_profile(&key.title.profile) {
+        visit_lines(&log.path, |line, _| {
+            let LogLine::Erasure { write: Write { key, stamp, value }, accepted_at } = line else {
+                return Ok(());
+            };
+            if accepted_at < log.applies_from || !shards.has_profile(&key.title.profile) {
                 return Ok(());
             }
             let result = replica.write(&key, stamp, value, now).map_err(io::Error::other)?;
@@ -293,7 +346,7 @@ fn apply_erasures(mut store: RocksStore, logs: &[PathBuf]) -> anyhow::Result<usi
             }
             Ok(())
         })
-        .map_err(file_error(log))?;
+        .map_err(file_error(&log.path))?;
     }
     replica.commit(CommitMode::Synced, now)?;
     Ok(applied)
@@ -309,6 +362,8 @@ fn copy_synced(mut original: File, path: &Path) -> io::Result<String> {
 
 #[cfg(test)]
 mod tests {
+    use playmark_core::membership::ClusterId;
+
     use super::*;
 
     /// `old` was split into `a`, restored from an earlier backup, and then split into `b`.
@@ -338,6 +393,7 @@ mod tests {
     fn watermark(cluster: &str, complete_ms: u64, successors: &[&str]) -> Watermark {
         Watermark {
             cluster: cluster.to_owned(),
+            cluster_id: ClusterId::default(),
             complete_ms: WallTime::from_ms(complete_ms),
             predecessors: Vec::new(),
             successors: successors.iter().map(ToString::to_string).collect(),

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use playmark_core::{
     cells::{CellDescriptor, CellState},
     crdt::{Origin, ProfileId, Region, WallTime},
+    membership::ClusterIdentity,
 };
 use playmark_util::{clock::Clock, keyed_mutex::KeyedMutex};
 
@@ -42,6 +43,8 @@ pub(crate) struct NodeContext {
     pub(crate) subscribers: Arc<Subscribers>,
     /// The origin of the replica's writes.
     pub(crate) origin: Mutex<Origin>,
+    /// The identity of the cluster, which the transport and the driver change, and the driver saves.
+    pub(crate) cluster: Arc<Mutex<ClusterIdentity>>,
     pub(crate) descriptor: PublishedDescriptor,
     pub(crate) members_file: MembersFile,
     pub(crate) deferrals: Deferrals,

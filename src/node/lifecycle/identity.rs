@@ -1,17 +1,22 @@
-//! The IDs of a node: a replica ID that stays with its data, new origins, and the boot ID.
+//! The IDs of a node: a replica ID and a cluster ID that stay with its data, new origins, and the boot ID.
 
 use std::{collections::BTreeMap, fs};
 
 use playmark_core::{
-    crdt::{Origin, ReplicaId},
+    crdt::{Origin, ReplicaId, WallTime, decode, encode},
+    membership::{ClusterId, ClusterIdentity, Standing},
     replica::{forget_origin, mark_restored},
-    store::{Batch, CommitMode, Store, StoreError},
+    store::{Batch, CommitMode, Read, Store, StoreError},
 };
 use rand::{TryRng, rngs::SysRng};
 use uuid::Uuid;
 
 /// Metadata key of the replica ID.
 const REPLICA_ID_KEY: &str = "replica-id";
+
+/// Metadata key of the cluster identity, and the format version of its value.
+const CLUSTER_KEY: &str = "cluster";
+const CLUSTER_FORMAT: u8 = 1;
 
 /// Reads the replica ID from the store, or creates one if the store is new.
 ///
@@ -46,6 +51,29 @@ pub(crate) fn replace_replica_id(store: &mut impl Store, is_last: bool) -> Resul
 
 fn replica_id_metadata(id: ReplicaId) -> BTreeMap<String, Vec<u8>> {
     [(REPLICA_ID_KEY.to_owned(), id.to_string().into_bytes())].into()
+}
+
+/// Reads the cluster identity from the store, or creates one if the store is new.
+pub(crate) fn load_cluster(store: &mut impl Store, now: WallTime) -> Result<ClusterIdentity, StoreError> {
+    if store.reader().metadata(CLUSTER_KEY)?.is_none() {
+        save_cluster(
+            store,
+            ClusterIdentity { id: ClusterId::new(now, &rand::random()), standing: Standing::New },
+        )?;
+    }
+    read_cluster(store.reader())
+}
+
+/// Reads the cluster identity of a store that a node has opened.
+pub(crate) fn read_cluster(store: &dyn Read) -> Result<ClusterIdentity, StoreError> {
+    decode(CLUSTER_FORMAT, &store.metadata(CLUSTER_KEY)?.unwrap_or_default())
+        .map_err(|error| StoreError::CannotDecode { kind: "the cluster ID".into(), error: error.to_string() })
+}
+
+/// Saves the cluster identity without a sync. A power cut that loses it loses all later commits too.
+pub(crate) fn save_cluster(store: &mut impl Store, cluster: ClusterIdentity) -> Result<(), StoreError> {
+    let metadata = [(CLUSTER_KEY.to_owned(), encode(CLUSTER_FORMAT, &cluster))].into();
+    store.commit(&Batch { metadata, ..Batch::default() }, CommitMode::Buffered)
 }
 
 /// Draws an origin for a replica that cannot continue its last one.
@@ -90,6 +118,22 @@ mod tests {
         assert_eq!(load_replica_id(&mut store).expect("memory can be read"), id);
         let golden = metadata(b"00000000-0000-4000-8000-000000000001");
         assert_eq!(replica_id_metadata(ReplicaId::from_random(1)), golden);
+    }
+
+    #[test]
+    fn cluster_identity_keeps_its_encoding() {
+        let mut store = MemoryStore::default();
+        let id = ClusterId::new(WallTime::from_ms(258), &[0; 10]);
+        for (standing, name) in [
+            (Standing::New, &b"\xa3new"[..]),
+            (Standing::Solo, b"\xa4solo"),
+            (Standing::Copy, b"\xa4copy"),
+            (Standing::Member, b"\xa6member"),
+        ] {
+            save_cluster(&mut store, ClusterIdentity { id, standing }).expect("memory can be written");
+            let golden = [b"\x01\x92\xc4\x10\0\0\0\0\x01\x02\x70\0\x80\0\0\0\0\0\0\0", name].concat();
+            assert_eq!(store.reader().metadata("cluster").expect("memory can be read"), Some(golden));
+        }
     }
 
     #[test]

@@ -11,7 +11,7 @@ use playmark_core::{
     store::{Batch, CachedReader, CachedStore, CommitMode, Store, StoreError},
 };
 use playmark_rocks::{RocksReader, RocksStore};
-use playmark_transport::{Transport, TransportError};
+use playmark_transport::{Transport, TransportError, TransportOptions};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::{JoinSet, spawn_blocking},
@@ -109,6 +109,7 @@ impl RunningIncarnation {
         if let (Some(lost), None) = (wal_damage, previous) {
             context.damage.report_lost_log(&lost);
         }
+        let mut cluster = identity::load_cluster(&mut store, context.clock.now().wall)?;
         let id = identity::load_replica_id(&mut store)?;
         context.purges.load(&mut store, context.clock.now())?;
         let reader = store.with_reader(store.tables().share_reader());
@@ -135,13 +136,20 @@ impl RunningIncarnation {
         context.arrivals.record(replica.vector(), now);
         let origin = replica.origin();
         *context.origin.lock() = origin;
+        // A standalone node serves immediately, so even its first hello must say so.
+        if replica.readiness().is_caught_up() {
+            cluster.record_serving(0);
+        }
+        *context.cluster.lock() = cluster;
 
         let mut transport = None;
         let (event_sender, events) = mpsc::channel(EVENTS_MAX);
         if let Some(replication) = &options.replication {
             let started_at = members.next_start(id, Version::new(now.wall, 0));
-            let transport_options =
-                replication.transport_options(&options.name, id, origin, started_at, members);
+            let transport_options = TransportOptions {
+                cluster: Arc::clone(&context.cluster),
+                ..replication.transport_options(&options.name, id, origin, started_at, members)
+            };
             transport = Some(Transport::start(transport_options, event_sender)?);
         } else {
             drop(event_sender);
@@ -150,7 +158,7 @@ impl RunningIncarnation {
         let chunk_server = ChunkServer::start(reader.clone()).map_err(StartError::Thread)?;
         let syncer = Syncer::start(log, Arc::clone(context)).map_err(StartError::Thread)?;
         let runner =
-            Runner::new(Arc::clone(context), replica, commands, events, vector, chunk_server, syncer);
+            Runner::new(Arc::clone(context), replica, commands, events, vector, chunk_server, syncer)?;
         let exit_reason = spawn_driver(runner)?;
 
         // The tasks start last, so that none keeps the store open after an error.

@@ -88,6 +88,7 @@ impl Node {
             purges: PurgeSchedule::default(),
             subscribers: Arc::default(),
             origin: Mutex::default(),
+            cluster: Arc::default(),
             descriptor: PublishedDescriptor::default(),
             members_file: members::MembersFile::new(options.members.clone()),
             deferrals: Deferrals::new(&options.store, options.deferral),

@@ -50,7 +50,13 @@ impl Operator<'_> {
     /// Starts a backup, on a blocking thread. The result shows its progress.
     pub fn start_backup(&self, options: &BackupOptions) -> Result<Arc<Backup>, ReadError> {
         let reader = self.node.read(|store| Ok(store.clone()))?;
-        let backup = Arc::new(Backup::new(options, self.node.name(), self.node.replica(), self.node.now()));
+        let backup = Arc::new(Backup::new(
+            options,
+            self.node.name(),
+            self.node.cluster_id(),
+            self.node.replica(),
+            self.node.now(),
+        ));
         let erasures = self.node.shared.context.erasures.clone();
         let running_backup = Arc::clone(&backup);
         spawn_blocking(move || running_backup.create(reader, erasures.as_deref()));

@@ -34,13 +34,14 @@ pub(super) use write::{ItemOutcome, ItemWrites};
 
 use playmark_core::{
     crdt::{Monotonic, VersionVector},
+    membership::ClusterIdentity,
     replica::{AntiEntropyStats, ClockCheck, Replica},
-    store::{CachedStore, StoreError},
+    store::{CachedStore, Store, StoreError},
 };
 use playmark_rocks::RocksStore;
 use playmark_transport::LinkEvent;
 
-use crate::lifecycle::context::NodeContext;
+use crate::{identity, lifecycle::context::NodeContext};
 
 /// Time from a commit until its sync starts, unless the previous sync is still running.
 ///
@@ -77,6 +78,8 @@ pub(super) struct Runner {
     /// Events of the links to the peers. Without a transport, the channel is closed.
     events: mpsc::Receiver<LinkEvent>,
     syncer: Syncer,
+    /// The cluster identity that the store has.
+    saved_cluster: ClusterIdentity,
     /// Anti-entropy counters at the end of the last turn.
     anti_entropy_stats: AntiEntropyStats,
 }
@@ -91,18 +94,20 @@ impl Runner {
         vector: watch::Sender<VersionVector>,
         chunk_server: ChunkServer,
         syncer: Syncer,
-    ) -> Self {
+    ) -> Result<Self, StoreError> {
+        let saved_cluster = identity::read_cluster(replica.store().reader())?;
         // Opening the replica may have reissued writes.
         vector.send_replace(replica.vector().clone());
         context.health.report_readiness(replica.readiness());
-        Self {
+        Ok(Self {
             driver: Driver::new(replica, ClockCheck::default(), SYNC_INTERVAL),
             host: NodeHost::new(context, vector, chunk_server),
             commands,
             events,
             syncer,
+            saved_cluster,
             anti_entropy_stats: AntiEntropyStats::default(),
-        }
+        })
     }
 
     /// Runs the driver on this thread until the inbox is closed and empty, then shuts down.
@@ -190,6 +195,8 @@ impl Runner {
                 Command::Shutdown => self.commands.close(),
             }
         }
+        // The events of this turn may carry the data of a cluster that the transport has just joined.
+        self.save_cluster()?;
         self.driver.turn(requests, began, &mut self.host)?;
         for query in queries {
             query(self.driver.replica());
@@ -203,6 +210,23 @@ impl Runner {
         let ended = clock.now().mono;
         health.turn_timer.stop(ended);
         health.load.record(began.mono, ended);
+        Ok(())
+    }
+
+    /// Updates the standing of the store in its cluster, and saves the cluster identity if it has changed.
+    fn save_cluster(&mut self) -> Result<(), StoreError> {
+        let replica = self.driver.replica_mut();
+        let cluster = {
+            let mut cluster = self.host.context.cluster.lock();
+            if replica.readiness().is_caught_up() {
+                cluster.record_serving(replica.peers().len());
+            }
+            *cluster
+        };
+        if cluster != self.saved_cluster {
+            identity::save_cluster(replica.store_mut(), cluster)?;
+            self.saved_cluster = cluster;
+        }
         Ok(())
     }
 

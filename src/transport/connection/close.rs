@@ -25,6 +25,9 @@ pub enum CloseReason {
     /// The peer had lost this connection and opened another one.
     #[error("the peer reconnected")]
     Replaced,
+    /// This node has adopted another cluster ID, so its peers must compare theirs again.
+    #[error("the node has adopted another cluster ID, and reconnects")]
+    ClusterIdChanged,
     /// This node rejected the peer.
     #[error("rejected: {0}")]
     Rejected(#[from] LinkRejection),
@@ -64,6 +67,12 @@ pub enum LinkRejection {
         /// The cluster in the hello.
         theirs: String,
     },
+    /// The peer's data belongs to another cluster with the same name.
+    #[error(
+        "the cluster IDs differ: one node has the data of another cluster. Give it an empty data directory. \
+         Only to merge both clusters for good, restore its backup with --join-other-cluster"
+    )]
+    ClusterId,
     /// The name in the hello is not the dialled one, or not in the certificate.
     #[error("the peer's name {claimed} does not match {expected}")]
     Name {
@@ -131,8 +140,9 @@ impl CloseReason {
             Self::ClosedLocally(_) => 2,
             Self::TimedOut(_) => 3,
             Self::Replaced => 4,
+            Self::ClusterIdChanged => Self::CODE_CLUSTER_ID_CHANGED,
             Self::Rejected(LinkRejection::Duplicate) => Self::CODE_DUPLICATE,
-            Self::Rejected(LinkRejection::Cluster { .. }) => Self::CODE_CLUSTER,
+            Self::Rejected(LinkRejection::Cluster { .. } | LinkRejection::ClusterId) => Self::CODE_CLUSTER,
             Self::Rejected(LinkRejection::Name { .. }) => 19,
             Self::Rejected(LinkRejection::SameReplica) => 20,
             Self::Rejected(LinkRejection::NameInUse(_)) => 21,
@@ -149,6 +159,7 @@ impl CloseReason {
     }
 
     const CODE_SHUTDOWN: u32 = 1;
+    const CODE_CLUSTER_ID_CHANGED: u32 = 5;
     const CODE_DUPLICATE: u32 = 16;
     const CODE_CLUSTER: u32 = 17;
     const CODE_SUPERSEDED: u32 = 24;
@@ -156,7 +167,13 @@ impl CloseReason {
 
     /// Whether the end is normal, so that operators need not see it.
     pub(crate) fn is_expected(&self) -> bool {
-        matches!(self.sent_code(), Self::CODE_SHUTDOWN | Self::CODE_DUPLICATE | Self::CODE_SELF_CONNECTION)
+        matches!(
+            self.sent_code(),
+            Self::CODE_SHUTDOWN
+                | Self::CODE_CLUSTER_ID_CHANGED
+                | Self::CODE_DUPLICATE
+                | Self::CODE_SELF_CONNECTION
+        )
     }
 
     /// Whether the peer may not be at this address. This is harmless if another link with it is up.
@@ -188,6 +205,7 @@ impl CloseReason {
             Self::ProtocolViolation(violation) => violation.to_string(),
             Self::TimedOut(_)
             | Self::Replaced
+            | Self::ClusterIdChanged
             | Self::PeerShutdown(_)
             | Self::PeerClosed { .. }
             | Self::HandshakeFailed(_)

@@ -15,12 +15,12 @@ use tempfile::TempDir;
 use tokio::process::Command;
 
 /// Makes a backup, and returns its path.
-async fn create_backup(node: &Node) -> PathBuf {
+pub(super) async fn create_backup(node: &Node) -> PathBuf {
     let output = node.run_command(&["backup"]).await.expect_success();
     PathBuf::from(output.split_once(": ").expect("it says where it is, and how much").0)
 }
 
-async fn restore(from: &Path, data: &Path, extra_args: &[&str]) -> CommandOutput {
+pub(super) async fn restore(from: &Path, data: &Path, extra_args: &[&str]) -> CommandOutput {
     let [from, data] = [from, data].map(|path| path.to_str().expect("a plain name"));
     playmark([&["restore", "--from", from, "--data-dir", data], extra_args].concat()).await
 }
@@ -249,7 +249,6 @@ async fn node_backs_itself_up_and_removes_old_backups() {
         fs::create_dir(file.parent().expect("it is in a directory")).expect("it is ours");
         fs::write(file, "").expect("it is ours");
     }
-    fs::write(backups.path().join("node.erasures"), "").expect("it is ours");
     let configuration = format!("backup = {{ dir = {:?}, interval_h = 1, keep = 2 }}", backups.path());
     let node = ServeCommand::with_config(home.path(), &configuration).start().await;
     let names = wait_for(async || {
@@ -261,7 +260,8 @@ async fn node_backs_itself_up_and_removes_old_backups() {
     })
     .await;
     let [other, old, new, erasures] = &names[..] else { panic!("{names:?}") };
-    assert_eq!([other, old, erasures], ["eu-1-1000", "node-1100000000000", "node.erasures"]);
+    assert_eq!([other, old], ["eu-1-1000", "node-1100000000000"]);
+    assert!(erasures.ends_with(".erasures"), "{erasures}");
     let made_at_ms: u64 = new.strip_prefix("node-").expect("its own").parse().expect("a time");
     wait_for(async || {
         let metrics = node.get_text("/metrics").await;
@@ -368,8 +368,9 @@ async fn restore_applies_erasures_that_are_newer_than_the_backup() {
     assert!(output.contains("spoilt.erasures") && output.contains("line 1"), "{output}");
     fs::remove_file(backups.path().join("spoilt.erasures")).expect("it is ours");
     // The same profile in another cluster.
-    let foreign = r#"{"profile":"ada","time_ms":7000000000000,"counter":0,"writer":"00"}"#;
-    let watermark = r#"{"cluster":"other","complete_ms":7000000000000}"#;
+    let foreign =
+        r#"{"profile":"ada","time_ms":7000000000000,"counter":0,"writer":"00","accepted_ms":7000000000000}"#;
+    let watermark = r#"{"cluster":"other","cluster_id":"00000000-0000-7000-8000-000000000001","complete_ms":7000000000000}"#;
     fs::write(backups.path().join("other.erasures"), format!("{foreign}\n{watermark}\n"))
         .expect("it is ours");
     let output = playmark_in(&backup, args).await.expect_success();

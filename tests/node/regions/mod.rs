@@ -5,6 +5,7 @@ mod backups;
 mod catch_up;
 mod change_streams;
 mod clocks;
+mod cluster_id;
 mod corruption;
 mod discovery;
 mod erasures;

@@ -3,7 +3,10 @@
 use std::{net::SocketAddr, time::Duration};
 
 use harness::{wait_for, wait_until, with_timeout};
-use playmark_core::crdt::Version;
+use playmark_core::{
+    crdt::{Version, WallTime},
+    membership::{ClusterId, ClusterIdentity, Standing},
+};
 use playmark_transport::{
     CloseReason, FRAME_BYTES_MAX, Link, LinkEvent, PeerAddress, PeerState, Priority, QUEUE_FRAMES_MAX,
     RemovalMode, RemoveError, SendError, TransportOptions,
@@ -275,6 +278,26 @@ async fn link_from_a_join_address_clears_its_error() {
     let _b = Node::start(TransportOptions { listen: address, ..join_options(&demo, "b", 2, a.address()) });
     a.wait_up().await;
     assert!(a.transport.unreached().is_empty() && a.transport.join_errors().is_empty());
+}
+
+#[tokio::test]
+async fn node_that_adopts_a_cluster_id_passes_it_on_to_its_earlier_peers() {
+    let demo = Authority::new("demo");
+    let options_a = demo.options("a", 1);
+    let cluster_of_a = options_a.cluster.clone();
+    let mut b = Node::start(demo.options("b", 2));
+    let mut a = Node::dial(options_a, demo.peer("b", b.address()));
+    a.wait_up().await;
+    b.wait_up().await;
+
+    let id = ClusterId::new(WallTime::from_ms(1), &[7; 10]);
+    let options_c = demo.options("c", 3);
+    *options_c.cluster.lock() = ClusterIdentity { id, standing: Standing::Member };
+    let _c = Node::dial(options_c, demo.peer("b", b.address()));
+    // Over its old link, `a` would receive the cluster's data under another ID.
+    a.wait_down().await;
+    a.wait_up().await;
+    assert_eq!(*cluster_of_a.lock(), ClusterIdentity { id, standing: Standing::Copy });
 }
 
 fn frame_bytes(priority: Priority, number: u8) -> Vec<u8> {

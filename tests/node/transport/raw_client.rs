@@ -3,7 +3,10 @@
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use harness::{trust, with_timeout};
-use playmark_core::crdt::{Origin, ReplicaId, encode};
+use playmark_core::{
+    crdt::{Origin, ReplicaId, encode},
+    membership::ClusterId,
+};
 use playmark_transport::{ALPN, NodeName, TlsPaths};
 use quinn::crypto::rustls::QuicClientConfig;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
@@ -69,7 +72,20 @@ pub(crate) fn encode_hello_after(name: &NodeName, replica: u128, uptime: Duratio
     let id = ReplicaId::from_random(replica);
     let origin = Origin::from_random(replica);
     let uptime_ms = u64::try_from(uptime.as_millis()).expect("a short time");
-    encode(1, &(name.cluster(), name.region(), name.name(), id, origin, 1, uptime_ms, None::<&str>))
+    encode(
+        1,
+        &(
+            name.cluster(),
+            name.region(),
+            name.name(),
+            id,
+            origin,
+            1,
+            uptime_ms,
+            None::<&str>,
+            (ClusterId::default(), "new"),
+        ),
+    )
 }
 
 pub(crate) async fn send_hello(connection: &quinn::Connection, hello: &[u8]) -> quinn::SendStream {
