@@ -51,7 +51,9 @@ pub(crate) fn answer_preflight(app: &App, exchange: &Exchange<'_>, request: &Req
     if request.method() != Method::OPTIONS || *origins == Origins::None {
         return None;
     }
-    let mut response = if exchange.allowed_origin.is_some() {
+    // HAProxy's health check uses this method by default, without an origin.
+    let is_allowed = exchange.allowed_origin.is_some() || !request.headers().contains_key(header::ORIGIN);
+    let mut response = if is_allowed {
         // Not counted, because it would pass for a success of the endpoint.
         cors::preflight_response()
     } else {

@@ -136,6 +136,8 @@ async fn refused_preflights_are_counted_and_raise_no_alarm() {
         request(node, "https://www.tv.example", Method::OPTIONS, "/v1/sessions").await;
     }
     request(node, ALLOWED_ORIGIN, Method::OPTIONS, "/v1/sessions").await;
+    let without_origin = direct_client().request(Method::OPTIONS, format!("http://{}/readyz", node.address));
+    assert_eq!(with_timeout(without_origin.send()).await.expect("it answers").status(), StatusCode::OK);
     assert!(node.status_view().await.members[0].health.alarms.is_empty());
     let metrics = node.get_text("/metrics").await;
     let prefix = r#"playmark_requests_total{handler="/v1/sessions","#;
