@@ -214,7 +214,7 @@ impl Handle {
         flags
     }
 
-    /// Says which file of the store is missing or not writable. The node must then reject all writes.
+    /// Says which file of the store is missing or not writable.
     pub fn files_fault(&self) -> Option<Arc<String>> {
         self.shared.context.health.files_fault.load_full()
     }

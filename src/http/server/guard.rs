@@ -252,7 +252,7 @@ pub(crate) fn check_writable(node: &Handle, method: &Method) -> Result<(), Probl
             format!("this node's clock differs from its peers' by {offset_ms} ms; write to another node");
         return Err(Problem::UNAVAILABLE.because(detail));
     }
-    if node.files_fault().is_some() {
+    if node.health().has_files_fault {
         let detail = "this node's files are missing or read-only; write to another node";
         return Err(Problem::UNAVAILABLE.because(detail));
     }

@@ -24,10 +24,10 @@ pub const RESERVE_BYTES: u64 = 256 * 1_024 * 1_024;
 const LAST_RESERVE_BYTES: u64 = RESERVE_BYTES / 4;
 
 impl HealthFlags {
-    /// Whether the node has no space for what its peers send.
+    /// Whether the node cannot store what its peers send, and so must not confirm it.
     pub fn drops_peer_data(&self) -> bool {
         let uses_reserve = self.is_being_replaced && self.disk_free_bytes >= Some(LAST_RESERVE_BYTES);
-        self.is_disk_full && !uses_reserve
+        self.has_files_fault || self.is_disk_full && !uses_reserve
     }
 }
 

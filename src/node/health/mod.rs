@@ -66,6 +66,8 @@ pub struct HealthFlags {
     /// Whether free disk space is below the reserve. The node must then reject all writes but
     /// erasures.
     pub is_disk_full: bool,
+    /// Whether files of the store are missing or read-only. The node must then reject all writes.
+    pub has_files_fault: bool,
     /// Whether other cells are about to replace that of the node.
     pub is_being_replaced: bool,
 }

@@ -1,8 +1,8 @@
 //! Checks that the files of the store are still there and writable.
 //!
 //! Writes and syncs to a deleted file succeed, so only the next start would reveal the loss. A node
-//! with such a fault rejects writes. It keeps the store open, because its open files may hold the only
-//! copy of recent writes, which peers can still fetch.
+//! with such a fault rejects writes, and drops those of its peers. It keeps the store open, because its open
+//! files may hold the only copy of recent writes, which peers can still fetch.
 
 use std::{
     fs::{self, File},
@@ -35,22 +35,16 @@ impl StoreFiles {
         Ok(Self { path: path.to_owned(), opened: File::open(path)?, store })
     }
 
-    /// Publishes the result of each check, and logs changes. Runs until it is dropped.
+    /// Publishes the result of each check. Runs until it is dropped.
     pub(crate) async fn watch(self, health: Arc<Health>) {
         // A fault of the previous incarnation is over, or the store would not have opened.
-        health.files_fault.store(None);
+        health.report_files(None);
         let files = Arc::new(self);
         loop {
             sleep(CHECK_INTERVAL).await;
             let files = Arc::clone(&files);
             let Ok(fault) = spawn_blocking(move || files.find_confirmed_fault()).await else { return };
-            match (health.files_fault.swap(fault.clone().map(Arc::new)), fault) {
-                (None, Some(fault)) => {
-                    tracing::error!(fault, "store files missing or read-only: rejecting writes");
-                }
-                (Some(_), None) => tracing::info!("store files are back: accepting writes"),
-                (None, None) | (Some(_), Some(_)) => {}
-            }
+            health.report_files(fault);
         }
     }
 
@@ -77,5 +71,18 @@ impl StoreFiles {
             return Ok(Some("the directory was replaced".to_owned()));
         }
         Ok(self.store.find_missing_file()?.map(|name| format!("{name} is missing")))
+    }
+}
+
+impl Health {
+    /// Publishes what is wrong with the files of the store, and logs changes.
+    fn report_files(&self, fault: Option<String>) {
+        let before = self.update(|flags| flags.has_files_fault = fault.is_some());
+        self.files_fault.store(fault.clone().map(Arc::new));
+        match (before.has_files_fault, fault) {
+            (false, Some(fault)) => tracing::error!(fault, "files missing or read-only: rejecting writes"),
+            (true, None) => tracing::info!("files are back: accepting writes"),
+            (false, None) | (true, Some(_)) => {}
+        }
     }
 }

@@ -2,7 +2,9 @@
 
 use std::{fs, path::Path};
 
-use harness::{Node, ServeCommand, anonymous_heartbeat, copy_directory, expect_problem, wait_until};
+use harness::{
+    Authority, Node, ServeCommand, anonymous_heartbeat, copy_directory, expect_problem, wait_until,
+};
 use tempfile::TempDir;
 
 #[tokio::test]
@@ -34,6 +36,21 @@ async fn node_notices_each_kind_of_deleted_file() {
         expect_critical(&node, name).await;
     };
     tokio::join!(check("FORMAT"), check(".sst"), check("MANIFEST"), check("CURRENT"));
+}
+
+#[tokio::test]
+async fn peer_whose_store_was_deleted_confirms_no_write() {
+    let authority = Authority::create().await;
+    let serve_eu = authority.prepare_node("eu", &[]).await;
+    let eu = serve_eu.start().await;
+    eu.store_position("film", 61_000).await;
+    let serve_us = authority.prepare_node("us", &[("eu", serve_eu.replication_address())]).await;
+    let us = serve_us.start_for_players().await;
+    fs::remove_dir_all(serve_us.store()).expect("it is ours");
+    expect_critical(&us, "data/store").await;
+    let pause = anonymous_heartbeat("film", 99_000, "paused");
+    let response = eu.post_json("/v1/heartbeats?durability=replicated", &pause).await;
+    assert_eq!(response.headers()["playmark-durability"], "synced");
 }
 
 #[tokio::test]
