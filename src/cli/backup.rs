@@ -59,7 +59,7 @@ pub(super) fn restore_data_dir(from: &Path, data: &Path, options: RestoreOptions
         bar.set_position(done);
     });
     drop(bar);
-    let Restored { manifest, logs, erasures, complete_up_to } = restored.map_err(|error| {
+    let Restored { manifest, logs, erasures, ignored_logs, complete_up_to } = restored.map_err(|error| {
         if !error.is::<ErasuresUnknown>() {
             return Failure::Runtime(error);
         }
@@ -81,6 +81,9 @@ pub(super) fn restore_data_dir(from: &Path, data: &Path, options: RestoreOptions
         "restored {} from a backup of {source}, created {age} ago; {next}",
         data.display()
     ))?;
+    for log in ignored_logs {
+        print_line(format_args!("ignored {}: it is from another cluster with the same name", log.display()))?;
+    }
     match complete_up_to {
         Some(end) => {
             let age = format_duration(Clock::wall().ms_since(end));

@@ -76,6 +76,8 @@ pub struct Restored {
     pub logs: usize,
     /// Number of their erasures that the backup lacked.
     pub erasures: usize,
+    /// The logs of other clusters with the same name, which began before the backup.
+    pub ignored_logs: Vec<PathBuf>,
     /// The time up to which the logs are complete; `None` without a log.
     pub complete_up_to: Option<WallTime>,
 }
@@ -131,6 +133,7 @@ pub fn restore(
         manifest,
         logs: logs.files.len(),
         erasures: restored?,
+        ignored_logs: logs.ignored,
         complete_up_to: logs.complete_up_to.ok(),
     })
 }
@@ -178,7 +181,9 @@ fn restore_into(
 struct ErasureLogs {
     directory: PathBuf,
     files: Vec<LogFile>,
-    /// The time of the latest watermark with the backup's cluster ID.
+    /// See [`Restored::ignored_logs`].
+    ignored: Vec<PathBuf>,
+    /// The time of the latest watermark of the backup's own cluster.
     own_end: Option<WallTime>,
     /// The time up to which all cells that now serve the backup's profiles have logs, or a cell that has none.
     complete_up_to: Result<WallTime, String>,
@@ -251,40 +256,46 @@ impl ErasureLogs {
         let directory = backup.parent().unwrap_or(&backup).to_owned();
         let mut lineage = Lineage::default();
         let mut found = Vec::new();
+        let mut ignored = Vec::new();
         let mut own_end = None;
         for file in list_directory(&directory)? {
             if file.extension().is_none_or(|extension| extension != ERASURES_EXTENSION) {
                 continue;
             }
-            let mut owner = None;
-            visit_lines(&file, |line, _| {
-                if let LogLine::Watermark(watermark) = line {
-                    if watermark.cluster_id == manifest.cluster_id {
-                        own_end = own_end.max(Some(watermark.complete_ms));
-                    }
-                    owner = Some(watermark.clone());
-                    lineage.add(watermark);
+            let watermarks = read_watermarks(&file).map_err(file_error(&file))?;
+            let owner = watermarks.last().cloned();
+            if let Some(owner) = owner.as_ref().filter(|owner| owner.cluster == manifest.cluster) {
+                if owner.cluster_id == manifest.cluster_id {
+                    own_end = own_end.max(watermarks.iter().map(|watermark| watermark.complete_ms).max());
+                } else if owner.cluster_id.created_at().as_ms() < manifest.made_at_ms {
+                    // Only a cluster that began after the backup can be its successor after a disaster.
+                    ignored.push(file);
+                    continue;
                 }
-                Ok(())
-            })
-            .map_err(file_error(&file))?;
+            }
+            for watermark in watermarks {
+                lineage.add(watermark);
+            }
             found.push((file, owner));
         }
         let relatives = lineage.relatives(&manifest.cluster);
         let mut files = Vec::new();
         for (path, owner) in found {
             let applies_from = match owner {
-                // No clock matters for the backup's own cluster.
-                Some(owner) if owner.cluster_id == manifest.cluster_id => WallTime::default(),
-                // A namesake can be the successor after a disaster, but not while the backup's cluster still ran.
-                Some(owner) if owner.cluster == manifest.cluster => WallTime::from_ms(manifest.made_at_ms),
+                Some(owner) if owner.cluster == manifest.cluster => WallTime::default(),
                 Some(owner) if !relatives.contains(owner.cluster.as_str()) => continue,
                 // Old and new cells run side by side, and a log without a watermark may be anybody's.
                 Some(_) | None => manifest.cluster_id.created_at(),
             };
             files.push(LogFile { path, applies_from });
         }
-        Ok(Self { directory, files, own_end, complete_up_to: lineage.complete_up_to(&manifest.cluster) })
+        Ok(Self {
+            directory,
+            files,
+            ignored,
+            own_end,
+            complete_up_to: lineage.complete_up_to(&manifest.cluster),
+        })
     }
 
     fn check_complete(
@@ -311,6 +322,18 @@ impl ErasureLogs {
         }
         Ok(())
     }
+}
+
+/// Checks all lines of a log, and returns its watermarks.
+fn read_watermarks(log: &Path) -> io::Result<Vec<Watermark>> {
+    let mut watermarks = Vec::new();
+    visit_lines(log, |line, _| {
+        if let LogLine::Watermark(watermark) = line {
+            watermarks.push(watermark);
+        }
+        Ok(())
+    })?;
+    Ok(watermarks)
 }
 
 /// Applies logged erasures. Returns the number of those that the backup lacked.

@@ -69,8 +69,8 @@ pub enum LinkRejection {
     },
     /// The peer's data belongs to another cluster with the same name.
     #[error(
-        "the cluster IDs differ: one node has the data of another cluster. Give it an empty data directory. \
-         Only to merge both clusters for good, restore its backup with --join-other-cluster"
+        "the cluster IDs differ. Find out which node has the wrong data, and move that aside. Only to merge \
+         both clusters for good, restore a backup of one with --join-other-cluster"
     )]
     ClusterId,
     /// The name in the hello is not the dialled one, or not in the certificate.

@@ -6,8 +6,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use harness::{Authority, Node, ServeCommand, copy_directory, established_links, wait_until};
+use harness::{Authority, Node, ServeCommand, Service, copy_directory, established_links, wait_until};
 use reqwest::StatusCode;
+use tempfile::TempDir;
 
 use super::backups::{create_backup, restore};
 
@@ -63,7 +64,7 @@ async fn seeding_replays_no_erasure_of_an_earlier_cluster() {
     let backup = create_backup(&eu).await;
     let scratch = machines.authority.dir().join("scratch");
     let output = restore(&backup, &scratch, &["--last-copy"]).await.expect_success();
-    assert!(output.contains("applied 0"), "{output}");
+    assert!(output.contains("applied 0") && output.contains("from another cluster"), "{output}");
     let us = machines.seed_us(&backup, &[]).await;
     wait_until_merged(&eu, &us).await;
     assert_eq!(eu.position("film").await, Some(61_000));
@@ -81,7 +82,7 @@ async fn backup_of_another_cluster_is_refused_before_any_data_is_exchanged() {
     wipe(&machines.eu);
     let eu = machines.eu.start().await;
     eu.store_position("film", 61_000).await;
-    for flags in [&[][..], &["--force"], &["--last-copy"]] {
+    for flags in [&[][..], &["--last-copy", "--force"]] {
         let us = machines.seed_us(&staging, flags).await;
         expect_refusal(&us).await;
         assert_eq!(eu.position("film").await, Some(61_000), "{flags:?}");
@@ -104,18 +105,53 @@ async fn volume_of_another_cluster_is_refused_and_its_erasure_log_does_no_harm()
 
     let (eu, us) = machines.start_cluster().await;
     eu.store_position("film", 61_000).await;
+    let backup = create_backup(&eu).await;
     us.kill().await;
     fs::rename(&volume, wipe(&machines.us)).expect("it is ours");
     let us = machines.start_us().await;
     expect_refusal(&us).await;
     // Once it serves alone, the node logs the other cluster's erasures into this one's directory.
     us.wait_until_ready().await;
-    create_backup(&us).await;
+    erase(&us, "bob/account").await;
     us.kill().await;
 
-    let us = machines.seed_us(&create_backup(&eu).await, &[]).await;
+    let us = machines.seed_us(&backup, &[]).await;
     wait_until_merged(&eu, &us).await;
     assert_eq!(eu.position("film").await, Some(61_000));
+    assert_eq!(eu.get("/v1/profiles/bob/history").await.status(), StatusCode::OK);
+}
+
+#[tokio::test]
+async fn erasures_of_a_renamed_clone_do_not_reach_the_original() {
+    let machines = Machines::prepare().await;
+    let eu = machines.eu.start().await;
+    let backup = create_backup(&eu).await;
+    let home = machines.authority.dir().join("staging");
+    let clone = ServeCommand::new(&home)
+        .with_setting("cluster", "staging")
+        .with_setting("cluster_renamed_from", "demo")
+        .with_setting("backup.dir", machines.authority.dir().join("backups"));
+    restore(&backup, &data_dir(&clone), &["--last-copy"]).await.expect_success();
+    erase(&clone.start().await, "ada/account").await;
+
+    let output = restore(&backup, &data_dir(&machines.us), &[]).await.expect_success();
+    assert!(output.contains("applied 0"), "{output}");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn restore_of_a_cell_ignores_a_rehearsal_of_the_cluster_that_it_replaces() {
+    let backups = TempDir::new().expect("a directory can be made");
+    let lines = format!("backup.dir = {:?}", backups.path());
+    let mut service = Service::start_with_config("demo=0-4095", &lines).await;
+    erase(service.cell("demo"), "ada/account").await;
+    service.wipe_cell("demo").await;
+    service.add_cells("a=0-4095").await;
+    let backup = create_backup(service.cell("a")).await;
+    erase(service.cell("demo"), "bob/account").await;
+
+    let output = restore(&backup, &service.home().join("scratch"), &[]).await.expect_success();
+    assert!(output.contains("applied 1 "), "only Bob's erasure counts: {output}");
 }
 
 #[tokio::test]
