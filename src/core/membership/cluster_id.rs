@@ -78,6 +78,13 @@ impl ClusterIdentity {
         (self.id == peer.id || peer.adopts_from(self)).then_some(self)
     }
 
+    /// Records that the node begins to catch up with a peer, whose ID it must keep from now on.
+    pub fn record_catching_up(&mut self) {
+        if self.standing == Standing::New {
+            self.standing = Standing::Copy;
+        }
+    }
+
     /// Records that the node serves requests, with links to this number of peers.
     pub fn record_serving(&mut self, peers: usize) {
         if peers > 0 {

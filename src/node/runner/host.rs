@@ -6,7 +6,7 @@ use playmark_core::{
     cells::CellDescriptor,
     crdt::{Origin, ReplicaId, VersionVector},
     driver::{DriverPhase, Host, PeerEvent, WriteResponse},
-    replica::{ForkDetected, HandleError, Message, Readiness, Transmit},
+    replica::{ForkDetected, HandleError, Message, Readiness, Status, Transmit},
 };
 use playmark_transport::LinkEvent;
 use tokio::sync::watch;
@@ -37,6 +37,20 @@ impl NodeHost {
         Self { context, links, chunk_server, events, vector, commit_began: Duration::ZERO }
     }
 
+    /// Fixes the cluster ID before the replica learns that a peer serves. Returns `false` if the link has closed.
+    ///
+    /// The link may date from before `playmark init`, when both nodes were new. If this node caught up and then
+    /// adopted the ID of a third new node, the two would become a second cluster.
+    fn pin_cluster_id(&self, peer: ReplicaId) -> bool {
+        // An adoption closes all links under this lock, so an open link has the current ID.
+        let mut cluster = self.context.cluster.lock();
+        let is_open = self.links.get(peer).is_some_and(|link| !link.is_closed());
+        if is_open {
+            cluster.record_catching_up();
+        }
+        is_open
+    }
+
     /// Whether messages of the peers may have waited for this node.
     fn is_behind(&self) -> bool {
         self.context.health.gap.is_behind(self.context.clock.now().mono)
@@ -62,6 +76,12 @@ impl Host for NodeHost {
                     if let Some(link) = self.links.get(*from) {
                         self.chunk_server.enqueue(link.clone(), request.clone());
                     }
+                    continue;
+                }
+                if let Message::Status(Status { is_catching_up: false, .. }) = message
+                    && self.context.health.flags().readiness != Some(Readiness::CaughtUp)
+                    && !self.pin_cluster_id(*from)
+                {
                     continue;
                 }
                 // Only messages that the node reads without delay tell the time.

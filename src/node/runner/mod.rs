@@ -198,6 +198,8 @@ impl Runner {
         // The events of this turn may carry the data of a cluster that the transport has just joined.
         self.save_cluster()?;
         self.driver.turn(requests, began, &mut self.host)?;
+        // The replica may have caught up in this turn, and no peer must learn that before the ID is saved.
+        self.save_cluster()?;
         for query in queries {
             query(self.driver.replica());
         }

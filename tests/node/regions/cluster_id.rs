@@ -7,10 +7,20 @@ use std::{
 };
 
 use harness::{Authority, Node, ServeCommand, Service, copy_directory, established_links, wait_until};
+use playmark_core::{
+    crdt::{Origin, Version, WallTime},
+    membership::ClusterId,
+    replica::{Message, Status, wire},
+};
+use playmark_transport::Priority;
 use reqwest::StatusCode;
 use tempfile::TempDir;
 
-use super::backups::{create_backup, restore};
+use super::{
+    backups::{create_backup, restore},
+    invalid_frames::transport_options,
+};
+use crate::transport::fixtures;
 
 const OVERRIDE: &str = "--join-other-cluster";
 
@@ -266,6 +276,32 @@ async fn init_on_all_linked_nodes_at_once_starts_one_cluster() {
     // Only a new link compares the IDs again.
     us.stop().await;
     wait_until_merged(&eu, &machines.start_us().await).await;
+}
+
+#[tokio::test]
+async fn node_that_catches_up_over_a_link_from_before_init_keeps_its_id() {
+    let machines = Machines::prepare().await;
+    machines.authority.prepare_node("ap", &[]).await;
+    let us = machines.us.clone().with_setting("replication.join", "127.0.0.1:1").start().await;
+    let start_new_peer = |region, created_ms: u64| {
+        let mut options = transport_options(&machines.authority, region, created_ms.into());
+        options.cluster.lock().id = ClusterId::new(WallTime::from_ms(created_ms), &[0; 10]);
+        options.join = vec![machines.us.replication_address().to_string()];
+        fixtures::Node::start(options)
+    };
+    let mut eu = start_new_peer("eu", 2);
+    let (_, link) = eu.wait_up().await;
+    // What `eu` sends after it was initialised, and has accepted a write.
+    let vector = [(Origin::from_random(2), Version::from_u64(1))].into_iter().collect();
+    let status = Message::Status(Status { vector, is_catching_up: false, ..Status::default() });
+    link.send(wire::encode(&status), Priority::Control).expect("there is room");
+    wait_until(async || us.status_view().await.readiness == "catching-up").await;
+    let cluster_id = us.status_view().await.cluster_id;
+
+    // Between two new nodes, this older ID would win.
+    let _ap = start_new_peer("ap", 1);
+    us.wait_until_logged(&["link up", "ap-1"]).await;
+    assert_eq!(us.status_view().await.cluster_id, cluster_id);
 }
 
 #[tokio::test]

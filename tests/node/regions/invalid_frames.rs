@@ -18,7 +18,7 @@ async fn invalid_frames_close_the_link_and_do_not_affect_clients() {
     // Creates the certificate. This node itself never runs.
     drop(authority.prepare_node("us", &[]).await);
     let (events, mut link_events) = mpsc::channel(64);
-    let mut options = transport_options(&authority);
+    let mut options = transport_options(&authority, "us", 7);
     options.join = vec![serve.replication_address().to_string()];
     options.backoff_max = options.backoff_min;
     let transport = Transport::start(options, events).expect("a transport");
@@ -52,11 +52,12 @@ async fn invalid_frames_close_the_link_and_do_not_affect_clients() {
     sending.abort();
 }
 
-fn transport_options(authority: &Authority) -> TransportOptions {
-    let name = Authority::name("us");
-    let identity = authority.identity("us");
-    let replica = ReplicaId::from_random(7);
-    let origin = Origin::from_random(7);
+/// The options of a transport that stands in for the node of a region.
+pub(super) fn transport_options(authority: &Authority, region: &str, id: u128) -> TransportOptions {
+    let name = Authority::name(region);
+    let identity = authority.identity(region);
+    let replica = ReplicaId::from_random(id);
+    let origin = Origin::from_random(id);
     let listen = ([127, 0, 0, 1], 0).into();
     TransportOptions {
         keep_alive: Duration::from_secs(1),

@@ -1,7 +1,7 @@
 //! QUIC links between real endpoints on the loopback.
 
 mod certs;
-mod fixtures;
+pub(crate) mod fixtures;
 mod links;
 mod partitions;
 pub(crate) mod raw_client;
