@@ -92,7 +92,10 @@ async fn copying_node_shows_its_progress_and_never_suggests_init() {
     path.set_partitioned(true);
     wait_until(async || established_links(&us.status_view().await) == 0).await;
     assert_not_ready(&us, "catching-up").await;
-    let said = us.run_command(&["status"]).await.expect_failure(1) + &us.log();
+    // The donor's next dial can take 8 s. Until then, the node cannot know that a cluster exists.
+    let log = us.log();
+    let (_, since_copying) = log.split_once("catching up with a peer").expect("the copy has begun");
+    let said = us.run_command(&["status"]).await.expect_failure(1) + since_copying;
     assert!(!said.contains("playmark init"), "{said}");
     us.run_command(&["init", "--force"]).await.expect_failure(1);
 }
