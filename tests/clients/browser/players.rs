@@ -93,6 +93,8 @@ async fn growing_stream_is_completed_only_after_its_end() {
         play_for(&test, 2.0).await;
         let position_ms = reopen_stream(&test, player, "event").await;
         test.browser.wait_until(&format!("Math.abs(video.currentTime * 1000 - {position_ms}) < 100")).await;
+        // `currentTime` shows the target as soon as the SDK's seek begins. A second seek could still be undone.
+        play_for(&test, 4.0).await;
 
         test.site.live_streams.end();
         test.browser.evaluate("void ((video.currentTime = video.duration - 2), video.play())").await;

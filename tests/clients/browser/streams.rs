@@ -3,10 +3,7 @@
 use std::{
     fmt::Write as _,
     path::PathBuf,
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, OnceLock},
 };
 
 use axum::{
@@ -62,13 +59,13 @@ const PAGE: &str = r#"<!doctype html><title>Streams</title>
 #[derive(Default)]
 pub(super) struct LiveStreams {
     start: OnceLock<Instant>,
-    has_ended: AtomicBool,
+    end: OnceLock<Instant>,
 }
 
 impl LiveStreams {
     /// Adds the end to the playlists.
     pub(super) fn end(&self) {
-        self.has_ended.store(true, Ordering::SeqCst);
+        self.end.get_or_init(Instant::now);
     }
 
     /// The playlist with this name, or `None` if there is none.
@@ -84,7 +81,7 @@ impl LiveStreams {
             }
             _ => return None,
         };
-        let has_ended = name == "film.m3u8" || self.has_ended.load(Ordering::SeqCst);
+        let has_ended = name == "film.m3u8" || self.end.get().is_some();
         let mut playlist = format!(
             "#EXTM3U\n#EXT-X-VERSION:3\n#EXT-X-TARGETDURATION:1\n#EXT-X-MEDIA-SEQUENCE:{}\n{kind}",
             segments.start
@@ -98,7 +95,8 @@ impl LiveStreams {
 
     /// Number of segments that the live streams have by now. The first call starts them.
     fn live_end(&self) -> usize {
-        let growth_s = self.start.get_or_init(Instant::now).elapsed().as_secs();
+        let start = *self.start.get_or_init(Instant::now);
+        let growth_s = (self.end.get().copied().unwrap_or_else(Instant::now) - start).as_secs();
         let growth = usize::try_from(growth_s).expect("a test is short");
         (LIVE_SEGMENTS + growth).min(SEGMENTS_MAX)
     }
