@@ -21,7 +21,7 @@ use playmark_core::{
     replica::GcState,
     store::{
         Batch, CachedStore, CommitMode, FailedCommit, JournalEdit, MemoryStore, Read, Record, RecordNumber,
-        Store, StoreError, Tables, TitleRegisters, decode_record, recover,
+        Store, StoreError, TableBatch, Tables, TitleRegisters, decode_record, recover,
     },
 };
 use xxhash_rust::xxh3::Xxh3;
@@ -223,22 +223,20 @@ impl DiskImage {
         ours.eq(other.store.registers().map(|(key, register)| (key, register.checksum)))
     }
 
-    /// Applies a commit of the cache. Its record has what the node changed, and the rest is what it flushes.
-    fn commit(&mut self, written: &Batch, journal: &JournalEdit, mode: CommitMode) -> Result<(), StoreError> {
+    /// Applies a commit. `batch` is what the node has changed, and `written` what the tables get now.
+    fn commit(
+        &mut self,
+        batch: Batch,
+        written: &TableBatch,
+        journal: &JournalEdit,
+        mode: CommitMode,
+    ) -> Result<(), StoreError> {
         let failure = self.next_failure.take();
         if let Some(failure) = failure {
             self.store.fail_next_commit(failure);
             self.tables.fail_next_commit(failure);
         }
         let _ = self.tables.commit_with_journal(written, journal, mode);
-        let mut batch = match &journal.append {
-            Some(record) => decode_record(&record.bytes)?,
-            // It has skipped the journal.
-            None if written.is_bulk => written.clone(),
-            None => Batch::default(),
-        };
-        batch.vector = written.vector.clone();
-        batch.metadata = written.metadata.clone();
         let vector_before = self.vector();
         let mut changes = Vec::new();
         for (key, after) in batch.registers.iter() {
@@ -334,7 +332,8 @@ impl Store for Disk {
     }
 
     fn commit(&mut self, batch: &Batch, mode: CommitMode) -> Result<(), StoreError> {
-        self.commit_with_journal(batch, &JournalEdit::default(), mode)
+        let written = TableBatch::complete(batch, self)?;
+        self.0.borrow_mut().commit(batch.clone(), &written, &JournalEdit::default(), mode)
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
@@ -349,11 +348,23 @@ impl Store for Disk {
 impl Tables for Disk {
     fn commit_with_journal(
         &mut self,
-        batch: &Batch,
+        written: &TableBatch,
         journal: &JournalEdit,
         mode: CommitMode,
     ) -> Result<(), StoreError> {
-        self.0.borrow_mut().commit(batch, journal, mode)
+        let mut batch = match &journal.append {
+            Some(record) => decode_record(&record.bytes)?,
+            None => Batch::default(),
+        };
+        batch.vector = written.vector.clone();
+        batch.metadata = written.metadata.clone();
+        self.0.borrow_mut().commit(batch, written, journal, mode)
+    }
+
+    /// Recovery only moves changes from the journal to the tables, so the whole state stays the same.
+    fn load(&mut self, batch: &Batch) -> Result<(), StoreError> {
+        let written = TableBatch::complete(batch, self)?;
+        self.commit_with_journal(&written, &JournalEdit::default(), CommitMode::Buffered)
     }
 
     fn records(&self, from: RecordNumber, limit: usize) -> Result<Vec<Record>, StoreError> {

@@ -4,7 +4,7 @@
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
 #[strum(serialize_all = "lowercase")]
 pub(super) enum Family {
-    Registers,
+    Titles,
     Changes,
     Vector,
     Metadata,
@@ -13,7 +13,7 @@ pub(super) enum Family {
 
 impl Family {
     pub(super) const ALL: [Self; 5] =
-        [Self::Registers, Self::Changes, Self::Vector, Self::Metadata, Self::Journal];
+        [Self::Titles, Self::Changes, Self::Vector, Self::Metadata, Self::Journal];
 
     pub(super) fn name(self) -> &'static str {
         self.into()

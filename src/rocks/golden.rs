@@ -8,14 +8,14 @@ use std::{fmt::Write, fs};
 use data_encoding::HEXLOWER;
 use playmark_core::{
     crdt::{Dot, Key, Origin, Register, Slot, Span, Stamp, TitleId, Version, WallTime},
-    store::{Batch, CommitMode, JournalEdit, Read, Record, RecordNumber, Tables, encode_record},
+    store::{Batch, CommitMode, JournalEdit, Read, Record, RecordNumber, TableBatch, Tables, encode_record},
 };
 use rocksdb::IteratorMode;
 use tempfile::TempDir;
 
 use super::{RocksOptions, RocksStore, family::Family};
 
-const FORMAT: &str = "playmark store 4\n";
+const FORMAT: &str = "playmark store 5\n";
 const DISK: &str = include_str!("disk.txt");
 
 const ORIGIN: Origin = Origin::from_bytes(*b"fedcba9876543210");
@@ -46,7 +46,8 @@ fn store_writes_the_recorded_bytes() {
     let mut store = RocksStore::open(directory.path(), RocksOptions::default()).expect("a new one");
     let record = Record { number: RecordNumber::FIRST, bytes: encode_record(&batch()) };
     let journal = JournalEdit { append: Some(record), ..JournalEdit::default() };
-    store.commit_with_journal(&batch(), &journal, CommitMode::Buffered).expect("the disk can be written");
+    let written = TableBatch::complete(&batch(), &store).expect("it is read");
+    store.commit_with_journal(&written, &journal, CommitMode::Buffered).expect("the disk can be written");
     let mut lines = String::new();
     for family in Family::ALL {
         for entry in store.reader.db().iterator_cf(store.reader.family(family), IteratorMode::Start) {

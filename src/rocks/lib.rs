@@ -11,16 +11,16 @@
 //! first incomplete record, and then replays the journal.
 //!
 //! ```text
-//! column family  key                                            value, behind a format byte
-//! registers      shard │ profile │ 00 │ content │ 00 │ slot     the register
-//! changes        origin │ version                               a key of `registers`
-//! vector         origin                                         a version
-//! metadata       name                                           the metadata value
-//! journal        number                                         changes that the others may lack
+//! column family  key                                    value, behind a format byte
+//! titles         shard │ profile │ 00 │ content │ 00    all registers of the title
+//! changes        origin │ version                       what that write has changed
+//! vector         origin                                 a version
+//! metadata       name                                   the metadata value
+//! journal        number                                 changes that the others may lack
 //! ```
 //!
 //! One [`RocksStore`] writes, and any number of [`RocksReader`]s read committed state concurrently.
-//! A register with a wrong checksum is counted, logged, and treated as absent.
+//! A title with a wrong checksum is counted, logged, and treated as absent.
 
 // `println!` and `eprintln!` panic if the write fails.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
@@ -36,6 +36,7 @@ mod options;
 mod reader;
 mod rewrite;
 mod salvage;
+mod title;
 mod values;
 
 pub use directory::is_transient;
@@ -52,7 +53,7 @@ use std::{
 use playmark_core::{
     crdt::{ContentId, Key, Origin, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector},
     store::{
-        Batch, CommitMode, JournalEdit, Read, Record, RecordNumber, Store, StoreError, Tables,
+        Batch, CommitMode, JournalEdit, Read, Record, RecordNumber, Store, StoreError, TableBatch, Tables,
         TitleRegisters, recover,
     },
 };
@@ -61,8 +62,8 @@ use rocksdb::{WriteBatch, WriteOptions};
 
 use family::Family;
 
-/// Estimated size of a register or an index entry, used to preallocate a write batch.
-const ENTRY_BYTES_ESTIMATE: usize = 128;
+/// Estimated size of a title or an index entry, used to preallocate a write batch.
+const ENTRY_BYTES_ESTIMATE: usize = 256;
 
 /// The on-disk store. Its owner is the only writer.
 ///
@@ -130,26 +131,18 @@ impl RocksStore {
         self.reader.clone()
     }
 
-    fn encode(&self, batch: &Batch, edit: &JournalEdit) -> WriteBatch {
-        let [registers, changes, vector, metadata_family, journal] =
-            Family::ALL.map(|family| self.reader.family(family));
-        let entries = batch.registers.len() + batch.changes.len() + batch.vector.len();
+    fn encode(&self, batch: &TableBatch, edit: &JournalEdit) -> WriteBatch {
+        let [vector, metadata_family, journal] =
+            [Family::Vector, Family::Metadata, Family::Journal].map(|family| self.reader.family(family));
+        let entries = batch.titles.len() + batch.changes.len() + batch.vector.len();
         let record_bytes = edit.append.as_ref().map_or(0, |record| record.bytes.len());
         let capacity = entries * ENTRY_BYTES_ESTIMATE + record_bytes;
         let mut written = WriteBatch::with_capacity_bytes(capacity);
-        for (key, register) in batch.registers.iter() {
-            let encoded_key = keys::encode_register_key(&key);
-            match register {
-                Some(register) => written.put_cf(registers, encoded_key, values::encode_register(register)),
-                None => written.delete_cf(registers, encoded_key),
-            }
+        for (title, registers) in &batch.titles {
+            self.reader.put_title(&mut written, title, registers);
         }
         for (dot, key) in &batch.changes {
-            let encoded_key = keys::encode_change_key(dot.origin, dot.version);
-            match key {
-                Some(key) => written.put_cf(changes, encoded_key, values::encode_change(key)),
-                None => written.delete_cf(changes, encoded_key),
-            }
+            self.reader.put_change(&mut written, *dot, key.as_ref());
         }
         for (&origin, &version) in &batch.vector {
             if version > self.vector.get(origin) {
@@ -248,7 +241,7 @@ impl Store for RocksStore {
     }
 
     fn commit(&mut self, batch: &Batch, mode: CommitMode) -> Result<(), StoreError> {
-        self.commit_with_journal(batch, &JournalEdit::default(), mode)
+        self.commit_with_journal(&TableBatch::complete(batch, self)?, &JournalEdit::default(), mode)
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
@@ -261,7 +254,7 @@ impl Store for RocksStore {
 impl Tables for RocksStore {
     fn commit_with_journal(
         &mut self,
-        batch: &Batch,
+        batch: &TableBatch,
         journal: &JournalEdit,
         mode: CommitMode,
     ) -> Result<(), StoreError> {

@@ -7,53 +7,47 @@
 //! Rejected: writing external table files for RocksDB to ingest. Such a file does not name its
 //! column family, so the repair of a damaged store would drop it.
 
-use playmark_core::store::{Batch, StoreError};
+use playmark_core::store::{Batch, Read, StoreError, apply_changes};
 use rocksdb::{WriteBatch, WriteOptions};
 
-use crate::{RocksReader, error::store_error, family::Family, keys, values};
+use crate::{RocksReader, error::store_error, family::Family};
 
 /// Size of one write batch. A write buffer can exceed its limit by this much.
 const WRITE_BYTES: usize = 1024 * 1024;
 
-/// A key with its value, or its deletion.
-struct Row {
-    key: Vec<u8>,
-    value: Option<Vec<u8>>,
-}
-
 /// Adds the registers and index entries of a batch to the tables. They are in table files when it returns.
 pub(super) fn load(reader: &RocksReader, batch: &Batch) -> Result<(), StoreError> {
-    let registers = batch.registers.iter().map(|(key, register)| Row {
-        key: keys::encode_register_key(&key),
-        value: register.as_ref().map(values::encode_register),
-    });
-    write_sorted(reader, Family::Registers, registers.collect())?;
-    let entries = batch.changes.iter().map(|(dot, key)| Row {
-        key: keys::encode_change_key(dot.origin, dot.version).into(),
-        value: key.as_ref().map(values::encode_change),
-    });
-    write_sorted(reader, Family::Changes, entries.collect())?;
+    let mut titles: Vec<_> = batch.registers.titles().collect();
+    titles.sort_by_cached_key(|&(title, _)| (title.profile.shard(), title));
+    let mut written = WriteBatch::default();
+    // Read one title at a time: together they can be hundreds of times as large as their changes.
+    for (title, changes) in titles {
+        reader.put_title(&mut written, title, &apply_changes(reader.title(title)?, changes));
+        write_if_full(reader, &mut written)?;
+    }
+    let mut entries: Vec<_> = batch.changes.iter().collect();
+    entries.sort_unstable_by_key(|(dot, _)| *dot);
+    for (dot, key) in entries {
+        reader.put_change(&mut written, *dot, key.as_ref());
+        write_if_full(reader, &mut written)?;
+    }
+    write(reader, written)?;
     // The rows bypassed the write-ahead log, so only a flush makes them durable.
-    for family in [Family::Registers, Family::Changes] {
+    for family in [Family::Titles, Family::Changes] {
         reader.db().flush_cf(reader.family(family)).map_err(store_error)?;
     }
     Ok(())
 }
 
-fn write_sorted(reader: &RocksReader, family: Family, mut rows: Vec<Row>) -> Result<(), StoreError> {
-    rows.sort_unstable_by(|one, other| one.key.cmp(&other.key));
-    let family = reader.family(family);
+fn write_if_full(reader: &RocksReader, written: &mut WriteBatch) -> Result<(), StoreError> {
+    if written.size_in_bytes() < WRITE_BYTES {
+        return Ok(());
+    }
+    write(reader, std::mem::take(written))
+}
+
+fn write(reader: &RocksReader, written: WriteBatch) -> Result<(), StoreError> {
     let mut without_log = WriteOptions::default();
     without_log.disable_wal(true);
-    let mut written = WriteBatch::default();
-    for Row { key, value } in rows {
-        match value {
-            Some(value) => written.put_cf(family, key, value),
-            None => written.delete_cf(family, key),
-        }
-        if written.size_in_bytes() >= WRITE_BYTES {
-            reader.db().write_opt(std::mem::take(&mut written), &without_log).map_err(store_error)?;
-        }
-    }
     reader.db().write_opt(written, &without_log).map_err(store_error)
 }

@@ -2,10 +2,10 @@
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType, DBRecoveryMode,
-    LogLevel, Options, SliceTransform, statistics::StatsLevel,
+    LogLevel, Options, statistics::StatsLevel,
 };
 
-use crate::{family::Family, keys};
+use crate::family::Family;
 
 /// Memory and disk limits of the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -71,9 +71,9 @@ const WRITE_BUFFER_DIVISOR: usize = 3;
 const EVENT_LOG_FILES: usize = 4;
 const EVENT_LOG_BYTES: usize = 1024 * 1024;
 
-/// Size of a block of registers before compression: about 50 episodes. Larger blocks compress better, but a
+/// Size of a block of titles before compression: about 100 episodes. Larger blocks compress better, but a
 /// read of one title decompresses a whole block.
-const REGISTER_BLOCK_BYTES: usize = 32 * 1024;
+const TITLE_BLOCK_BYTES: usize = 32 * 1024;
 
 /// Size of a change index block before compression. Larger, because the index is mostly scanned.
 const CHANGE_BLOCK_BYTES: usize = 64 * 1024;
@@ -81,13 +81,13 @@ const CHANGE_BLOCK_BYTES: usize = 64 * 1024;
 /// Zstandard's fastest regular level. Most of the gain comes from its entropy coder, which halves hexadecimal ids.
 const COMPRESSION: &str = "compression=kZSTD;compression_opts={level=1}";
 
-/// Level 5 saves an eighth more of the registers, at a quarter of the speed. So only their last level gets it, which
+/// Level 5 compresses titles better, at a quarter of the speed. So only their last level gets it, which
 /// has nine tenths of them. The change index gains nothing from it.
-const REGISTER_COMPRESSION: &str =
+const TITLE_COMPRESSION: &str =
     "bottommost_compression=kZSTD;bottommost_compression_opts={level=5;enabled=true}";
 
 /// Number of entries from one complete key to the next. Those between them store only what differs.
-const REGISTER_RESTART_INTERVAL: i32 = 64;
+const TITLE_RESTART_INTERVAL: i32 = 64;
 const CHANGE_RESTART_INTERVAL: i32 = 128;
 
 /// Size of a table in the upper levels. It doubles with each level from the third on.
@@ -119,9 +119,9 @@ const NO_DELETION_RATIO: f64 = 0.0;
 /// A write buffer remembers where it last inserted a key with such a prefix, and searches from there.
 /// That saves a sixth of the instructions of a commit that writes to the tables.
 ///
-/// For registers, the prefix is the shard. For index entries it is the origin, and the version
+/// For titles, the prefix is the shard. For index entries it is the origin, and the version
 /// without its last quarter of a second.
-const REGISTER_HINT: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.2";
+const TITLE_HINT: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.2";
 const CHANGE_HINT: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.21";
 
 /// Starts a new `MANIFEST` with each flush and compaction. Otherwise it keeps the first and last key of all
@@ -179,7 +179,7 @@ fn family_options(family: Family, options: RocksOptions, cache: &Cache) -> Optio
     blocks.set_metadata_block_size(METADATA_BLOCK_BYTES);
     blocks.set_pin_top_level_index_and_filter(true);
     let settings: &[_] = match family {
-        Family::Registers => &[COMPRESSION, REGISTER_COMPRESSION, REGISTER_HINT],
+        Family::Titles => &[COMPRESSION, TITLE_COMPRESSION, TITLE_HINT],
         Family::Changes => &[COMPRESSION, CHANGE_HINT],
         Family::Vector | Family::Metadata | Family::Journal => &[COMPRESSION],
     };
@@ -191,13 +191,10 @@ fn family_options(family: Family, options: RocksOptions, cache: &Cache) -> Optio
     family_options.set_target_file_size_base(TABLE_BYTES);
     family_options.set_target_file_size_multiplier(TABLE_GROWTH);
     match family {
-        Family::Registers => {
-            blocks.set_block_size(REGISTER_BLOCK_BYTES);
-            blocks.set_block_restart_interval(REGISTER_RESTART_INTERVAL);
-            // Reads check the filter first: for a register by its key, for a title by its prefix.
+        Family::Titles => {
+            blocks.set_block_size(TITLE_BLOCK_BYTES);
+            blocks.set_block_restart_interval(TITLE_RESTART_INTERVAL);
             blocks.set_ribbon_filter(FILTER_BITS);
-            let title = SliceTransform::create("title", keys::title_prefix, Some(keys::has_title_prefix));
-            family_options.set_prefix_extractor(title);
             family_options.add_compact_on_deletion_collector_factory(
                 DELETION_WINDOW,
                 DELETION_TRIGGER,

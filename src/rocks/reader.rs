@@ -13,18 +13,15 @@ use std::{
 
 use parking_lot::Mutex;
 use playmark_core::{
-    crdt::{ContentId, Key, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector},
-    store::{Read, StoreError, TitleRegisters},
+    crdt::{ContentId, Dot, Key, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector},
+    store::{Read, StoreError, TitleRegisters, get_slot},
 };
 use rocksdb::{
-    ColumnFamily, DB, DBRawIterator, IterateBounds, Options, PrefixRange, ReadOptions,
-    checkpoint::Checkpoint, properties, statistics::Ticker,
+    ColumnFamily, DB, DBRawIterator, IterateBounds, Options, ReadOptions, WriteBatch, checkpoint::Checkpoint,
+    properties, statistics::Ticker,
 };
 
 use crate::{RocksOptions, directory, error::store_error, family::Family, keys, options, values};
-
-/// Number of steps of an iterator that cost about as much as a seek. Most titles have fewer registers.
-const STEPS_PER_SEEK: usize = 16;
 
 /// Reads committed state without the writer. Cheap to clone, and shared between threads.
 ///
@@ -78,7 +75,7 @@ impl RocksReader {
         Arc::strong_count(&self.shared) == 1
     }
 
-    /// Number of reads of corrupt registers since the store was opened.
+    /// Number of corrupt titles read, and of corrupt registers dropped, since the store was opened.
     pub fn corrupt_registers(&self) -> u64 {
         self.shared.corrupt_registers.load(Ordering::Relaxed)
     }
@@ -89,10 +86,10 @@ impl RocksReader {
         Some(tables + self.sum_of_families(properties::CUR_SIZE_ALL_MEM_TABLES)?)
     }
 
-    /// RocksDB's estimate of the number of registers and index entries, or `None` if it has none.
+    /// RocksDB's estimate of the number of titles and index entries, or `None` if it has none.
     pub fn estimate_keys(&self) -> Option<u64> {
         let mut keys = 0;
-        for family in [Family::Registers, Family::Changes] {
+        for family in [Family::Titles, Family::Changes] {
             keys += self
                 .db()
                 .property_int_value_cf(self.family(family), properties::ESTIMATE_NUM_KEYS)
@@ -214,27 +211,24 @@ impl RocksReader {
         Ok(iterator.key().map(<[u8]>::to_vec))
     }
 
-    /// Iterates over the registers of a profile's contents after `after`, from the first one.
+    /// Iterates over a profile's titles after `after`, from the first one.
     fn iter_contents(&self, profile: &ProfileId, after: Option<&ContentId>) -> DBRawIterator<'_> {
         let Range { start, end } = keys::contents_after(profile, after);
         let mut options = ReadOptions::default();
         options.set_iterate_upper_bound(end);
-        // Crosses titles, so it cannot use the prefix filters, which each know one title.
-        options.set_total_order_seek(true);
-        let mut iterator = self.db().raw_iterator_cf_opt(self.family(Family::Registers), options);
+        let mut iterator = self.db().raw_iterator_cf_opt(self.family(Family::Titles), options);
         iterator.seek(start);
         iterator
     }
 
-    /// Iterates over all registers in a range of shards. The caller must seek first.
+    /// Iterates over all titles in a range of shards. The caller must seek first.
     pub(super) fn iter_shards(&self, shards: Range<u16>) -> DBRawIterator<'_> {
         let mut options = ReadOptions::default();
         let Range { start, end } = keys::shard_range(shards);
         options.set_iterate_range(start..end);
-        options.set_total_order_seek(true);
         // A full scan would evict blocks that are read often.
         options.fill_cache(false);
-        self.db().raw_iterator_cf_opt(self.family(Family::Registers), options)
+        self.db().raw_iterator_cf_opt(self.family(Family::Titles), options)
     }
 
     /// Visits each title from the iterator's key on, with all its registers.
@@ -243,63 +237,82 @@ impl RocksReader {
         mut iterator: DBRawIterator<'_>,
         visit: &mut dyn FnMut(TitleRegisters) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
-        let mut prefix = Vec::new();
-        while let Some(first) = iterator.key() {
-            let mut key = keys::decode_register_key(first)?;
-            prefix.clear();
-            prefix.extend_from_slice(&first[..first.len() - keys::SLOT_BYTES]);
-            let mut registers = Vec::new();
-            while let Some((bytes, value)) = iterator.item()
-                && let Some(slot) = keys::decode_slot(&prefix, bytes)
-            {
-                key.slot = slot;
-                if let Some(register) = self.check_register(&key, values::decode_register(value)?) {
-                    registers.push((slot, register));
-                }
-                iterator.next();
-            }
-            // After an error, the title may be incomplete.
-            if !iterator.valid() {
-                iterator.status().map_err(store_error)?;
-            }
-            if visit(TitleRegisters { title: key.title, registers }).is_break() {
+        while let Some((key, value)) = iterator.item() {
+            let title = keys::decode_title_key(key)?;
+            let registers = self.decode_title(&title, value)?;
+            if visit(TitleRegisters { title, registers }).is_break() {
                 return Ok(());
             }
+            iterator.next();
         }
         iterator.status().map_err(store_error)
     }
 
-    pub(super) fn check_register(&self, key: &Key, register: Register) -> Option<Register> {
-        if register.has_valid_checksum(key) {
-            return Some(register);
+    /// Decodes the registers of a title. A corrupt title has none.
+    pub(super) fn decode_title(
+        &self,
+        title: &TitleId,
+        value: &[u8],
+    ) -> Result<Vec<(Slot, Register)>, StoreError> {
+        let registers = values::decode_title(title, value)?;
+        if registers.is_none() {
+            self.report_corruption(title, "corrupt title ignored");
         }
+        Ok(registers.unwrap_or_default())
+    }
+
+    /// Adds a title to a write batch, or its deletion if it has no registers.
+    pub(super) fn put_title(
+        &self,
+        written: &mut WriteBatch,
+        title: &TitleId,
+        registers: &[(Slot, Register)],
+    ) {
+        let mut key = title.key(Slot::FIRST);
+        let mut intact = Vec::with_capacity(registers.len());
+        for entry @ (slot, register) in registers {
+            key.slot = *slot;
+            // A register that was damaged in memory would make the whole title unreadable.
+            if register.has_valid_checksum(&key) {
+                intact.push(entry);
+            } else {
+                self.report_corruption(title, "corrupt register dropped");
+            }
+        }
+        let family = self.family(Family::Titles);
+        if intact.is_empty() {
+            written.delete_cf(family, keys::encode_title_key(title));
+        } else {
+            written.put_cf(family, keys::encode_title_key(title), values::encode_title(&intact));
+        }
+    }
+
+    /// Adds an index entry to a write batch, or its deletion if it has no key.
+    pub(super) fn put_change(&self, written: &mut WriteBatch, dot: Dot, key: Option<&Key>) {
+        let family = self.family(Family::Changes);
+        let encoded_dot = keys::encode_change_key(dot.origin, dot.version);
+        match key {
+            Some(key) => written.put_cf(family, encoded_dot, values::encode_change(key)),
+            None => written.delete_cf(family, encoded_dot),
+        }
+    }
+
+    fn report_corruption(&self, title: &TitleId, message: &str) {
         self.shared.corrupt_registers.fetch_add(1, Ordering::Relaxed);
         // Omit the ids, because no erasure could remove them from the log.
-        tracing::error!(shard = key.title.profile.shard(), dot = %register.dot, "corrupt register ignored");
-        None
+        tracing::error!(shard = title.profile.shard(), "{message}");
     }
 }
 
 impl Read for RocksReader {
     fn register(&self, key: &Key) -> Result<Option<Register>, StoreError> {
-        let register =
-            self.get(Family::Registers, keys::encode_register_key(key), values::decode_register)?;
-        Ok(register.and_then(|register| self.check_register(key, register)))
+        Ok(get_slot(&self.title(&key.title)?, key.slot).cloned())
     }
 
     fn title(&self, title: &TitleId) -> Result<Vec<(Slot, Register)>, StoreError> {
-        let mut registers = Vec::new();
-        let prefix = keys::encode_title_prefix(title);
-        self.scan(Family::Registers, PrefixRange(prefix.as_slice()), usize::MAX, |key, value| {
-            let slot = match keys::decode_slot(&prefix, key) {
-                Some(slot) => slot,
-                None => keys::decode_register_key(key)?.slot,
-            };
-            let register = self.check_register(&title.key(slot), values::decode_register(value)?);
-            registers.extend(register.map(|register| (slot, register)));
-            Ok(())
-        })?;
-        Ok(registers)
+        let key = keys::encode_title_key(title);
+        let registers = self.get(Family::Titles, key, |value| self.decode_title(title, value))?;
+        Ok(registers.unwrap_or_default())
     }
 
     fn titles(
@@ -313,15 +326,13 @@ impl Read for RocksReader {
         while titles.len() < limit
             && let Some(key) = iterator.key()
         {
-            let title = keys::decode_register_key(key)?.title;
-            skip_title(&mut iterator, &title);
-            titles.push(title);
+            titles.push(keys::decode_title_key(key)?);
+            iterator.next();
         }
         iterator.status().map_err(store_error)?;
         Ok(titles)
     }
 
-    /// Scans adjacent registers, which saves two seeks per title.
     fn titles_with_registers(
         &self,
         profile: &ProfileId,
@@ -379,18 +390,6 @@ impl Read for RocksReader {
     fn metadata(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
         self.get(Family::Metadata, name, values::decode_metadata)
     }
-}
-
-/// Moves from the first register of a title to that of the next one.
-fn skip_title(iterator: &mut DBRawIterator<'_>, title: &TitleId) {
-    let prefix = keys::encode_title_prefix(title);
-    for _ in 0..STEPS_PER_SEEK {
-        iterator.next();
-        if !iterator.key().is_some_and(|key| key.starts_with(&prefix)) {
-            return;
-        }
-    }
-    iterator.seek(keys::contents_after(&title.profile, Some(&title.content)).start);
 }
 
 impl fmt::Debug for RocksReader {

@@ -30,7 +30,7 @@ const COMPACTION_BYTES_MAX: u64 = 2 * 1024 * 1024 * 1024;
 /// The order of the families. The last ones have no ids in their keys. Their compactions replace the `MANIFEST`
 /// that still lists the old tables of the others.
 const ORDER: [Family; 5] =
-    [Family::Registers, Family::Changes, Family::Journal, Family::Vector, Family::Metadata];
+    [Family::Titles, Family::Changes, Family::Journal, Family::Vector, Family::Metadata];
 
 /// A key of `metadata` that is never stored. Deleting it is a write that changes nothing.
 const UNUSED_KEY: &str = "rewrite";

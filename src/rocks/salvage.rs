@@ -4,9 +4,9 @@ use std::{collections::BTreeMap, path::Path};
 
 use playmark_core::{
     crdt::{Key, Register},
-    store::{StoreError, decode_record},
+    store::{StoreError, TitleRegisters, decode_record},
 };
-use rocksdb::{DB, DBRawIterator, DBRecoveryMode, ErrorKind, ReadOptions};
+use rocksdb::{DB, DBRawIterator, DBRecoveryMode, ErrorKind};
 
 use crate::{
     RocksOptions, RocksReader, directory, error::store_error, family::Family, keys, options, values,
@@ -41,7 +41,7 @@ impl RocksReader {
         Ok(Self::new(opened.map_err(|error| directory::open_error(directory, error))?, database))
     }
 
-    /// Visits the readable registers of a shard. Returns whether the shard is complete.
+    /// Visits the readable titles of a shard. Returns whether the shard is complete.
     ///
     /// Reads from both ends to the next damaged block, and skips everything in between.
     ///
@@ -50,14 +50,12 @@ impl RocksReader {
     pub fn visit_readable(
         &self,
         shard: u16,
-        mut visit: impl FnMut(Key, Register) -> Result<(), StoreError>,
+        mut visit: impl FnMut(TitleRegisters) -> Result<(), StoreError>,
     ) -> Result<bool, StoreError> {
         visit_from_both_ends(|| self.iter_shards(shard..shard + 1), &mut |key, value| {
-            let key = keys::decode_register_key(key)?;
-            match self.check_register(&key, values::decode_register(value)?) {
-                Some(register) => visit(key, register),
-                None => Ok(()),
-            }
+            let title = keys::decode_title_key(key)?;
+            let registers = self.decode_title(&title, value)?;
+            visit(TitleRegisters { title, registers })
         })
     }
 
@@ -105,10 +103,8 @@ impl RocksReader {
 ///
 /// A seek beyond the last key opens all tables, but reads none of their blocks.
 fn has_unreadable_table(db: &DB, family: Family) -> bool {
-    let mut options = ReadOptions::default();
-    options.set_total_order_seek(true);
     let family = db.cf_handle(family.name()).expect("opening names every family");
-    let mut iterator = db.raw_iterator_cf_opt(family, options);
+    let mut iterator = db.raw_iterator_cf(family);
     iterator.seek([u8::MAX; 20]);
     iterator.status().is_err()
 }

@@ -1,56 +1,94 @@
 //! Values of the column families, each after a format byte.
 //!
 //! ```text
-//! registers ┌─────┬───────────────────────────────────────────────────────────────────────┐
-//!           │ 01  │ MessagePack time│counter│writer│origin│version│checksum│value as bytes  │
-//!           └─────┴───────────────────────────────────────────────────────────────────────┘
-//! changes   ┌─────┬───────────────────────┐ metadata ┌─────┬──────────────────┐
-//!           │ 01  │ a key of `registers`  │          │ 01  │ the value        │
-//!           └─────┴───────────────────────┘          └─────┴──────────────────┘
-//! vector    ┌─────┬─────────┐
-//!           │ 01  │ u64 BE  │
-//!           └─────┴─────────┘
+//! titles    02 │ the title's registers, see `title.rs`
+//! changes   02 │ profile │ content │ slot kind │ slot id
+//! vector    01 │ version (u64 BE)
+//! metadata  01 │ the value
 //! ```
+//!
+//! In `changes`, an id is either text followed by `00`, or `01` followed by the 16 bytes of a UUID.
+//! Adjacent entries belong to different profiles, so compression cannot remove their ids.
 //!
 //! Format numbers are never reused. After a change, both formats are read and only the new one is
 //! written, so values migrate with each write.
 
 use playmark_core::{
-    crdt::{DecodeError, Key, Register, Version, decode, encode},
+    crdt::{ContentId, DecodeError, IdError, Key, ProfileId, Register, Slot, TitleId, Version},
     store::StoreError,
 };
+use uuid::Uuid;
 
-use crate::keys;
+use crate::{keys::TERMINATOR, title};
 
-const REGISTER_FORMAT: u8 = 1;
-const CHANGE_FORMAT: u8 = 1;
+const TITLE_FORMAT: u8 = 2;
+const CHANGE_FORMAT: u8 = 2;
 const VERSION_FORMAT: u8 = 1;
 const METADATA_FORMAT: u8 = 1;
 
-/// MessagePack's marker for a byte string whose length follows in one byte.
-const MESSAGEPACK_BIN_8: u8 = 0xc4;
+/// Precedes a binary UUID. No id begins with a control character.
+const UUID_MARKER: u8 = 1;
 
-pub(super) fn encode_register(register: &Register) -> Vec<u8> {
-    encode(REGISTER_FORMAT, register)
+/// Size of a usual register or index entry, used to preallocate a value.
+const USUAL_BYTES: usize = 96;
+
+pub(super) fn encode_title(registers: &[&(Slot, Register)]) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(USUAL_BYTES * registers.len());
+    bytes.push(TITLE_FORMAT);
+    title::encode(registers, &mut bytes);
+    bytes
 }
 
-pub(super) fn decode_register(bytes: &[u8]) -> Result<Register, StoreError> {
-    // A list decodes thousands of registers, and nearly all are shorter than 256 bytes.
-    if let [REGISTER_FORMAT, MESSAGEPACK_BIN_8, length, body @ ..] = bytes
-        && body.len() == usize::from(*length)
-        && let Some(register) = Register::from_bytes(body)
-    {
-        return Ok(register);
-    }
-    decode(REGISTER_FORMAT, bytes).map_err(|error| cannot_decode("a register", &error))
+/// Returns `None` if the title is corrupt.
+pub(super) fn decode_title(id: &TitleId, bytes: &[u8]) -> Result<Option<Vec<(Slot, Register)>>, StoreError> {
+    Ok(title::decode(id, strip_format_byte(TITLE_FORMAT, bytes, "a title")?))
 }
 
 pub(super) fn encode_change(key: &Key) -> Vec<u8> {
-    add_format_byte(CHANGE_FORMAT, &keys::encode_register_key(key))
+    let mut bytes = Vec::with_capacity(USUAL_BYTES);
+    bytes.push(CHANGE_FORMAT);
+    put_id(&mut bytes, key.title.profile.as_str());
+    put_id(&mut bytes, key.title.content.as_str());
+    bytes.push(key.slot.kind);
+    bytes.extend(key.slot.id);
+    bytes
 }
 
 pub(super) fn decode_change(bytes: &[u8]) -> Result<Key, StoreError> {
-    keys::decode_register_key(strip_format_byte(CHANGE_FORMAT, bytes, "a change")?)
+    let key = parse_change(strip_format_byte(CHANGE_FORMAT, bytes, "a change")?);
+    key.ok_or_else(|| StoreError::Corrupt(format!("a change: invalid value of {} bytes", bytes.len())))
+}
+
+fn parse_change(mut bytes: &[u8]) -> Option<Key> {
+    let profile = take_id(&mut bytes, ProfileId::parse)?;
+    let content = take_id(&mut bytes, ContentId::parse_or_empty)?;
+    let (&kind, id) = bytes.split_first()?;
+    Some(TitleId { profile, content }.key(Slot { kind, id: id.try_into().ok()? }))
+}
+
+fn put_id(bytes: &mut Vec<u8>, id: &str) {
+    // Any other spelling of a UUID is a different id, and must stay text.
+    if let Ok(uuid) = Uuid::try_parse(id)
+        && uuid.hyphenated().encode_lower(&mut Uuid::encode_buffer()) == id
+    {
+        bytes.push(UUID_MARKER);
+        bytes.extend(uuid.as_bytes());
+    } else {
+        bytes.extend(id.as_bytes());
+        bytes.push(TERMINATOR);
+    }
+}
+
+fn take_id<T>(bytes: &mut &[u8], parse: fn(&str) -> Result<T, IdError>) -> Option<T> {
+    if let [UUID_MARKER, rest @ ..] = bytes {
+        let (uuid, rest) = rest.split_first_chunk()?;
+        *bytes = rest;
+        return parse(Uuid::from_bytes(*uuid).hyphenated().encode_lower(&mut Uuid::encode_buffer())).ok();
+    }
+    let length = bytes.iter().position(|&byte| byte == TERMINATOR)?;
+    let text = str::from_utf8(&bytes[..length]).ok()?;
+    *bytes = &bytes[length + 1..];
+    parse(text).ok()
 }
 
 pub(super) fn encode_version(version: Version) -> Vec<u8> {
@@ -100,7 +138,7 @@ fn cannot_decode(kind: &str, error: &DecodeError) -> StoreError {
 
 #[cfg(test)]
 mod tests {
-    use playmark_core::crdt::{Dot, Slot, Stamp, TitleId};
+    use playmark_core::crdt::{Dot, Stamp};
     use proptest::prelude::*;
 
     use super::*;
@@ -109,28 +147,47 @@ mod tests {
     fn unknown_formats_are_rejected() {
         let key = TitleId::parse("ann", "film").expect("both are ids").key(Slot::FIRST);
         let register = Register::new(&key, Stamp::default(), Dot::default(), b"42 s".as_slice().into());
-        check_formats(encode_register(&register), decode_register);
+        check_formats(encode_title(&[&(key.slot, register)]), |bytes| decode_title(&key.title, bytes));
         check_formats(encode_change(&key), decode_change);
         check_formats(encode_version(Version::ZERO), decode_version);
         check_formats(encode_metadata(b"value"), decode_metadata);
     }
 
-    fn check_formats<T>(mut bytes: Vec<u8>, decode: fn(&[u8]) -> Result<T, StoreError>) {
+    fn check_formats<T>(mut bytes: Vec<u8>, decode: impl Fn(&[u8]) -> Result<T, StoreError>) {
         assert!(decode(&bytes).is_ok());
-        for format in [0, 2, 0xff] {
+        for format in [0, 3, 0xff] {
             bytes[0] = format;
             assert!(matches!(decode(&bytes), Err(StoreError::CannotDecode { .. })), "format {format}");
         }
         assert!(matches!(decode(&[]), Err(StoreError::Corrupt(_))), "empty");
     }
 
+    #[test]
+    fn every_spelling_of_a_uuid_is_preserved_and_the_usual_one_is_shortest() {
+        let uuid = Uuid::from_u128(0xabcd << 64);
+        let encode = |id: &str| {
+            let key = TitleId::parse(id, id).expect("both are ids").key(Slot::FIRST);
+            let bytes = encode_change(&key);
+            assert_eq!(decode_change(&bytes).expect("it was just made"), key);
+            bytes
+        };
+        let usual = uuid.to_string();
+        for other in [
+            usual.to_uppercase(),
+            uuid.simple().to_string(),
+            uuid.braced().to_string(),
+            uuid.urn().to_string(),
+        ] {
+            assert!(encode(&usual).len() < encode(&other).len(), "{other}");
+        }
+    }
+
     proptest! {
         #[test]
-        fn decoding_never_panics(mut bytes in any::<Vec<u8>>(), has_known_format in any::<bool>()) {
-            if has_known_format && let Some(first) = bytes.first_mut() {
-                *first = 1;
-            }
-            let _ = (decode_register(&bytes), decode_change(&bytes), decode_version(&bytes), decode_metadata(&bytes));
+        fn decoding_never_panics(format in 0..3_u8, body: Vec<u8>) {
+            let title = TitleId::parse("ann", "film").expect("both are ids");
+            let bytes = add_format_byte(format, &body);
+            let _ = (decode_title(&title, &bytes), decode_change(&bytes), decode_version(&bytes), decode_metadata(&bytes));
         }
     }
 }

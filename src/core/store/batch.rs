@@ -66,10 +66,14 @@ impl RegisterChanges {
         }
     }
 
+    /// Stores a title again with its readable registers. A title without any is removed.
+    pub fn rewrite(&mut self, title: TitleId) {
+        self.titles.entry(title).or_default();
+    }
+
     /// The change of a register, or `None` if the batch does not change it.
     pub fn get(&self, key: &Key) -> Option<&Option<Register>> {
-        let slots = self.titles.get(&key.title)?;
-        find_slot(slots, key.slot).ok().map(|index| &slots[index].1)
+        get_slot(self.titles.get(&key.title)?, key.slot)
     }
 
     /// The changes of a title, ordered by slot.
@@ -92,9 +96,9 @@ impl RegisterChanges {
         self.len
     }
 
-    /// Returns whether no register changes.
+    /// Returns whether no title changes.
     pub fn is_empty(&self) -> bool {
-        self.len == 0
+        self.titles.is_empty()
     }
 }
 
@@ -116,6 +120,21 @@ impl<const N: usize> From<[(Key, Option<Register>); N]> for RegisterChanges {
     }
 }
 
+/// Applies changes to a title's registers, which are ordered by slot.
+pub fn apply_changes(mut registers: Vec<(Slot, Register)>, changes: &[SlotChange]) -> Vec<(Slot, Register)> {
+    registers.retain(|(slot, _)| find_slot(changes, *slot).is_err());
+    for (slot, register) in changes {
+        registers.extend(register.clone().map(|register| (*slot, register)));
+    }
+    registers.sort_by_key(|(slot, _)| *slot);
+    registers
+}
+
+/// Finds a slot's entry in a list that is ordered by slot.
+pub fn get_slot<T>(slots: &[(Slot, T)], slot: Slot) -> Option<&T> {
+    find_slot(slots, slot).ok().map(|index| &slots[index].1)
+}
+
 /// Memory of a shared allocation besides its content: two reference counts, and the allocator's rounding.
 const ALLOCATION_BYTES: usize = 24;
 
@@ -123,6 +142,11 @@ const ALLOCATION_BYTES: usize = 24;
 pub fn register_bytes(register: &Register) -> usize {
     let allocated = if register.value.is_allocated() { ALLOCATION_BYTES + register.value.len() } else { 0 };
     size_of::<(Slot, Register)>() + allocated
+}
+
+/// Memory of all registers of a title.
+pub fn title_bytes(registers: &[(Slot, Register)]) -> usize {
+    registers.iter().map(|(_, register)| register_bytes(register)).sum()
 }
 
 /// Memory of a key of this title, with its ids.

@@ -14,7 +14,8 @@ use std::{
 use crate::{
     crdt::{ContentId, Dot, Key, Origin, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector},
     store::{
-        Batch, CommitMode, JournalEdit, Read, Record, RecordNumber, Store, StoreError, Tables, TitleRegisters,
+        Batch, CommitMode, JournalEdit, Read, Record, RecordNumber, RegisterChanges, Store, StoreError,
+        TableBatch, Tables, TitleRegisters, get_slot,
     },
 };
 
@@ -95,6 +96,20 @@ impl MemoryStore {
     /// Makes the next commit fail.
     pub fn fail_next_commit(&mut self, outcome: FailedCommit) {
         self.next_commit = Some(outcome);
+    }
+
+    fn write(&mut self, batch: &Batch, journal: &JournalEdit, mode: CommitMode) -> Result<(), StoreError> {
+        let failure = self.next_commit.take();
+        if failure != Some(FailedCommit::NotStored) {
+            self.apply(batch, journal);
+        }
+        if let Some(outcome) = failure {
+            return Err(StoreError::Io(format!("injected commit failure: {outcome:?}")));
+        }
+        match mode {
+            CommitMode::Buffered => Ok(()),
+            CommitMode::Synced => self.sync(),
+        }
     }
 
     fn apply(&mut self, batch: &Batch, edit: &JournalEdit) {
@@ -269,7 +284,7 @@ impl Store for MemoryStore {
     }
 
     fn commit(&mut self, batch: &Batch, mode: CommitMode) -> Result<(), StoreError> {
-        self.commit_with_journal(batch, &JournalEdit::default(), mode)
+        self.write(batch, &JournalEdit::default(), mode)
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
@@ -281,21 +296,32 @@ impl Store for MemoryStore {
 impl Tables for MemoryStore {
     fn commit_with_journal(
         &mut self,
-        batch: &Batch,
+        batch: &TableBatch,
         journal: &JournalEdit,
         mode: CommitMode,
     ) -> Result<(), StoreError> {
-        let failure = self.next_commit.take();
-        if failure != Some(FailedCommit::NotStored) {
-            self.apply(batch, journal);
+        let mut registers = RegisterChanges::default();
+        for (title, kept) in &batch.titles {
+            for (key, _) in self.registers.range(title.key(Slot::FIRST)..=title.key(Slot::LAST)) {
+                if get_slot(kept, key.slot).is_none() {
+                    registers.insert(key.clone(), None);
+                }
+            }
+            for (slot, register) in kept {
+                let key = title.key(*slot);
+                if self.registers.get(&key) != Some(register) {
+                    registers.insert(key, Some(register.clone()));
+                }
+            }
         }
-        if let Some(outcome) = failure {
-            return Err(StoreError::Io(format!("injected commit failure: {outcome:?}")));
-        }
-        match mode {
-            CommitMode::Buffered => Ok(()),
-            CommitMode::Synced => self.sync(),
-        }
+        let batch = Batch {
+            registers,
+            changes: batch.changes.clone(),
+            vector: batch.vector.clone(),
+            metadata: batch.metadata.clone(),
+            ..Batch::default()
+        };
+        self.write(&batch, journal, mode)
     }
 
     fn records(&self, from: RecordNumber, limit: usize) -> Result<Vec<Record>, StoreError> {

@@ -17,14 +17,17 @@ mod memory;
 mod tables;
 mod write_back;
 
-pub use batch::{Batch, RegisterChanges, SlotChange, key_bytes, register_bytes};
+pub use batch::{
+    Batch, RegisterChanges, SlotChange, apply_changes, get_slot, key_bytes, register_bytes, title_bytes,
+};
 pub use memory::{FailedCommit, MemoryStore, UNSYNCED_BATCHES_MAX};
-pub use tables::{JournalEdit, Record, RecordNumber, Tables};
+pub use tables::{JournalEdit, Record, RecordNumber, TableBatch, Tables};
 pub use write_back::{CachedReader, CachedStore, TITLE_CACHE_BYTES, decode_record, encode_record, recover};
 
 use std::{
     io,
     ops::{ControlFlow, Range},
+    sync::Arc,
 };
 
 use crate::crdt::{ContentId, Dot, Key, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector};
@@ -34,13 +37,16 @@ use crate::crdt::{ContentId, Dot, Key, ProfileId, Register, Slot, Span, TitleId,
 pub struct TitleRegisters {
     /// The title's id.
     pub title: TitleId,
-    /// The title's registers, except those with an invalid checksum.
+    /// The title's registers. Empty if the title is corrupt.
     pub registers: Vec<(Slot, Register)>,
 }
 
+/// A title's registers, ordered by slot, which a cache can share with its readers.
+pub type SharedRegisters = Arc<[(Slot, Register)]>;
+
 /// Read access to a store's committed state.
 ///
-/// Corrupt registers count as absent. So they are never merged, served or fed, and a peer's copy
+/// Corrupt titles count as absent. So they are never merged, served or fed, and a peer's copy
 /// can replace them.
 pub trait Read {
     /// The register under `key`.
@@ -49,10 +55,14 @@ pub trait Read {
     /// All registers of a title, ordered by slot, from one committed state.
     fn title(&self, title: &TitleId) -> Result<Vec<(Slot, Register)>, StoreError>;
 
+    /// Like [`Self::title`], but does not copy a cached title. An empty title may be `None`.
+    fn shared_title(&self, title: &TitleId) -> Result<Option<SharedRegisters>, StoreError> {
+        Ok(Some(self.title(title)?.into()))
+    }
+
     /// The first `limit` titles of a profile after `after`, ordered by content.
     ///
-    /// Skips the entry for the profile itself. Reads only keys, so it includes titles whose
-    /// registers are all corrupt.
+    /// Skips the entry for the profile itself. Reads only keys, so it includes corrupt titles.
     fn titles(
         &self,
         profile: &ProfileId,

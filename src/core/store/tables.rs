@@ -1,8 +1,13 @@
 //! What the write-back cache needs of the store behind it: a journal beside the sorted tables.
 
+use std::collections::BTreeMap;
+
+use indexmap::IndexMap;
+use quick_cache::DefaultHashBuilder;
+
 use crate::{
-    crdt::{Origin, Version},
-    store::{Batch, CommitMode, Read, Store, StoreError},
+    crdt::{Dot, Key, Origin, Register, Slot, TitleId, Version, VersionVector},
+    store::{Batch, CommitMode, Read, Store, StoreError, apply_changes},
 };
 
 /// A store with a journal. Its reads see only the tables, and never what the journal's records contain.
@@ -13,7 +18,7 @@ pub trait Tables: Store + Read {
     /// As for [`Store::commit`].
     fn commit_with_journal(
         &mut self,
-        batch: &Batch,
+        batch: &TableBatch,
         journal: &JournalEdit,
         mode: CommitMode,
     ) -> Result<(), StoreError>;
@@ -36,6 +41,46 @@ pub trait Tables: Store + Read {
 
     /// The version of an origin's last entry in the change index, or `None` if it has none.
     fn last_entry(&self, origin: Origin) -> Result<Option<Version>, StoreError>;
+}
+
+/// One atomic write to the tables. Unlike a [`Batch`], it contains whole titles, as the tables do.
+#[derive(Clone, Default, Debug)]
+pub struct TableBatch {
+    /// Titles to replace, each with all its registers in slot order. An empty list deletes the title.
+    pub titles: IndexMap<TitleId, Vec<(Slot, Register)>, DefaultHashBuilder>,
+    /// Change index entries to store, or to delete (`None`).
+    pub changes: Vec<(Dot, Option<Key>)>,
+    /// Versions to raise in the vector.
+    pub vector: VersionVector,
+    /// Metadata to store.
+    pub metadata: BTreeMap<String, Vec<u8>>,
+}
+
+impl TableBatch {
+    /// Completes the titles that a batch changes with their other registers from `store`.
+    ///
+    /// # Errors
+    /// The store cannot be read.
+    pub fn complete(batch: &Batch, store: &dyn Read) -> Result<Self, StoreError> {
+        let mut titles = IndexMap::default();
+        for (title, changes) in batch.registers.titles() {
+            titles.insert(title.clone(), apply_changes(store.title(title)?, changes));
+        }
+        Ok(Self {
+            titles,
+            changes: batch.changes.clone(),
+            vector: batch.vector.clone(),
+            metadata: batch.metadata.clone(),
+        })
+    }
+
+    /// Returns whether the batch contains no changes.
+    pub fn is_empty(&self) -> bool {
+        self.titles.is_empty()
+            && self.changes.is_empty()
+            && self.vector.is_empty()
+            && self.metadata.is_empty()
+    }
 }
 
 /// The index of a record in the journal. Later records have greater numbers.

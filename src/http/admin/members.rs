@@ -72,7 +72,7 @@ pub struct HealthView {
     pub driver_percent: Option<u64>,
     /// Free space on its disk.
     pub disk_free_bytes: Option<u64>,
-    /// Estimated number of registers and index entries in its store. A new node measures its progress by them.
+    /// Estimated number of titles and index entries in its store. A new node measures its progress by them.
     pub stored_keys: Option<u64>,
     /// The member's largest lag behind another member.
     pub lag_ms: Option<u64>,

@@ -27,7 +27,7 @@ use playmark_core::{
     crdt::{Dot, SHARDS, Span, Version, VersionVector, WallTime},
     membership::Members,
     replica::{StartMode, forget_origin, mark_all_uncovered},
-    store::{Batch, CommitMode, Read, Store, StoreError},
+    store::{Batch, CommitMode, Read, Store, StoreError, TitleRegisters},
 };
 use playmark_rocks::{RocksReader, RocksStore};
 
@@ -192,15 +192,18 @@ fn copy_store(options: &Options, to: &Path, is_standalone: bool) -> Result<CopyS
     let mut readable_vector = VersionVector::default();
     let mut batch = Batch::default();
     for shard in 0..SHARDS {
-        let is_complete = old.visit_readable(shard, |key, mut register| {
-            if let Some(newer) = journal.get(&key) {
-                register.merge(newer);
+        let is_complete = old.visit_readable(shard, |TitleRegisters { title, registers }| {
+            for (slot, mut register) in registers {
+                let key = title.key(slot);
+                if let Some(newer) = journal.get(&key) {
+                    register.merge(newer);
+                }
+                let dot = register.dot;
+                readable_vector.advance(dot.origin, dot.version);
+                copied.registers += 1;
+                batch.changes.push((dot, Some(key.clone())));
+                batch.registers.insert(key, Some(register));
             }
-            let dot = register.dot;
-            readable_vector.advance(dot.origin, dot.version);
-            copied.registers += 1;
-            batch.changes.push((dot, Some(key.clone())));
-            batch.registers.insert(key, Some(register));
             if batch.registers.len() >= BATCH_ENTRIES_MAX {
                 new.commit(&std::mem::take(&mut batch), CommitMode::Buffered)?;
             }

@@ -131,7 +131,7 @@ impl Operator<'_> {
         self.node.read(|store| Ok(store.tables().size_bytes())).ok()?
     }
 
-    /// Estimated number of registers and index entries in the store; `None` while it is closed.
+    /// Estimated number of titles and index entries in the store; `None` while it is closed.
     pub fn stored_keys(&self) -> Option<u64> {
         self.node.read(|store| Ok(store.tables().estimate_keys())).ok()?
     }

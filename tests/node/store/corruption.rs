@@ -31,12 +31,10 @@ fn register_with_an_invalid_checksum_is_counted_and_not_returned() {
     store.commit(&batch, CommitMode::Buffered).expect("the device is sound");
 
     let reader = store.share_reader();
-    assert_eq!(reader.corrupt_registers(), 0);
     assert_eq!(store.register(&corrupt).expect("rot is no error"), None);
-    assert_eq!(reader.corrupt_registers(), 1);
     let title = reader.title(&corrupt.title).expect("rot is no error");
     assert_eq!(title.iter().map(|(slot, _)| *slot).collect::<Vec<_>>(), [valid.slot]);
-    assert_eq!(store.share_reader().corrupt_registers(), 2, "all readers count together");
+    assert_eq!(reader.corrupt_registers(), 1, "it was never written");
 }
 
 #[test]
@@ -46,7 +44,7 @@ fn values_of_an_unknown_format_are_reported_as_corrupt() {
     let batch = workload::batch(&store, 1);
     store.commit(&batch, CommitMode::Buffered).expect("the device is sound");
     drop(store);
-    for family in ["registers", "changes", "vector", "metadata"] {
+    for family in ["titles", "changes", "vector", "metadata"] {
         set_unknown_format(directory.path(), family);
     }
     // Opening reads the vector, so this error appears before any request.

@@ -11,8 +11,8 @@ use super::{
 use crate::{
     crdt::TitleId,
     store::{
-        Batch, Read, RecordNumber, RegisterChanges, StoreError,
-        batch::{SlotChange, find_slot, title_id_bytes},
+        Batch, Read, RecordNumber, StoreError, TableBatch,
+        batch::{SlotChange, apply_changes, title_id_bytes},
     },
 };
 
@@ -40,6 +40,14 @@ pub(super) struct PlannedTitle<'a> {
     policy: WritePolicy,
 }
 
+impl<'a> PlannedTitle<'a> {
+    /// Plans to write all titles of a batch to the tables immediately.
+    pub(super) fn all_through(batch: &'a Batch) -> Vec<Self> {
+        let policy = WritePolicy::Through;
+        batch.registers.titles().map(|(title, changes)| Self { title, changes, policy }).collect()
+    }
+}
+
 impl DirtyTitles {
     pub(super) const fn new(bytes_max: usize) -> Self {
         Self { queue: VecDeque::new(), bytes: 0, bytes_max, grown_bytes: 0 }
@@ -50,14 +58,13 @@ impl DirtyTitles {
         self.queue.len()
     }
 
-    /// Visits the next title of the queue. If its latest commit is before `before`, adds its dirty registers to
-    /// `written` and returns it. The caller must then pass it to [`Self::mark_flushed`].
+    /// Visits the next title of the queue, and returns it if its latest commit is before `before`.
+    /// The caller must then write it to the tables, and pass it to [`Self::mark_flushed`].
     pub(super) fn visit_next(
         &mut self,
         titles: &Titles,
         before: RecordNumber,
-        written: &mut RegisterChanges,
-    ) -> Option<TitleId> {
+    ) -> Option<(TitleId, CachedTitle)> {
         let title = self.queue.pop_front().expect("only a flush removes titles");
         self.bytes -= queued_bytes(&title);
         let cached = titles.peek(&title)?;
@@ -65,44 +72,39 @@ impl DirtyTitles {
             self.enqueue(title);
             return None;
         }
-        for (slot, register) in cached.dirty_registers() {
-            written.insert(title.key(*slot), Some(register.clone()));
-        }
-        Some(title)
+        Some((title, cached))
     }
 
-    /// Chooses write-back or write-through for each title in a batch. Adds the changes that must
+    /// Chooses write-back or write-through for each title in a batch. Adds the titles that must
     /// reach the tables immediately to `written`.
+    ///
+    /// # Errors
+    /// A title is not cached, and the tables cannot be read.
     pub(super) fn plan<'a>(
         &self,
         titles: &Titles,
+        tables: &dyn Read,
         batch: &'a Batch,
-        preferred: WritePolicy,
-        written: &mut RegisterChanges,
-    ) -> Vec<PlannedTitle<'a>> {
+        written: &mut TableBatch,
+    ) -> Result<Vec<PlannedTitle<'a>>, StoreError> {
         let mut free_bytes = self.bytes_max.saturating_sub(self.bytes);
         let mut planned = Vec::with_capacity(batch.registers.len());
         for (title, changes) in batch.registers.titles() {
-            let mut policy = WritePolicy::Through;
-            if let Some(cached) = titles.peek(title) {
-                if preferred == WritePolicy::Back {
-                    policy = self.select_policy(title, &cached, changes, &mut free_bytes);
-                }
-                // A title remembers only the record of its latest commit, so earlier changes cannot stay dirty.
-                for (slot, register) in cached.dirty_registers() {
-                    if find_slot(changes, *slot).is_err() {
-                        written.insert(title.key(*slot), Some(register.clone()));
-                    }
-                }
-            }
+            let cached = titles.peek(title);
+            let policy = match &cached {
+                Some(cached) => self.select_policy(title, cached, changes, &mut free_bytes),
+                None => WritePolicy::Through,
+            };
             if policy == WritePolicy::Through {
-                for (slot, register) in changes {
-                    written.insert(title.key(*slot), register.clone());
-                }
+                let registers = match cached {
+                    Some(cached) => cached.registers().to_vec(),
+                    None => tables.title(title)?,
+                };
+                written.titles.insert(title.clone(), apply_changes(registers, changes));
             }
             planned.push(PlannedTitle { title, changes, policy });
         }
-        planned
+        Ok(planned)
     }
 
     /// Chooses write-back if the changes allow it and fit in `free_bytes`, and deducts the memory

@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     crdt::{DecodeError, Dot, Key, Origin, TitleId, Version, decode, encode_with_capacity},
     store::{
-        Batch, CommitMode, JournalEdit, Record, RecordNumber, RegisterChanges, StoreError, Tables,
-        batch::SlotChange, key_bytes, register_bytes,
+        Batch, CommitMode, JournalEdit, Record, RecordNumber, RegisterChanges, StoreError, TableBatch,
+        Tables, batch::SlotChange, key_bytes, register_bytes,
     },
 };
 
@@ -151,7 +151,7 @@ pub(super) fn trim(
     // Append an empty record to preserve the counter: record numbers must never be reused.
     let empty = Record { number: next, bytes: encode_record(&Batch::default()) };
     let journal = JournalEdit { remove_before: Some(before), append: Some(empty) };
-    tables.commit_with_journal(&Batch::default(), &journal, CommitMode::Buffered)
+    tables.commit_with_journal(&TableBatch::default(), &journal, CommitMode::Buffered)
 }
 
 /// Reads the journal in its order, a few records at a time.

@@ -9,7 +9,7 @@
 //! ```text
 //!            one atomic write
 //! commit ──┬──▶ journal: number → all changes
-//!          ├──▶ tables: new and deleted registers, and a step of the flush ◀──┐
+//!          ├──▶ tables: titles that gain or lose a register; a flush step ◀───┐
 //!          └──▶ memory: titles and index entries ───── what stays unchanged ──┘
 //! ```
 //!

@@ -8,10 +8,8 @@ use std::{
 use super::{Memory, titles::CachedTitle};
 use crate::{
     crdt::{ContentId, Key, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector},
-    store::{Read, StoreError, TitleRegisters},
+    store::{Read, SharedRegisters, StoreError, TitleRegisters},
 };
-
-type SharedRegisters = Arc<[(Slot, Register)]>;
 
 /// A concurrent reader of a cached store. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -28,15 +26,6 @@ impl<R> CachedReader<R> {
 }
 
 impl<R: Read> CachedReader<R> {
-    /// A title's registers, ordered by slot and shared with the cache. An empty title may be
-    /// returned as `None`.
-    ///
-    /// # Errors
-    /// Fails if the tables cannot be read.
-    pub fn shared_title(&self, title: &TitleId) -> Result<Option<SharedRegisters>, StoreError> {
-        Ok(self.cached_title(title)?.into_registers())
-    }
-
     fn cached_title(&self, title: &TitleId) -> Result<CachedTitle, StoreError> {
         // The title is locked while it loads, so a concurrent commit waits and then updates the
         // loaded copy.
@@ -64,6 +53,10 @@ impl<R: Read> Read for CachedReader<R> {
 
     fn title(&self, title: &TitleId) -> Result<Vec<(Slot, Register)>, StoreError> {
         Ok(self.cached_title(title)?.registers().to_vec())
+    }
+
+    fn shared_title(&self, title: &TitleId) -> Result<Option<SharedRegisters>, StoreError> {
+        Ok(self.cached_title(title)?.into_registers())
     }
 
     fn titles(

@@ -12,8 +12,8 @@ use crate::{
         VALUE_BYTES_MAX, Version, VersionVector, WallTime,
     },
     store::{
-        Batch, CommitMode, JournalEdit, MemoryStore, Read, Record, RecordNumber, Store, StoreError, Tables,
-        TitleRegisters, conformance, recover,
+        Batch, CommitMode, JournalEdit, MemoryStore, Read, Record, RecordNumber, Store, StoreError,
+        TableBatch, Tables, TitleRegisters, conformance, recover,
     },
 };
 
@@ -225,7 +225,8 @@ fn recovery_in_parts_changes_no_table_if_a_later_record_is_damaged() {
     let damaged = Record { number: first.number.next(), bytes: vec![1, 0xc1] };
     for (second, record) in [(1, first), (2, damaged)] {
         let journal = JournalEdit { append: Some(record), ..JournalEdit::default() };
-        tables.commit_with_journal(&batch(&key, second), &journal, CommitMode::Buffered).expect(IN_MEMORY);
+        let written = TableBatch::complete(&batch(&key, second), &tables).expect(IN_MEMORY);
+        tables.commit_with_journal(&written, &journal, CommitMode::Buffered).expect(IN_MEMORY);
     }
     assert!(matches!(recover(&mut tables, 1, || ()), Err(StoreError::Corrupt(_))));
     assert_eq!(seconds(&tables.title(&key.title).expect(IN_MEMORY)), [2]);
@@ -308,4 +309,22 @@ fn titles_that_grow_in_memory_stay_within_the_limit() {
         let tables = owner.close().expect(IN_MEMORY);
         assert_eq!(tables.registers().count(), 16 * 60);
     }
+}
+
+#[test]
+fn flush_step_writes_about_a_megabyte_of_large_titles() {
+    let mut owner = open(MemoryStore::default(), TITLE_CACHE_BYTES);
+    for title in 0..300 {
+        for session in 0..8 {
+            write_session(&mut owner, title, session, VALUE_BYTES_MAX);
+        }
+        write_session(&mut owner, title, 0, 1);
+    }
+    let before = owner.next_record();
+    // The first call only begins the flush.
+    for _ in 0..2 {
+        owner.trim_journal(before).expect(IN_MEMORY);
+    }
+    let flushed = owner.tables().registers().filter(|(_, register)| register.value.len() == 1).count();
+    assert!((100..150).contains(&flushed), "{flushed} titles of 8 kB");
 }

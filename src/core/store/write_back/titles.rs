@@ -12,7 +12,7 @@ use crate::{
     crdt::{Register, Slot, TitleId},
     store::{
         RecordNumber,
-        batch::{SlotChange, find_slot, register_bytes, title_id_bytes},
+        batch::{SlotChange, find_slot, get_slot, register_bytes, title_bytes, title_id_bytes},
     },
 };
 
@@ -70,7 +70,7 @@ pub(super) enum WritePolicy {
 impl CachedTitle {
     /// Creates a clean title from registers read from the tables.
     pub(super) fn new(registers: Vec<(Slot, Register)>) -> Self {
-        let bytes: usize = registers.iter().map(|(_, register)| register_bytes(register)).sum();
+        let bytes = title_bytes(&registers);
         let registers = (!registers.is_empty()).then(|| registers.into());
         Self { registers, dirty: None, bytes: TITLE_OVERHEAD_BYTES + bytes }
     }
@@ -84,7 +84,7 @@ impl CachedTitle {
     }
 
     pub(super) fn register(&self, slot: Slot) -> Option<&Register> {
-        find_slot(self.registers(), slot).ok().map(|index| &self.registers()[index].1)
+        get_slot(self.registers(), slot)
     }
 
     pub(super) fn is_dirty(&self) -> bool {
@@ -96,10 +96,10 @@ impl CachedTitle {
         self.dirty.as_ref().map(|dirty| dirty.record)
     }
 
-    /// The registers that the tables lack.
-    pub(super) fn dirty_registers(&self) -> impl Iterator<Item = &(Slot, Register)> {
+    /// The slots whose latest registers the tables lack.
+    pub(super) fn dirty_slots(&self) -> impl Iterator<Item = Slot> {
         let indexes = self.dirty.iter().flat_map(|dirty| &dirty.indexes);
-        indexes.map(|&index| &self.registers()[usize::from(index)])
+        indexes.map(|&index| self.registers()[usize::from(index)].0)
     }
 
     /// Memory that the cache cannot evict: all of a dirty title.
@@ -112,10 +112,14 @@ impl CachedTitle {
         self.bytes - self.dirty_bytes()
     }
 
-    /// The title's size after `changes`. Returns `None` if they cannot be written back, because
-    /// there are too many or they add or delete a key.
+    /// The title's size after `changes`. Returns `None` if they cannot be written back: they must
+    /// only replace a few registers, including all dirty ones.
     pub(super) fn bytes_if_written_back(&self, changes: &[SlotChange]) -> Option<usize> {
-        if changes.len() > DIRTY_REGISTERS_MAX {
+        if !(1..=DIRTY_REGISTERS_MAX).contains(&changes.len()) {
+            return None;
+        }
+        // A title remembers only the record of its latest commit, so earlier changes cannot stay dirty.
+        if self.dirty_slots().any(|slot| get_slot(changes, slot).is_none()) {
             return None;
         }
         let mut bytes = self.bytes;
@@ -126,8 +130,7 @@ impl CachedTitle {
         Some(bytes)
     }
 
-    /// Applies a commit. Any dirty registers that it leaves unchanged must already be in the
-    /// tables.
+    /// Applies a commit.
     pub(super) fn apply(&mut self, changes: &[SlotChange], policy: WritePolicy, record: RecordNumber) {
         for (slot, register) in changes {
             self.set(*slot, register.as_ref());

@@ -6,14 +6,16 @@ use parking_lot::RwLock;
 
 use super::{
     CachedReader, Memory,
-    dirty_titles::DirtyTitles,
+    dirty_titles::{DirtyTitles, PlannedTitle},
     flush::Flushes,
     journal::{self, encode_record},
     titles::{WritePolicy, new_titles},
 };
 use crate::{
     crdt::{Dot, TitleId},
-    store::{Batch, CommitMode, JournalEdit, Read, Record, RecordNumber, Store, StoreError, Tables},
+    store::{
+        Batch, CommitMode, JournalEdit, Read, Record, RecordNumber, Store, StoreError, TableBatch, Tables,
+    },
 };
 
 /// Minimum number of titles and entries that a commit visits during a flush.
@@ -26,6 +28,10 @@ const VISITS_PER_REGISTER: usize = 3;
 /// Titles and entries visited per flush step outside a commit: a few megabytes, and a few
 /// milliseconds.
 const VISITS_PER_STEP: usize = 2_048;
+
+/// Total size of the titles at which a flush step ends early. One dirty register can belong to a
+/// title of 60 kB.
+const STEP_BYTES_MAX: usize = 1024 * 1024;
 
 /// A store with its cache. Its owner is the only writer.
 #[derive(Debug)]
@@ -124,22 +130,32 @@ impl<T: Tables> CachedStore<T> {
         record
     }
 
-    /// Returns the journal's record of a batch, or `None` if the whole batch must go to the tables instead.
-    fn plan_record(&mut self, batch: &Batch) -> Option<Record> {
-        // Bypass the journal only while it is empty. Otherwise recovery would replay an earlier
-        // record on top of this batch.
-        if batch.is_bulk && self.is_journal_empty {
-            return None;
+    /// Commits a batch without a journal record. Nothing may be dirty.
+    fn commit_to_tables(&mut self, batch: &Batch, mode: CommitMode) -> Result<(), StoreError> {
+        let CachedReader { tables, memory } = &mut self.reader;
+        let mut entries = memory.entries.write();
+        for &(dot, _) in &batch.changes {
+            entries.announce_in_table(dot);
         }
+        drop(entries);
+        tables.commit(batch, mode)?;
+        let titles = PlannedTitle::all_through(batch);
+        self.dirty_titles.apply(&memory.titles, tables, &titles, self.next_record)?;
+        self.dirty_titles.enforce_limits(memory, &titles);
+        Ok(())
+    }
+
+    /// Creates the journal's record of a batch, and begins a flush if one is due.
+    fn plan_record(&mut self, batch: &Batch) -> Record {
         self.is_journal_empty = false;
         let record = Record { number: self.take_record_number(), bytes: encode_record(batch) };
         self.flushes.handle_record(record.number, record.bytes.len(), batch.time, self.dirty_titles.queued());
-        Some(record)
+        record
     }
 
     /// Takes a step of the flush without a commit.
     fn continue_flush(&mut self) -> Result<(), StoreError> {
-        let mut for_tables = Batch::default();
+        let mut for_tables = TableBatch::default();
         let step = self.begin_flush_step(VISITS_PER_STEP, &mut for_tables);
         let journal = JournalEdit { remove_before: self.flushes.end_if_complete(), append: None };
         self.reader.tables.commit_with_journal(&for_tables, &journal, CommitMode::Buffered)?;
@@ -149,16 +165,23 @@ impl<T: Tables> CachedStore<T> {
     }
 
     /// Visits titles and entries if a flush is running, and adds the old ones to an empty batch.
-    fn begin_flush_step(&mut self, mut visits: usize, for_tables: &mut Batch) -> Option<FlushStep> {
+    fn begin_flush_step(&mut self, mut visits: usize, for_tables: &mut TableBatch) -> Option<FlushStep> {
         let flush = self.flushes.current()?;
         let memory = &self.reader.memory;
         let mut step = FlushStep { before: flush.before, titles: Vec::new(), entries: Vec::new() };
-        while visits > 0 && flush.titles_left > 0 {
+        let mut bytes = 0;
+        while visits > 0 && flush.titles_left > 0 && bytes < STEP_BYTES_MAX {
             visits -= 1;
             flush.titles_left -= 1;
-            let flushed =
-                self.dirty_titles.visit_next(&memory.titles, flush.before, &mut for_tables.registers);
-            step.titles.extend(flushed);
+            let Some((title, cached)) = self.dirty_titles.visit_next(&memory.titles, flush.before) else {
+                continue;
+            };
+            // After a write-through, the tables already have the whole title.
+            if cached.dirty_slots().next().is_some() {
+                bytes += cached.dirty_bytes();
+                for_tables.titles.insert(title.clone(), cached.registers().to_vec());
+            }
+            step.titles.push(title);
         }
         if flush.titles_left == 0
             && let Some(after) = flush.entries_after
@@ -185,14 +208,10 @@ impl<T: Tables> CachedStore<T> {
 
     /// Chooses write-back or write-through for a batch's new index entries. Adds the changes that
     /// must reach the table immediately to `for_tables`.
-    fn plan_entries(
-        &self,
-        batch: &Batch,
-        preferred: WritePolicy,
-        for_tables: &mut Batch,
-    ) -> Result<WritePolicy, StoreError> {
+    fn plan_entries(&self, batch: &Batch, for_tables: &mut TableBatch) -> Result<WritePolicy, StoreError> {
         let mut dirty = self.reader.memory.entries.write();
-        let policy = if dirty.bytes() < self.entry_bytes_max { preferred } else { WritePolicy::Through };
+        let policy =
+            if dirty.bytes() < self.entry_bytes_max { WritePolicy::Back } else { WritePolicy::Through };
         for (dot, key) in &batch.changes {
             let Some(key) = key else {
                 // Most removed entries never reached the table.
@@ -222,26 +241,33 @@ impl<T: Tables> Store for CachedStore<T> {
         if batch.registers.is_empty() && batch.changes.is_empty() {
             return self.reader.tables.commit(batch, mode);
         }
-        let number = self.next_record;
+        // Bypass the journal only while it is empty. Otherwise recovery would replay an earlier
+        // record on top of this batch.
+        if batch.is_bulk && self.is_journal_empty {
+            return self.commit_to_tables(batch, mode);
+        }
         let record = self.plan_record(batch);
-        let preferred = if record.is_some() { WritePolicy::Back } else { WritePolicy::Through };
+        let number = record.number;
 
         // The journal record holds the whole batch. The tables get only what cannot stay in memory.
-        let mut for_tables = Batch {
+        let mut for_tables = TableBatch {
             vector: batch.vector.clone(),
             metadata: batch.metadata.clone(),
-            is_bulk: batch.is_bulk,
-            ..Batch::default()
+            ..TableBatch::default()
         };
         // Add the flush step first, so that this commit's changes override the older, flushed
         // values.
         let step =
             self.begin_flush_step(VISITS_MIN + VISITS_PER_REGISTER * batch.registers.len(), &mut for_tables);
-        let titles =
-            self.dirty_titles.plan(&self.reader.memory.titles, batch, preferred, &mut for_tables.registers);
-        let entry_policy = self.plan_entries(batch, preferred, &mut for_tables)?;
+        let titles = self.dirty_titles.plan(
+            &self.reader.memory.titles,
+            &self.reader.tables,
+            batch,
+            &mut for_tables,
+        )?;
+        let entry_policy = self.plan_entries(batch, &mut for_tables)?;
 
-        let journal = JournalEdit { remove_before: self.flushes.end_if_complete(), append: record };
+        let journal = JournalEdit { remove_before: self.flushes.end_if_complete(), append: Some(record) };
         self.reader.tables.commit_with_journal(&for_tables, &journal, mode)?;
 
         // Update titles and entries under one lock (invariant 6).
