@@ -6,7 +6,7 @@ use playmark_core::{
     playback::{Claims, CommandContext, OfflineCommand, OfflineSession, Settings, TitleState, Write},
 };
 
-use super::{Ingest, IngestError, quota::TitleQuota};
+use super::{Ingest, IngestError, quota::TitleQuota, work::Growth};
 use crate::{DurabilityLevel, ReadError, runner::ItemOutcome};
 
 /// The outcome of a command.
@@ -102,6 +102,7 @@ impl Ingest<'_> {
         state: &TitleState,
         durability: DurabilityLevel,
     ) -> Result<CommandReceipt, IngestError> {
+        Growth::new(self.meter).add(&writes, state);
         TitleQuota::new(*self).erase_oldest_if_full(&writes, state).await?;
         self.write_synced(writes, durability).await
     }

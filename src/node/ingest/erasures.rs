@@ -12,7 +12,10 @@ use playmark_core::{
     },
 };
 
-use super::{Ingest, IngestError, work::Work};
+use super::{
+    Ingest, IngestError,
+    work::{Growth, Work},
+};
 use crate::{DurabilityLevel, ReadError};
 
 /// Maximum number of tombstones in one write. Only an erased series or span has more than a few.
@@ -39,8 +42,9 @@ impl Ingest<'_> {
         durability: DurabilityLevel,
     ) -> Result<ErasureReceipt, IngestError> {
         let state = self.node.profiles().title(title)?;
-        let tombstone = self.eraser(margin).erase_title(title, &state);
-        self.finish(vec![tombstone], durability).await
+        let writes = vec![self.eraser(margin).erase_title(title, &state)];
+        Growth::new(self.meter).add(&writes, &state);
+        self.finish(writes, durability).await
     }
 
     /// Erases the titles that name a series, and the others that its page lists.

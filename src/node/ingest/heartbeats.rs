@@ -9,7 +9,7 @@ use playmark_core::{
     },
 };
 
-use super::{Ingest, IngestError, quota::TitleQuota};
+use super::{Ingest, IngestError, quota::TitleQuota, work::Growth};
 use crate::{
     DurabilityLevel, WriteError,
     deferral::Deferral,
@@ -23,6 +23,7 @@ pub struct HeartbeatIngest<'a> {
     ingest: Ingest<'a>,
     admission: HeartbeatAdmission<'a>,
     quota: TitleQuota<'a>,
+    growth: Growth<'a>,
     deferral: Deferral<'a>,
     requested: DurabilityLevel,
     now: Now,
@@ -81,6 +82,7 @@ impl<'a> Ingest<'a> {
             ingest: self,
             admission: HeartbeatAdmission::new(policy, requested, window, now.wall),
             quota: TitleQuota::new(self),
+            growth: Growth::new(self.meter),
             deferral: Deferral::new(node, window, now.mono),
             requested,
             now,
@@ -105,6 +107,7 @@ impl HeartbeatIngest<'_> {
         let state = self.ingest.read_title(title)?;
         let Decision { mut accepted, handling } = self.admission.decide(heartbeat, sender, &state)?;
         let writes = std::mem::take(&mut accepted.writes);
+        self.growth.add(&writes, &state);
         self.quota.erase_oldest_if_full(&writes, &state).await?;
         self.admission.record(heartbeat, sender, &state, &writes);
         let deferred = if handling == Handling::Defer { self.deferral.defer(&writes, &state) } else { None };

@@ -9,7 +9,7 @@ use playmark_core::{
 };
 use playmark_util::fairness::Slice;
 
-use super::{Ingest, IngestError, quota::TitleQuota};
+use super::{Ingest, IngestError, quota::TitleQuota, work::Growth};
 use crate::{
     DurabilityLevel,
     runner::{ItemOutcome, ItemWrites},
@@ -47,13 +47,14 @@ impl Ingest<'_> {
         let reservation = self.reserve(rows.len())?;
         let now = self.node.now().wall;
         let mut quota = TitleQuota::new(*self);
+        let mut growth = Growth::new(self.meter);
         rows.sort_by_key(|row| row_order(&row.item));
         let mut outcomes = Vec::with_capacity(rows.len());
         let mut accepted = Vec::with_capacity(rows.len());
         let mut slice = Slice::for_list(rows.len());
         for row in rows {
             slice.renew_if_over().await;
-            match self.accept_row(&row.item, &mut quota, now).await {
+            match self.accept_row(&row.item, &mut quota, &mut growth, now).await {
                 Ok(writes) => accepted.push((row, writes)),
                 Err(IngestError::Rejected(reason)) => {
                     outcomes.push(ImportLine { number: row.number, item: RowOutcome::Rejected(reason) });
@@ -95,10 +96,12 @@ impl Ingest<'_> {
         &self,
         row: &ImportRow,
         quota: &mut TitleQuota<'_>,
+        growth: &mut Growth<'_>,
         now: WallTime,
     ) -> Result<ItemWrites, IngestError> {
         let state = self.read_title(&row.title)?;
         let writes = decide_row(row, &state, now, self.policy)?;
+        growth.add(&writes, &state);
         quota.erase_oldest_if_full(&writes, &state).await?;
         Ok(ItemWrites::new(writes))
     }

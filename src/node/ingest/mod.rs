@@ -60,7 +60,7 @@ impl Handle {
 }
 
 impl<'a> Ingest<'a> {
-    /// Charges the reads that each write causes to `meter`.
+    /// Charges the reads and the growth that each write causes to `meter`.
     #[must_use]
     pub const fn with_meter(self, meter: &'a Arc<dyn WorkMeter>) -> Self {
         Self { meter: Some(meter), ..self }

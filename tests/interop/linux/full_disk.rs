@@ -70,6 +70,39 @@ async fn purge_begins_only_if_it_fits_above_the_reserve() {
     wait_until(async || node.run_command(&["purge"]).await.code() == Some(0)).await;
 }
 
+/// Follows "An account fills the disk" in docs/operations/disks.md.
+#[tokio::test]
+async fn operator_recovers_the_space_that_an_account_has_filled() {
+    let home = TempDir::new().expect("a directory can be made");
+    let (node, mounted) = start_on_small_disk(&home).await;
+    node.store_position("metropolis", 61_000).await;
+    for _ in 0..8 {
+        let heartbeat = |_| {
+            let content: String = rand::rng().sample_iter(Alphanumeric).take(256).map(char::from).collect();
+            json!({ "profile": "eve", "content": content, "position_ms": 99_000 })
+        };
+        assert_eq!(node.post_heartbeat(&(0..100).map(heartbeat).collect::<Value>()).await.status(), 200);
+    }
+    node.run_command(&["purge"]).await.expect_success();
+    let table_bytes = || -> u64 {
+        let files = fs::read_dir(mounted.join("store")).expect("it is there").flatten();
+        let tables = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "sst"));
+        tables.map(|file| file.metadata().map_or(0, |metadata| metadata.len())).sum()
+    };
+    let filled_bytes = table_bytes();
+    fs::write(mounted.join("ballast"), vec![0; BALLAST_BYTES]).expect("there is room for it");
+    wait_until(async || node.status().await["disk_full"] == true).await;
+
+    assert!(node.get_text("/v1/changes?limit=10").await.contains("eve"));
+    assert_eq!(node.delete("/v1/profiles/eve/account").await.status(), 202);
+    assert!(node.run_command(&["purge"]).await.expect_failure(1).contains("a purge needs"));
+    fs::remove_file(mounted.join("ballast")).expect("it is there");
+    wait_until(async || node.run_command(&["purge"]).await.code() == Some(0)).await;
+    assert!(table_bytes() < filled_bytes / 10, "{} of {filled_bytes} bytes remain", table_bytes());
+    assert_eq!(node.position("metropolis").await, Some(61_000));
+    node.store_position("metropolis", 99_000).await;
+}
+
 /// Returns the node, and its file system as the process sees it.
 async fn start_on_small_disk(home: &TempDir) -> (Node, PathBuf) {
     let data = home.path().join("data");

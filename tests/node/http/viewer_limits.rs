@@ -14,7 +14,7 @@ use reqwest::Response;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-/// Ten items a second, and a burst of 60. After one full batch, a viewer must wait for 45 s.
+/// Three items in 10 s, and a burst of 60. After one full batch, a viewer must wait for 25 minutes.
 const LOW_RATE: &str = "limits.subject_requests_per_s = 1";
 
 /// A node with an account that has the profiles `eve` and `kids`, and with a service.
@@ -109,7 +109,69 @@ async fn write_to_a_large_title_counts_several_times() {
     let repeated = format!("{}\n", end(0)).repeat(256);
     assert_eq!(eve.post("/v1/import", "application/x-ndjson", repeated).await.status(), 200);
     let refused = expect_problem(import(eve, "eve", 0..1).await, 429, "too-many-requests", "in debt").await;
-    assert!(refused["retry_after_s"].as_u64() > Some(26), "256 items alone are repaid sooner: {refused}");
+    assert!(refused["retry_after_s"].as_u64() > Some(900), "256 items alone are repaid sooner: {refused}");
+}
+
+#[tokio::test]
+async fn new_titles_and_erasures_with_long_ids_count_several_times() {
+    let Accounts { service, .. } = &Accounts::start(LOW_RATE).await;
+    let play = |profile: &str, title: usize| json!({"profile": profile, "content": format!("{title:0256}"), "position_ms": 99_000});
+    // Thirty items alone are half of the burst, and a title pays for its id only once.
+    for (profile, titles, status) in [("eve", 30, 429), ("ada", 1, 200)] {
+        let batch = (0..30).map(|number| play(profile, number % titles)).collect();
+        expect_all_accepted(service.post_heartbeat(&batch).await).await;
+        assert_eq!(service.post_heartbeat(&heartbeats(profile, 0..2)).await.status(), status, "{profile}");
+    }
+    let mut erased = 0;
+    while service.delete(&format!("/v1/profiles/bob/titles/{:0256}", 0)).await.status() == 202 {
+        erased += 1;
+        assert!(erased < 30);
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn family_plays_a_film_256_times_and_then_on_ten_screens() {
+    let Accounts { eve, .. } = &Accounts::start("").await;
+    let report = |session: usize, position_ms: u64| {
+        json!({
+            "profile": "eve", "content": "film", "session": session.to_string(), "position_ms": position_ms,
+            "duration_ms": 900_000,
+        })
+    };
+    for session in 0..256 {
+        let viewing = [30_000, 400_000, 900_000].map(|position_ms| report(session, position_ms));
+        expect_all_accepted(eve.post_heartbeat(&json!(viewing)).await).await;
+    }
+    for second in 100..130 {
+        let screens = (300..310).map(|session| report(session, second * 1_000));
+        expect_all_accepted(eve.post_heartbeat(&screens.collect()).await).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn ten_series_can_be_erased_during_playback_but_not_without_end() {
+    // A tenth of the default limit, and a tenth of a full profile with four registers per title.
+    let Accounts { eve, service, .. } = &Accounts::start("limits.subject_requests_per_s = 10").await;
+    for title in (0..1_000).step_by(100) {
+        let mut rows = Vec::new();
+        for number in 0..400 {
+            let mut row = heartbeat("eve", title + number / 4);
+            row["time_ms"] = json!(1_400_000_000_000 + number * 86_400_000);
+            rows.push(row.to_string());
+        }
+        assert_eq!(service.post("/v1/import", "application/x-ndjson", rows.join("\n")).await.status(), 200);
+    }
+    for series in 0..10 {
+        assert_eq!(eve.delete(&format!("/v1/profiles/eve/series/{series}")).await.status(), 202);
+        expect_all_accepted(eve.post_heartbeat(&heartbeats("eve", 0..2)).await).await;
+    }
+    let mut erased = 10;
+    while service.delete("/v1/profiles/eve/series/never").await.status() == 202 {
+        erased += 1;
+        assert!(erased < 100);
+    }
 }
 
 #[tokio::test]

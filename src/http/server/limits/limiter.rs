@@ -17,8 +17,8 @@ use tokio::time::Instant;
 
 use crate::problems::{Problem, whole_seconds};
 
-/// Maximum burst, as time at the full rate. Covers a page load, or a phone that reconnects.
-const BURST: Duration = Duration::from_secs(6);
+/// The periods of a limit on requests. Its burst covers a page load, or a phone that reconnects.
+const PER_SECOND: Periods = Periods { window: Duration::from_secs(1), burst: Duration::from_secs(6) };
 
 /// Number of in-flight units at which a key must wait: two full batches. A whole burst would fill
 /// the driver's queue.
@@ -30,13 +30,23 @@ const SHRINK_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of shards, so that threads rarely contend for a lock.
 const SHARDS: u8 = 128;
 
-/// A limit of units per second.
+/// The periods that a quota refers to.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Periods {
+    /// The time in which a key earns its quota, in whole seconds.
+    pub(super) window: Duration,
+    /// The maximum burst, as time at the full rate.
+    pub(super) burst: Duration,
+}
+
+/// A limit of units per window.
 #[derive(Debug)]
 pub(super) struct Limiter {
     policy: &'static str,
     /// The plural name of the counted unit, for error messages.
     units: &'static str,
     quota: NonZeroU32,
+    periods: Periods,
     hasher: RandomState,
     shards: Vec<Shard>,
 }
@@ -80,7 +90,12 @@ impl Limiter {
         for _ in 0..SHARDS {
             shards.push(Shard(Mutex::new(States { by_key: HashMap::new(), shrunk_at: Instant::now() })));
         }
-        Some(Self { policy, units, quota, hasher: RandomState::new(), shards })
+        Some(Self { policy, units, quota, periods: PER_SECOND, hasher: RandomState::new(), shards })
+    }
+
+    /// Applies the quota to another window than a second, with another burst.
+    pub(super) fn with_periods(self, periods: Periods) -> Self {
+        Self { periods, ..self }
     }
 
     pub(super) fn key(&self, of: &impl Hash) -> Key {
@@ -102,8 +117,8 @@ impl Limiter {
             None => return Ok(()),
         };
         let burst = match burst {
-            Burst::Whole => BURST,
-            Burst::Most => BURST * 3 / 4,
+            Burst::Whole => self.periods.burst,
+            Burst::Most => self.periods.burst * 3 / 4,
         };
         let wait = (repaid_at + self.cost(1)).saturating_duration_since(Instant::now() + burst);
         if !wait.is_zero() {
@@ -137,7 +152,7 @@ impl Limiter {
     }
 
     fn cost(&self, units: usize) -> Duration {
-        Duration::from_secs(units as u64) / self.quota.get()
+        Duration::from_secs(self.periods.window.as_secs() * units as u64) / self.quota.get()
     }
 
     fn update(&self, key: Key, change: impl FnOnce(&mut State)) {
@@ -161,12 +176,15 @@ impl Limiter {
     /// Creates the error, with the rate limit headers (draft-ietf-httpapi-ratelimit-headers).
     fn exceeded(&self, wait: Duration) -> Problem {
         let Self { policy, units, quota, .. } = self;
-        let [limit, remaining] = [format!("q={quota};w=1"), format!("r=0;t={}", whole_seconds(wait))]
-            .map(|text| HeaderValue::try_from(format!("\"{policy}\";{text}")).expect("all of it is ASCII"));
+        let window_s = self.periods.window.as_secs();
+        let [limit, remaining] =
+            [format!("q={quota};w={window_s}"), format!("r=0;t={}", whole_seconds(wait))].map(|text| {
+                HeaderValue::try_from(format!("\"{policy}\";{text}")).expect("all of it is ASCII")
+            });
         Problem::too_many(
             policy,
             wait,
-            format!("more than {quota} {units} in 1s (\"{policy}\"); wait {wait:?}"),
+            format!("more than {quota} {units} in {window_s}s (\"{policy}\"); wait {wait:?}"),
         )
         .with_header(HeaderName::from_static("ratelimit-policy"), limit)
         .with_header(HeaderName::from_static("ratelimit"), remaining)

@@ -4,16 +4,20 @@
 //! because a session token names no subject. It also counts for the subject of a viewer's credential, so that all
 //! profiles of an account share one rate.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use playmark_core::crdt::ProfileId;
 use playmark_node::WorkMeter;
 
-use super::limiter::{Burst, Key, Limiter};
+use super::limiter::{Burst, Key, Limiter, Periods};
 use crate::{auth::RequestAuth, problems::Problem};
 
-/// Items that a viewer may write for each request of `limits.subject_requests_per_s`. A player sends up to ten.
-const ITEMS_PER_REQUEST: u32 = 10;
+/// Items that a viewer may write in a window, for each request of `limits.subject_requests_per_s`: by default
+/// 30 a second. A player sends one a second, and each can leave about 180 bytes on every node's disk.
+const ITEMS_PER_REQUEST: u32 = 3;
+
+/// The default burst is 6,000 items, which fits a full offline queue of the SDK.
+const PERIODS: Periods = Periods { window: Duration::from_secs(10), burst: Duration::from_secs(200) };
 
 /// The per-viewer write limit. The default is unlimited.
 #[derive(Debug, Default)]
@@ -33,7 +37,8 @@ pub(crate) struct AdmittedItems<'a> {
 
 impl WriteLimit {
     pub(super) fn new(requests_per_s: u32) -> Self {
-        Self(Limiter::new("writes", requests_per_s.saturating_mul(ITEMS_PER_REQUEST), "items"))
+        let limiter = Limiter::new("writes", requests_per_s.saturating_mul(ITEMS_PER_REQUEST), "items");
+        Self(limiter.map(|limiter| limiter.with_periods(PERIODS)))
     }
 
     /// Begins a request whose items can belong to several profiles.
