@@ -46,7 +46,8 @@ impl LinkHistory {
         for &link in links {
             for (end, theirs) in self.vectors.range((link, 0)..=(link, usize::MAX)) {
                 if end.1 != own_index && vector.covers_all(theirs) {
-                    covered.insert(end.1, self.caught_up.contains(end));
+                    // A peer with a new disk has a second link until the end of its first is noticed.
+                    *covered.entry(end.1).or_default() |= self.caught_up.contains(end);
                 }
             }
         }
