@@ -24,10 +24,18 @@ pub enum Bug {
     TiesByArrival,
     /// A replica sends staged changes before it commits them.
     SentBeforeCommit,
-    /// A feed skips an entry if another origin has overwritten its register.
+    /// A feed answers a title entry only with registers of the entry's origin.
     OverwrittenSkipped,
     /// A feed skips an entry if its register was pruned.
     PrunedSkipped,
+    /// A feed omits a title's registers below the last entry that it has answered.
+    FilteredByAnswered,
+    /// A feed omits what a peer covered during an earlier link.
+    VectorSurvivesLink,
+    /// A title's uncovered registers get an entry only if they are of the span's origin.
+    OtherOriginsNotLogged,
+    /// A title is reissued only if it still has the register with its entry's dot.
+    OnlyLatestWriteReissued,
     /// No replica feeds the origins of ended incarnations, so lost writes are never recovered.
     OldOriginsNotFed,
     /// A replica logs a received write only if the merge changed something.
@@ -44,7 +52,7 @@ pub enum Bug {
     DisplacedEntryForgotten,
     /// A tombstone that precedes a pruned title in a part counts as the key of that index entry.
     TombstoneTakenForEntry,
-    /// A purge removes the entries of pruned registers, and keeps none for their title.
+    /// A purge removes a title entry whose own write was pruned or overwritten.
     PrunedEntriesPurged,
     /// A replica continues to write under the same origin after a failed commit.
     WritesAfterFailedCommit,

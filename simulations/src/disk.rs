@@ -14,8 +14,8 @@ use std::{
 use playmark_core::{
     cells::CellDescriptor,
     crdt::{
-        ContentId, Dot, Key, Origin, ProfileId, Register, Slot, Span, Stamp, TitleId, Version, VersionVector,
-        WallTime,
+        ContentId, Dot, EntryKey, Key, Origin, ProfileId, Register, Slot, Span, Stamp, TitleId, Version,
+        VersionVector, WallTime,
     },
     playback::{ProfileState, TitleState, slot::TOMBSTONE},
     replica::GcState,
@@ -78,7 +78,7 @@ pub(crate) struct Commit {
     pub(crate) vector_before: VersionVector,
     pub(crate) changes: Vec<Change>,
     /// Change index entries that were added (`Some`) or removed (`None`).
-    pub(crate) entries: BTreeMap<Dot, Option<Key>>,
+    pub(crate) entries: BTreeMap<Dot, Option<EntryKey>>,
 }
 
 /// The effect of a commit on one register.
@@ -313,7 +313,7 @@ impl Read for Disk {
         self.image().tables.visit_titles(shards, after, visit)
     }
 
-    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, Key)>, StoreError> {
+    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, EntryKey)>, StoreError> {
         self.image().tables.changes(span, limit)
     }
 

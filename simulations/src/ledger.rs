@@ -100,6 +100,12 @@ impl Ledger {
         self.fork().is_some_and(|fork| fork.is_mixed)
     }
 
+    /// The writes of both runs of a fork, after their shared state.
+    pub(crate) fn writes_of_fork<'a>(&'a self, fork: &'a Fork) -> impl Iterator<Item = &'a WriteRecord> {
+        let since = self.records_of(fork.origin).iter().filter(|record| record.version > fork.shared);
+        since.chain(&fork.discarded)
+    }
+
     /// Titles that the forked incarnation has written since it was restored.
     pub(crate) fn titles_since_restore(&self) -> Vec<TitleId> {
         let Some(fork) = &self.fork else { return Vec::new() };

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use playmark_core::{
-    crdt::{Dot, Key, Register, RegisterValue, Slot, Stamp, TitleId, WallTime},
+    crdt::{Dot, EntryKey, Key, Register, RegisterValue, Slot, Stamp, TitleId, WallTime},
     playback::slot::{COMPLETIONS_MAX, SESSIONS_MAX, SlotKind, TOMBSTONE},
 };
 
@@ -148,4 +148,9 @@ pub(crate) fn describe_key(key: &Key) -> String {
     let kind =
         SlotKind::from_slot(key.slot).map_or_else(|| key.slot.kind.to_string(), |kind| format!("{kind:?}"));
     format!("{}/{kind}/{:02x}{:02x}", key.title, key.slot.id[0], key.slot.id[1])
+}
+
+/// Describes what an index entry names.
+pub(crate) fn describe_entry(key: &EntryKey) -> String {
+    key.register().map_or_else(|| format!("{}/{:?}", key.title, key.kind), |key| describe_key(&key))
 }

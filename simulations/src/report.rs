@@ -92,7 +92,7 @@ fn write_items(text: &mut String, items: &[Item], items_max: usize) {
     for item in items.iter().take(items_max) {
         let stamps: Vec<_> =
             item.registers.iter().map(|(_, register)| format!("{:?}", register.stamp)).collect();
-        write!(text, " · {} {} = {}", item.version, model::describe_key(&item.key), stamps.join(" "))
+        write!(text, " · {} {} = {}", item.version, model::describe_entry(&item.key), stamps.join(" "))
             .expect("writing to a string never fails");
     }
     if items.len() > items_max {

@@ -7,7 +7,7 @@ use std::{fmt::Write, fs};
 
 use data_encoding::HEXLOWER;
 use playmark_core::{
-    crdt::{Dot, Key, Origin, Register, Slot, Span, Stamp, TitleId, Version, WallTime},
+    crdt::{Dot, EntryKind, Key, Origin, Register, Slot, Stamp, TitleId, Version, WallTime},
     store::{Batch, CommitMode, JournalEdit, Read, Record, RecordNumber, TableBatch, Tables, encode_record},
 };
 use rocksdb::IteratorMode;
@@ -31,9 +31,20 @@ fn batch() -> Batch {
     let stamp =
         Stamp { time: WallTime::from_ms(1_700_000_000_000), counter: 2, writer: *b"0123456789abcdef" };
     let register = Register::new(&key, stamp, Dot { origin: ORIGIN, version }, b"42 s".as_slice().into());
+    // The journal derives the first of these entries, and the last has a binary id.
+    let earlier = |number| Dot { origin: ORIGIN, version: Version::from_u64(number) };
+    let uuid = self::key("00112233-4455-6677-8899-aabbccddeeff").title;
+    let changes = vec![
+        (register.dot, Some(key.title.entry(EntryKind::Title))),
+        (earlier(1), Some(key.clone().into())),
+        (earlier(2), Some(uuid.entry(EntryKind::WholeTitle))),
+    ];
+    // This register repeats the writer and the origin of the first.
+    let own = key.title.key(Slot { kind: 2, id: stamp.writer });
+    let second = Register::new(&own, stamp, earlier(3), b"43 s".as_slice().into());
     Batch {
-        registers: [(key.clone(), Some(register))].into(),
-        changes: vec![(Dot { origin: ORIGIN, version }, Some(key))],
+        registers: [(key, Some(register)), (own, Some(second))].into(),
+        changes,
         vector: [(ORIGIN, version)].into_iter().collect(),
         metadata: [("name".to_owned(), b"value".to_vec())].into(),
         ..Batch::default()
@@ -77,9 +88,8 @@ fn store_reads_the_recorded_bytes() {
     for (key, register) in registers.iter() {
         assert_eq!(store.register(&key).expect("it is read"), *register);
     }
-    for (Dot { origin, version }, key) in changes {
-        let span = Span { origin, after: Version::ZERO, up_to: version };
-        assert_eq!(store.changes(span, 2).expect("it is read"), [(version, key.expect("it is stored"))]);
+    for (dot, key) in changes {
+        assert_eq!(store.change(dot).expect("it is read"), key);
     }
     assert_eq!(store.vector().expect("it is read"), vector);
     for (name, value) in metadata {

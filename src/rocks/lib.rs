@@ -51,7 +51,9 @@ use std::{
 };
 
 use playmark_core::{
-    crdt::{ContentId, Key, Origin, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector},
+    crdt::{
+        ContentId, EntryKey, Key, Origin, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector,
+    },
     store::{
         Batch, CommitMode, JournalEdit, Read, Record, RecordNumber, Store, StoreError, TableBatch, Tables,
         TitleRegisters, recover,
@@ -222,7 +224,7 @@ impl Read for RocksStore {
         self.reader.visit_titles(shards, after, visit)
     }
 
-    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, Key)>, StoreError> {
+    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, EntryKey)>, StoreError> {
         self.reader.changes(span, limit)
     }
 

@@ -13,7 +13,7 @@ use std::{
 
 use parking_lot::Mutex;
 use playmark_core::{
-    crdt::{ContentId, Dot, Key, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector},
+    crdt::{ContentId, Dot, EntryKey, Key, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector},
     store::{Read, StoreError, TitleRegisters, get_slot},
 };
 use rocksdb::{
@@ -288,7 +288,7 @@ impl RocksReader {
     }
 
     /// Adds an index entry to a write batch, or its deletion if it has no key.
-    pub(super) fn put_change(&self, written: &mut WriteBatch, dot: Dot, key: Option<&Key>) {
+    pub(super) fn put_change(&self, written: &mut WriteBatch, dot: Dot, key: Option<&EntryKey>) {
         let family = self.family(Family::Changes);
         let encoded_dot = keys::encode_change_key(dot.origin, dot.version);
         match key {
@@ -365,7 +365,7 @@ impl Read for RocksReader {
         self.for_each_title(iterator, visit)
     }
 
-    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, Key)>, StoreError> {
+    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, EntryKey)>, StoreError> {
         let mut entries = Vec::new();
         if span.after < span.up_to {
             let [first, end] =

@@ -2,7 +2,9 @@
 //!
 //! ```text
 //! titles    02 │ the title's registers, see `title.rs`
-//! changes   02 │ profile │ content │ slot kind │ slot id
+//! changes   02 │ profile │ content                          a title entry
+//!           02 │ profile │ content │ 00                     a whole title
+//!           02 │ profile │ content │ slot kind │ slot id    one register
 //! vector    01 │ version (u64 BE)
 //! metadata  01 │ the value
 //! ```
@@ -14,7 +16,9 @@
 //! written, so values migrate with each write.
 
 use playmark_core::{
-    crdt::{ContentId, DecodeError, IdError, Key, ProfileId, Register, Slot, TitleId, Version},
+    crdt::{
+        ContentId, DecodeError, EntryKey, EntryKind, IdError, ProfileId, Register, Slot, TitleId, Version,
+    },
     store::StoreError,
 };
 use uuid::Uuid;
@@ -28,6 +32,9 @@ const METADATA_FORMAT: u8 = 1;
 
 /// Precedes a binary UUID. No id begins with a control character.
 const UUID_MARKER: u8 = 1;
+
+/// Follows the ids in an entry for a whole title.
+const WHOLE_TITLE_MARKER: u8 = 0;
 
 /// Size of a usual register or index entry, used to preallocate a value.
 const USUAL_BYTES: usize = 96;
@@ -44,26 +51,36 @@ pub(super) fn decode_title(id: &TitleId, bytes: &[u8]) -> Result<Option<Vec<(Slo
     Ok(title::decode(id, strip_format_byte(TITLE_FORMAT, bytes, "a title")?))
 }
 
-pub(super) fn encode_change(key: &Key) -> Vec<u8> {
+pub(super) fn encode_change(key: &EntryKey) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(USUAL_BYTES);
     bytes.push(CHANGE_FORMAT);
     put_id(&mut bytes, key.title.profile.as_str());
     put_id(&mut bytes, key.title.content.as_str());
-    bytes.push(key.slot.kind);
-    bytes.extend(key.slot.id);
+    match key.kind {
+        EntryKind::Title => {}
+        EntryKind::WholeTitle => bytes.push(WHOLE_TITLE_MARKER),
+        EntryKind::Register(slot) => {
+            bytes.push(slot.kind);
+            bytes.extend(slot.id);
+        }
+    }
     bytes
 }
 
-pub(super) fn decode_change(bytes: &[u8]) -> Result<Key, StoreError> {
+pub(super) fn decode_change(bytes: &[u8]) -> Result<EntryKey, StoreError> {
     let key = parse_change(strip_format_byte(CHANGE_FORMAT, bytes, "a change")?);
     key.ok_or_else(|| StoreError::Corrupt(format!("a change: invalid value of {} bytes", bytes.len())))
 }
 
-fn parse_change(mut bytes: &[u8]) -> Option<Key> {
+fn parse_change(mut bytes: &[u8]) -> Option<EntryKey> {
     let profile = take_id(&mut bytes, ProfileId::parse)?;
     let content = take_id(&mut bytes, ContentId::parse_or_empty)?;
-    let (&kind, id) = bytes.split_first()?;
-    Some(TitleId { profile, content }.key(Slot { kind, id: id.try_into().ok()? }))
+    let kind = match bytes {
+        [] => EntryKind::Title,
+        [WHOLE_TITLE_MARKER] => EntryKind::WholeTitle,
+        [kind, id @ ..] => EntryKind::Register(Slot { kind: *kind, id: id.try_into().ok()? }),
+    };
+    Some(EntryKey { title: TitleId { profile, content }, kind })
 }
 
 fn put_id(bytes: &mut Vec<u8>, id: &str) {
@@ -148,7 +165,7 @@ mod tests {
         let key = TitleId::parse("ann", "film").expect("both are ids").key(Slot::FIRST);
         let register = Register::new(&key, Stamp::default(), Dot::default(), b"42 s".as_slice().into());
         check_formats(encode_title(&[&(key.slot, register)]), |bytes| decode_title(&key.title, bytes));
-        check_formats(encode_change(&key), decode_change);
+        check_formats(encode_change(&key.into()), decode_change);
         check_formats(encode_version(Version::ZERO), decode_version);
         check_formats(encode_metadata(b"value"), decode_metadata);
     }
@@ -166,7 +183,7 @@ mod tests {
     fn every_spelling_of_a_uuid_is_preserved_and_the_usual_one_is_shortest() {
         let uuid = Uuid::from_u128(0xabcd << 64);
         let encode = |id: &str| {
-            let key = TitleId::parse(id, id).expect("both are ids").key(Slot::FIRST);
+            let key = TitleId::parse(id, id).expect("both are ids").entry(EntryKind::Title);
             let bytes = encode_change(&key);
             assert_eq!(decode_change(&bytes).expect("it was just made"), key);
             bytes

@@ -5,9 +5,8 @@
 //! that deleted the write.
 
 use playmark_core::{
-    crdt::{Dot, Key, Span, Version},
+    crdt::{Dot, EntryKey, EntryKind, Key, Span, Version},
     playback::slot::TOMBSTONE,
-    replica::WHOLE_TITLE,
     store::Read,
 };
 
@@ -54,8 +53,9 @@ fn check_entry(image: &DiskImage, ledger: &Ledger, dot: Dot, up_to: Version) -> 
     }
     let span = Span { origin: dot.origin, after: dot.version, up_to };
     let later = image.store().changes(span, usize::MAX).expect("memory can be read");
-    let whole_title = record.key.title.key(WHOLE_TITLE);
-    if later.iter().any(|(_, key)| *key == record.key || *key == whole_title) {
+    let Key { title, slot } = &record.key;
+    let kinds = [EntryKind::for_write(title, *slot, TOMBSTONE), EntryKind::WholeTitle];
+    if later.iter().any(|(_, key)| key.title == *title && kinds.contains(&key.kind)) {
         return Ok(());
     }
     let is_expired = model::is_expired(image.horizon(), record.key.slot, record.stamp);
@@ -68,8 +68,8 @@ fn check_entry(image: &DiskImage, ledger: &Ledger, dot: Dot, up_to: Version) -> 
 }
 
 /// Whether a tombstone deleted the write, and a later entry leads to that tombstone. The entry
-/// belongs to the tombstone or to another register that it deleted.
-fn leads_to_tombstone(image: &DiskImage, record: &WriteRecord, later: &[(Version, Key)]) -> bool {
+/// belongs to the tombstone, to a title, or to another register that it deleted.
+fn leads_to_tombstone(image: &DiskImage, record: &WriteRecord, later: &[(Version, EntryKey)]) -> bool {
     let title = &record.key.title;
     let profile_entry = record.key.title.profile.profile_entry();
     if image.register(&record.key).is_some_and(|register| register.stamp <= record.stamp) {
@@ -79,10 +79,11 @@ fn leads_to_tombstone(image: &DiskImage, record: &WriteRecord, later: &[(Version
         image.register(&title.key(TOMBSTONE)).is_some_and(|tombstone| tombstone.stamp >= record.stamp)
     });
     for (_, key) in later {
-        let is_tombstone = key.slot == TOMBSTONE && (key.title == *title || key.title == profile_entry);
+        let is_tombstone =
+            key.kind == EntryKind::Register(TOMBSTONE) && (key.title == *title || key.title == profile_entry);
         let is_deleted = is_title_deleted && key.title == *title
             || is_profile_deleted && key.title.profile == title.profile;
-        if is_tombstone || is_deleted && image.register(key).is_none() {
+        if is_tombstone || is_deleted && key.register().is_none_or(|key| image.register(&key).is_none()) {
             return true;
         }
     }
@@ -93,10 +94,10 @@ fn leads_to_tombstone(image: &DiskImage, record: &WriteRecord, later: &[(Version
 ///
 /// A bootstrap may copy the index from a donor that has the tombstone, and the titles from one that has
 /// not. Until the tombstone arrives, this replica then cannot feed writes that the viewer has erased.
-fn awaits_tombstone(ledger: &Ledger, record: &WriteRecord, later: &[(Version, Key)]) -> bool {
+fn awaits_tombstone(ledger: &Ledger, record: &WriteRecord, later: &[(Version, EntryKey)]) -> bool {
     let title = &record.key.title;
     for tombstone in [title.key(TOMBSTONE), title.profile.profile_entry().key(TOMBSTONE)] {
-        let is_named = later.iter().any(|(_, key)| *key == tombstone);
+        let is_named = later.iter().any(|(_, key)| key.register().as_ref() == Some(&tombstone));
         if is_named && ledger.all().any(|write| write.key == tombstone && write.stamp >= record.stamp) {
             return true;
         }

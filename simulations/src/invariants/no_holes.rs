@@ -2,6 +2,10 @@
 //!
 //! It holds the write or a greater one, or the write was pruned or deleted by rule. Only a replica
 //! that still has the write can repair a hole, so there must never be one.
+//!
+//! The exception is a machine that is restored with its memory. A vector can then cover one of its
+//! writes that the disk lacks. Feeds trust that vector, so whatever this write has replaced is missing
+//! too, until a reissue or anti-entropy repairs it.
 
 use super::{CommitContext, Violation};
 use crate::{
@@ -18,7 +22,7 @@ pub(super) fn check(context: &CommitContext<'_>) -> Result<(), Violation> {
     }
     for (&origin, &up_to) in &image.vector() {
         for record in ledger.between(origin, commit.vector_before.get(origin), up_to) {
-            check_record(image, record)?;
+            check_covered(image, ledger, record)?;
         }
     }
     Ok(())
@@ -26,7 +30,23 @@ pub(super) fn check(context: &CommitContext<'_>) -> Result<(), Violation> {
 
 /// Checks everything that a disk covers, after a power cut.
 pub(crate) fn check_all(image: &DiskImage, ledger: &Ledger) -> Result<(), Violation> {
-    ledger.covered(&image.vector()).try_for_each(|(_, record)| check_record(image, record))
+    ledger.covered(&image.vector()).try_for_each(|(_, record)| check_covered(image, ledger, record))
+}
+
+fn check_covered(image: &DiskImage, ledger: &Ledger, record: &WriteRecord) -> Result<(), Violation> {
+    check_record(image, record)
+        .or_else(|hole| if is_hidden_by_fork(image, ledger, record) { Ok(()) } else { Err(hole) })
+}
+
+/// Whether this disk covers and lacks a fork's write that may have replaced, pruned or deleted `record`.
+fn is_hidden_by_fork(image: &DiskImage, ledger: &Ledger, record: &WriteRecord) -> bool {
+    let Some(fork) = ledger.fork() else { return false };
+    let covered = image.vector().get(fork.origin);
+    let titles = [&record.key.title, &record.key.title.profile.profile_entry()];
+    ledger.writes_of_fork(fork).any(|forked| {
+        let may_replace = titles.contains(&&forked.key.title) && forked.stamp >= record.stamp;
+        may_replace && forked.version <= covered && !model::accounts_for(image, forked)
+    })
 }
 
 fn check_record(image: &DiskImage, record: &WriteRecord) -> Result<(), Violation> {

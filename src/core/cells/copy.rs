@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use serde_bytes::Bytes;
 
 use crate::{
-    crdt::{Key, Register, SHARDS, Slot, Stamp, TitleId, VersionVector, WallTime},
+    crdt::{EntryKind, Key, Register, SHARDS, Slot, Stamp, TitleId, VersionVector, WallTime},
     playback::Write,
     replica::GcState,
     store::{Read, StoreError, TitleRegisters},
@@ -152,8 +152,15 @@ impl PageWrites {
             for (version, key) in store.changes(span, entries_left)? {
                 // A missing register was removed by a tombstone or a greater register, which has
                 // its own index entry.
-                if let Some(register) = store.register(&key)? {
-                    self.push(key, register);
+                for (slot, register) in store.title(&key.title)? {
+                    // The cursor may have passed a register whose entry had moved here, so it filters nothing.
+                    let is_named = match key.kind {
+                        EntryKind::Register(named) => slot == named,
+                        EntryKind::Title | EntryKind::WholeTitle => true,
+                    };
+                    if is_named {
+                        self.push(key.title.key(slot), register);
+                    }
                 }
                 after.advance(span.origin, version);
                 entries_left -= 1;

@@ -14,6 +14,7 @@
 
 mod clock;
 mod codec;
+mod entry;
 mod id;
 mod key;
 mod register;
@@ -24,6 +25,7 @@ mod vector;
 
 pub use clock::{DRIFT_BOUND, HybridClock, Version};
 pub use codec::{DecodeError, decode, decode_unversioned, encode, encode_named, encode_with_capacity};
+pub use entry::{EntryKey, EntryKind};
 pub use id::{IdError, Origin, Region, ReplicaId};
 pub(crate) use key::is_text;
 pub use key::{

@@ -26,7 +26,7 @@ use std::time::Duration;
 use crate::{
     cells::CellDescriptor,
     crdt::{Key, Monotonic, Now, ReplicaId, VersionVector, WriteResult},
-    playback::{Write, coalesce, slot::TOMBSTONE},
+    playback::{Write, coalesce},
     replica::{ClockCheck, ForkDetected, HandleError, Message, Replica, StageError},
     store::{CommitMode, Store, StoreError},
 };
@@ -109,7 +109,7 @@ impl<S: Store, R> Driver<S, R> {
         if !writes.is_empty() {
             self.replace_unconfirmed_origin(now, host);
         }
-        let mut results = coalesce(&writes, |write| self.stage_write(write, now, host))?.into_iter();
+        let mut results = self.stage_writes(&writes, now, host)?.into_iter();
         self.commit(now, host)?;
 
         host.enter(DriverPhase::Responding);
@@ -201,6 +201,23 @@ impl<S: Store, R> Driver<S, R> {
         }
     }
 
+    /// Stages the writes of clients, and returns a result for each.
+    fn stage_writes(
+        &mut self,
+        writes: &[&Write],
+        now: Now,
+        host: &mut impl Host<Reply = R>,
+    ) -> Result<Vec<WriteResult>, StoreError> {
+        let mut previous = None;
+        coalesce(writes, |write| {
+            // The writes of a heartbeat must stay in one commit.
+            if previous.replace(&write.key.title) != Some(&write.key.title) {
+                self.commit_if_full(now, host)?;
+            }
+            self.stage_write(write, now, host)
+        })
+    }
+
     fn stage_write(
         &mut self,
         write: &Write,
@@ -210,10 +227,6 @@ impl<S: Store, R> Driver<S, R> {
         match self.replica.write(&write.key, write.stamp, write.value.clone(), now) {
             Ok(result) => {
                 host.staged(write, result, &self.replica);
-                // Other writes change few registers, and those of a heartbeat must stay in one commit.
-                if write.key.slot.kind == TOMBSTONE.kind {
-                    self.commit_if_full(now, host)?;
-                }
                 Ok(result)
             }
             Err(StageError::Store(error)) => Err(error),
@@ -243,7 +256,7 @@ impl<S: Store, R> Driver<S, R> {
         Ok(())
     }
 
-    /// Commits within a turn if its batch is full. Each tombstone can delete hundreds of registers, so the
+    /// Commits within a turn if its batch is full. Each write can rewrite hundreds of registers, so the
     /// number of messages and requests does not limit the batch.
     fn commit_if_full(&mut self, now: Now, host: &mut impl Host<Reply = R>) -> Result<(), StoreError> {
         if self.replica.is_stage_full() {

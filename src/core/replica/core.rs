@@ -5,14 +5,15 @@ use std::collections::BTreeSet;
 use super::{
     options::ReplicaOptions,
     origin::{running_origin, select_origin},
-    stage::{Merger, RetainContext, Stage},
+    stage::{Merger, RetainContext, Stage, VacantRange},
+    wire::Item,
 };
 use crate::{
     crdt::{
-        Dot, HybridClock, Key, Now, Origin, Register, RegisterValue, Span, Stamp, TitleId, VALUE_BYTES_MAX,
-        Version, VersionVector, WallTime, WriteResult,
+        Dot, EntryKey, EntryKind, HybridClock, Key, MergeResult, Now, Origin, Register, RegisterValue, Span,
+        Stamp, TitleId, VALUE_BYTES_MAX, Version, VersionVector, WallTime, WriteResult,
     },
-    store::{Batch, CommitMode, Store, StoreError},
+    store::{Batch, CommitMode, SharedRegisters, Store, StoreError},
 };
 
 /// Metadata key of the origins with uncovered writes. The change index can only be read by origin.
@@ -109,7 +110,11 @@ impl<S: Store + ?Sized> Core<S> {
     }
 
     /// The first index entries of an origin after a dot, including those above the vector.
-    pub(super) fn entries_after(&self, dot: Dot, limit: usize) -> Result<Vec<(Version, Key)>, StoreError> {
+    pub(super) fn entries_after(
+        &self,
+        dot: Dot,
+        limit: usize,
+    ) -> Result<Vec<(Version, EntryKey)>, StoreError> {
         let Dot { origin, version: after } = dot;
         self.store.reader().changes(Span { origin, after, up_to: Version::from_u64(u64::MAX) }, limit)
     }
@@ -145,22 +150,25 @@ impl<S: Store + ?Sized> Core<S> {
         // A write that loses leaves its version unused. Versions need only increase, so gaps do no harm.
         let dot = self.next_dot(now.wall);
         let register = Register::new(key, stamp, dot, value);
-        let result = self.merger().write(key, &register)?;
-        if result == WriteResult::Stored {
-            self.log_own_entry(dot, key);
-        }
-        Ok(result)
+        Ok(self.merger().write(key, &register)?)
     }
 
-    /// Adds an index entry for `key` under a new dot, without changing the register.
+    /// Logs a register or a title under a new dot, so that feeds send it again. Changes no register.
     ///
     /// Prunes the title first: an earlier build may have kept registers that this build prunes, and
     /// that peers have already dropped.
-    pub(super) fn reissue(&mut self, key: &Key, now: Now) -> Result<(), StoreError> {
+    pub(super) fn reissue(&mut self, key: &EntryKey, now: Now) -> Result<(), StoreError> {
         self.merger().prune(&key.title)?;
-        if self.merger().register(key)?.is_some() {
+        let registers = self.merger().title(&key.title)?;
+        let (kind, exists) = match key.kind {
+            EntryKind::Register(slot) => (key.kind, registers.iter().any(|(other, _)| *other == slot)),
+            // After a fork, peers can cover these dots and still lack the registers.
+            EntryKind::Title | EntryKind::WholeTitle => (EntryKind::WholeTitle, !registers.is_empty()),
+        };
+        // The ids of an erased title must not return to the index.
+        if exists {
             let dot = self.next_dot(now.wall);
-            self.log_own_entry(dot, key);
+            self.stage.log_own(dot, key.title.entry(kind), &registers);
         }
         Ok(())
     }
@@ -169,25 +177,37 @@ impl<S: Store + ?Sized> Core<S> {
         Dot { origin: self.options.origin, version: self.clock.tick(wall) }
     }
 
-    fn log_own_entry(&mut self, dot: Dot, key: &Key) {
-        self.stage.log(dot, key);
-        self.stage.advance(dot.origin, dot.version);
-    }
-
     /// Advances the vector to the end of a span.
     pub(super) fn advance(&mut self, origin: Origin, up_to: Version, now: Now) {
         self.stage.advance(origin, up_to);
         observe(&mut self.clock, up_to, now.wall);
     }
 
-    /// Logs a register under its own dot, if neither the vector nor `logged` covers it. Up to
-    /// `logged`, the entries of its origin are logged anyway.
-    pub(super) fn log_uncovered(&mut self, dot: Dot, key: &Key, logged: Version) {
-        let covered = logged.max(self.version(dot.origin));
-        if dot.version > covered {
-            self.stage.log(dot, key);
+    /// Merges the registers of a peer's item, and returns its title as it is committed.
+    ///
+    /// A register may be of any origin, and newer than the vector. It is then logged under its own
+    /// dot, unless `is_logged` says that the caller's entries reach that far.
+    pub(super) fn merge_item(
+        &mut self,
+        item: &Item,
+        vacant: Option<VacantRange<'_>>,
+        is_logged: impl Fn(Dot) -> bool,
+    ) -> Result<SharedRegisters, StoreError> {
+        let title = &item.key.title;
+        let stored = Merger { vacant, ..self.merger() }.stored(title)?;
+        let mut uncovered = Vec::new();
+        for (key, register) in item.keyed_registers() {
+            let result = Merger { vacant, ..self.merger() }.merge(&key, &register, &stored)?;
+            let dot = register.dot;
+            if result == MergeResult::Changed && !is_logged(dot) && dot.version > self.version(dot.origin) {
+                uncovered.push((key.slot, dot));
+            }
+        }
+        for (dot, key) in self.retain.rule.entries(title, &uncovered) {
+            self.stage.log(dot, key, &stored);
             self.add_uncovered_origin(dot.origin);
         }
+        Ok(stored)
     }
 
     pub(super) fn uncovered_origins(&self) -> &BTreeSet<Origin> {

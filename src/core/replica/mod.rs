@@ -4,7 +4,7 @@
 //! keeps a queue for another. The mechanism is delta gossip by spans of a version vector
 //! (Almeida, Shoker, Baquero 2018; van Renesse et al. 2008). A replica **subscribes** to a peer
 //! with its version vector. The peer reads its change index from there on and sends the *current*
-//! register of each entry. The subscriber advances its vector when a span is complete. Live
+//! registers of each entry. The subscriber advances its vector when a span is complete. Live
 //! traffic, lag, a healed partition and a relay through a third replica all work this way.
 //!
 //! ```text
@@ -20,16 +20,16 @@
 //!
 //! 1. Messages contain committed state only. `handle_*` stages changes, and
 //!    [`Replica::poll_transmit`] builds messages after the commit.
-//! 2. The sender answers each index entry with the current register under its key, of any origin.
-//!    If it was pruned or deleted, the answer is the profile's tombstone and the title's remaining
-//!    registers. An entry is skipped only if a later one of the same origin and key is in the span.
+//! 2. The sender answers each index entry with current registers, of any origin. A title entry gets
+//!    the profile's tombstone and the title, except for dots that the receiver covers. An entry is
+//!    skipped only if a later one of the same origin in the span stands for the same register.
 //! 3. Each item names the version that it answers. The receiver logs that version even if the
 //!    merge changed nothing, so that it can feed others.
 //! 4. The receiver merges each part when it arrives, but advances its vector only with the last
 //!    one. A new subscription starts from the vector. A version inside an unfinished span is valid
 //!    only for the same sender and link.
 //! 5. An index entry stays until the vector covers a later one of the same origin and key, or until
-//!    its title has expired. If its register is gone, it may get the key of its tombstone or its title.
+//!    its title has expired. If what it names is gone, it may get the key of its tombstone or its title.
 //!
 //! [`Replica`] dispatches to a core and components. Each component stages changes in the core, and
 //! learns from it what was committed. No component sees the state of another.
@@ -61,7 +61,7 @@ pub use self::core::StageError;
 pub use anti_entropy::{ANTI_ENTROPY_INTERVAL_MAX, ANTI_ENTROPY_INTERVAL_MIN, AntiEntropyStats};
 pub use bootstrap::{CHUNK_BYTES_MAX, CHUNK_TIMEOUT, CHUNKS_IN_FLIGHT_MAX, mark_all_uncovered, read_chunk};
 pub use feed::{AVOID_TIMEOUT, LISTED_MAX, PART_BYTES_MAX, STALL_TIMEOUT, WINDOW_PARTS};
-pub use gc::{GcState, IndexPurge, Suspect, WHOLE_TITLE};
+pub use gc::{GcState, IndexPurge, Suspect};
 pub use options::{GcOptions, Linger, RELEASED, ReplicaOptions, RetainRule, SelectRemoved, StartMode};
 pub use origin::forget_origin;
 pub use peers::RemoteReplica;

@@ -1,8 +1,8 @@
 //! Options of a replica.
 
-use std::{fmt, time::Duration};
+use std::{cmp::Reverse, fmt, time::Duration};
 
-use crate::crdt::{Origin, Region, ReplicaId, Slot, Stamp, WallTime};
+use crate::crdt::{Dot, EntryKey, EntryKind, Key, Origin, Region, ReplicaId, Slot, Stamp, TitleId, WallTime};
 
 /// Options of a [`Replica`](super::Replica).
 #[derive(Clone, Debug)]
@@ -41,6 +41,24 @@ pub struct RetainRule {
     pub select_removed: SelectRemoved,
     /// The slot of tombstones, which delete registers of a title or of all titles of a profile.
     pub tombstone: Slot,
+}
+
+impl RetainRule {
+    /// The key under which the change index logs a write to a register.
+    pub fn entry_key(&self, key: &Key) -> EntryKey {
+        key.title.entry(EntryKind::for_write(&key.title, key.slot, self.tombstone))
+    }
+
+    /// The index entries for several writes to a title: one per origin and key, under the greatest dot.
+    pub fn entries(&self, title: &TitleId, writes: &[(Slot, Dot)]) -> Vec<(Dot, EntryKey)> {
+        let mut entries = Vec::with_capacity(writes.len());
+        for &(slot, dot) in writes {
+            entries.push((dot, self.entry_key(&title.key(slot))));
+        }
+        entries.sort_unstable_by_key(|(dot, key)| (key.kind, Reverse(*dot)));
+        entries.dedup_by_key(|(dot, key)| (key.kind, dot.origin));
+        entries
+    }
 }
 
 impl fmt::Debug for RetainRule {

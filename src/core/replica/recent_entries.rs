@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use quick_cache::DefaultHashBuilder;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::crdt::{Dot, Key, Origin, TitleId, Version};
+use crate::crdt::{EntryKey, EntryKind, Origin, TitleId, Version};
 
 /// Memory of a slot in a hash table: a hash, a version, and a control byte.
 const SLOT_BYTES: usize = 17;
@@ -18,8 +18,8 @@ const SLOT_BYTES: usize = 17;
 /// Only key hashes are stored, so a result is a hint that the caller must check against the index.
 #[derive(Debug, Clone)]
 pub(super) struct RecentEntries {
-    newer: HashMap<u64, Version, DefaultHashBuilder>,
-    older: HashMap<u64, Version, DefaultHashBuilder>,
+    newer: HashMap<EntryHash, Version, DefaultHashBuilder>,
+    older: HashMap<EntryHash, Version, DefaultHashBuilder>,
     /// Number of entries at which a table is full.
     len_max: usize,
 }
@@ -32,24 +32,34 @@ impl RecentEntries {
         Self { newer: HashMap::default(), older: HashMap::default(), len_max: slots / 8 * 7 }
     }
 
-    /// Remembers an entry, in place of any other one of its origin and key.
-    pub(super) fn insert(&mut self, entry: Dot, key: &Key) {
+    /// The remembered version of an origin's entry for a key.
+    pub(super) fn get(&self, hash: EntryHash) -> Option<Version> {
+        self.newer.get(&hash).or_else(|| self.older.get(&hash)).copied()
+    }
+
+    /// Remembers an entry, and returns the version that it replaces.
+    pub(super) fn insert(&mut self, hash: EntryHash, version: Version) -> Option<Version> {
         if self.newer.len() == self.len_max {
             std::mem::swap(&mut self.newer, &mut self.older);
             self.newer.clear();
         }
-        self.newer.insert(hash_entry(entry.origin, key), entry.version);
+        self.newer.insert(hash, version).or_else(|| self.older.get(&hash).copied())
     }
+}
 
-    /// Returns the version of an origin's entry for a key, and forgets it.
-    pub(super) fn take(&mut self, origin: Origin, key: &Key) -> Option<Version> {
-        if self.newer.is_empty() {
-            return None;
-        }
-        let hash = hash_entry(origin, key);
-        let version = self.newer.get_mut(&hash).or_else(|| self.older.get_mut(&hash))?;
-        // The slot stays. Removals would leave markers, for which a table grows beyond its limit.
-        Some(std::mem::replace(version, Version::ZERO)).filter(|&version| version != Version::ZERO)
+/// The hash of an origin and a key. It is the same in each run.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(super) struct EntryHash(u64);
+
+impl EntryHash {
+    pub(super) fn new(origin: Origin, key: &EntryKey) -> Self {
+        let title = hash_title(&key.title);
+        let seed = match key.kind {
+            EntryKind::Title => title,
+            EntryKind::WholeTitle => !title,
+            EntryKind::Register(slot) => xxh3_64_with_seed(&slot.id, title ^ u64::from(slot.kind)),
+        };
+        Self(xxh3_64_with_seed(origin.as_bytes(), seed))
     }
 }
 
@@ -59,33 +69,25 @@ pub(super) fn hash_title(title: &TitleId) -> u64 {
     xxh3_64_with_seed(title.content.as_str().as_bytes(), profile)
 }
 
-/// A hash of a key that is stable across runs.
-pub(super) fn hash_key(key: &Key) -> u64 {
-    xxh3_64_with_seed(&key.slot.id, hash_title(&key.title) ^ u64::from(key.slot.kind))
-}
-
-fn hash_entry(origin: Origin, key: &Key) -> u64 {
-    xxh3_64_with_seed(origin.as_bytes(), hash_key(key))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::crdt::Slot;
 
     #[test]
     fn full_map_forgets_the_oldest_entries_and_stays_within_its_memory() {
         let bytes_max = 100_000;
         let mut recent = RecentEntries::new(bytes_max);
-        let origin = Origin::from_random(1);
-        let key = |number| TitleId::parse("ada", &format!("film {number}")).expect("ids").key(Slot::FIRST);
+        let hash = |origin, number| {
+            let title = TitleId::parse("ada", &format!("film {number}")).expect("ids");
+            EntryHash::new(Origin::from_random(origin), &title.entry(EntryKind::Title))
+        };
         for number in 1..=10_000 {
-            recent.insert(Dot { origin, version: Version::from_u64(number) }, &key(number));
+            recent.insert(hash(1, number), Version::from_u64(number));
         }
         assert!((recent.newer.capacity() + recent.older.capacity()) / 7 * 8 * SLOT_BYTES <= bytes_max);
-        assert_eq!(recent.take(origin, &key(1)), None);
-        assert_eq!(recent.take(Origin::from_random(2), &key(9_000)), None);
-        assert_eq!(recent.take(origin, &key(9_000)), Some(Version::from_u64(9_000)));
-        assert_eq!(recent.take(origin, &key(9_000)), None);
+        assert_eq!(recent.get(hash(1, 1)), None);
+        assert_eq!(recent.get(hash(2, 8_000)), None);
+        assert_eq!(recent.insert(hash(1, 8_000), Version::ZERO), Some(Version::from_u64(8_000)));
+        assert_eq!(recent.get(hash(1, 8_000)), Some(Version::ZERO));
     }
 }

@@ -1,29 +1,31 @@
 //! Removes index entries that a later one of the same origin and key has replaced.
 //!
-//! Without this cleanup, the index would keep an entry for every heartbeat. Each register has the
-//! dot of its write, so a new write usually finds the entry that it replaces there. But behind a
-//! load balancer, the heartbeats of one session alternate between nodes:
+//! Without this cleanup, the index would keep an entry for every heartbeat. The index cannot be
+//! searched by key, so the replica remembers each origin's latest entry for recently written titles.
+//! Behind a load balancer, the heartbeats of one session alternate between nodes:
 //!
 //! ```text
-//! write   register   displaced   removed
-//! A:10    A:10
-//! B:20    B:20       A:10
-//! A:30    A:30       B:20        A:10
-//! B:40    B:40       A:30        B:20
+//! write   register   remembered   removed
+//! A:10    A:10       A:10
+//! B:20    B:20       A:10 B:20
+//! A:30    A:30       A:30 B:20    A:10
+//! B:40    B:40       A:30 B:40    B:20
 //! ```
 //!
-//! An entry is *displaced* if its register does not have its dot. It must stay until its own origin writes the key
-//! again, so the replica remembers it in memory. A restart forgets it, and so does a full memory. The entry then
-//! stays until the next [purge](super::IndexPurge).
+//! A restart forgets these entries, and so does a full memory. The replica then recovers B:40 from the
+//! title's dots. But A:30 is *displaced*: no register has its dot any more. It stays until a
+//! [purge](super::IndexPurge) finds it.
 //!
-//! Rejected: storing the displaced dots in the register. They differ between replicas, and every title would pay
+//! Rejected: storing the displaced dots in the title. They differ between replicas, and every title would pay
 //! for them on disk long after its last session.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
-use super::{WHOLE_TITLE, recent_entries::RecentEntries};
+use quick_cache::DefaultHashBuilder;
+
+use super::recent_entries::{EntryHash, RecentEntries};
 use crate::{
-    crdt::{Dot, Key, Origin, Slot, Version},
+    crdt::{Dot, EntryKey, EntryKind, Key, Origin, Register, Slot, Version},
     store::{Batch, Read, StoreError},
 };
 
@@ -36,14 +38,12 @@ const WAITING_MAX: usize = super::LISTED_MAX;
 pub(super) struct ReplacedEntries {
     /// The slot of tombstones.
     tombstone: Slot,
-    displaced: RecentEntries,
+    recent: RecentEntries,
     /// Replacements that wait until the vector covers the newer entry (rule 5 in
     /// [`crate::replica`]).
     waiting: BTreeMap<Origin, Vec<Replacement>>,
     // Invariant: the number of replacements in `waiting`.
     waiting_len: usize,
-    /// Replacements that the last commit covered. The next commit checks their hints.
-    covered: Vec<(Dot, Hint)>,
 }
 
 /// Two entries of one origin and key.
@@ -59,49 +59,78 @@ struct Replacement {
 #[derive(Debug, Clone)]
 struct Hint {
     entry: Dot,
-    key: Key,
+    key: EntryKey,
 }
 
 impl ReplacedEntries {
-    /// Creates an empty set, which remembers displaced entries in at most `bytes_max`.
+    /// Creates an empty set, which remembers entries in at most `bytes_max`.
     pub(super) fn new(tombstone: Slot, bytes_max: usize) -> Self {
-        Self {
-            tombstone,
-            displaced: RecentEntries::new(bytes_max),
-            waiting: BTreeMap::new(),
-            waiting_len: 0,
-            covered: Vec::new(),
+        Self { tombstone, recent: RecentEntries::new(bytes_max), waiting: BTreeMap::new(), waiting_len: 0 }
+    }
+
+    /// Handles a new entry. `stored` has the committed registers of its title.
+    pub(super) fn handle_entry(&mut self, entry: Dot, key: &EntryKey, stored: &[(Slot, Register)]) {
+        if !self.is_tracked(key) {
+            return;
         }
+        let hash = EntryHash::new(entry.origin, key);
+        let latest_write = self.latest_write(entry.origin, key, stored);
+        let other = self.recent.insert(hash, entry.version).or(latest_write);
+        let Some(other) = other.filter(|&other| other != entry.version) else { return };
+        // The other entry is newer if it came early, as the answer to an entry of another origin.
+        if other > entry.version {
+            self.recent.insert(hash, other);
+        }
+        // A register with that dot rules out a hash collision, which saves reading the index.
+        let is_certain = Some(other) == latest_write;
+        let hint = (!is_certain)
+            .then(|| Box::new(Hint { entry: Dot { version: other, ..entry }, key: key.clone() }));
+        self.wait(
+            entry.origin,
+            Replacement { older: other.min(entry.version), newer: other.max(entry.version), hint },
+        );
+    }
+
+    /// Handles a staged entry that has moved to a later dot before its commit.
+    pub(super) fn handle_move(&mut self, entry: Dot, key: &EntryKey) {
+        self.recent.insert(EntryHash::new(entry.origin, key), entry.version);
     }
 
     /// Handles a register whose dot changes from `old` to `new`.
-    pub(super) fn handle_overwrite(&mut self, key: &Key, old: Dot, new: Dot) {
-        if old.origin == new.origin && old.version < new.version {
+    pub(super) fn handle_overwrite(&mut self, key: &Key, old: Dot, new: Dot, stored: &[(Slot, Register)]) {
+        if old.origin != new.origin || old.version > new.version {
+            self.handle_removal(key, old.origin, stored);
+        } else if key.slot == self.tombstone && old.version < new.version {
             self.wait(old.origin, Replacement { older: old.version, newer: new.version, hint: None });
-        } else {
-            self.handle_entry(old, key, Some(new));
         }
     }
 
-    /// Handles an entry that is new, or no longer named by its register. `register` is the register's dot.
-    pub(super) fn handle_entry(&mut self, entry: Dot, key: &Key, register: Option<Dot>) {
-        // A purge gives these keys to other entries, and another sender can answer the same entry with its old key.
-        if key.slot == self.tombstone || key.slot == WHOLE_TITLE {
-            return;
-        }
-        let mut latest = entry;
-        if let Some(version) = self.displaced.take(entry.origin, key)
-            && version != entry.version
+    /// Remembers an origin's entry before one of its registers disappears, and perhaps the entry's dot with it.
+    pub(super) fn handle_removal(&mut self, key: &Key, origin: Origin, stored: &[(Slot, Register)]) {
+        let key = key.title.entry(EntryKind::for_write(&key.title, key.slot, self.tombstone));
+        let hash = EntryHash::new(origin, &key);
+        if self.recent.get(hash).is_none()
+            && let Some(version) = self.latest_write(origin, &key, stored)
         {
-            // The displaced one is newer if it came early, as the answer to an entry of another origin.
-            let older = version.min(entry.version);
-            latest.version = version.max(entry.version);
-            let hint = Hint { entry: Dot { version, ..entry }, key: key.clone() };
-            self.wait(entry.origin, Replacement { older, newer: latest.version, hint: Some(Box::new(hint)) });
+            self.recent.insert(hash, version);
         }
-        if register != Some(latest) {
-            self.displaced.insert(latest, key);
+    }
+
+    /// Whether a new entry with this key replaces an earlier one.
+    fn is_tracked(&self, key: &EntryKey) -> bool {
+        // A purge gives these keys to other entries, and another sender can answer the same entry with its old key.
+        key.kind != EntryKind::Register(self.tombstone) && key.kind != EntryKind::WholeTitle
+    }
+
+    /// The greatest version of an origin among the registers that are logged under a key.
+    fn latest_write(&self, origin: Origin, key: &EntryKey, stored: &[(Slot, Register)]) -> Option<Version> {
+        let mut latest = None;
+        for (slot, Register { dot, .. }) in stored {
+            if dot.origin == origin && EntryKind::for_write(&key.title, *slot, self.tombstone) == key.kind {
+                latest = latest.max(Some(dot.version));
+            }
         }
+        latest
     }
 
     fn wait(&mut self, origin: Origin, replacement: Replacement) {
@@ -125,29 +154,29 @@ impl ReplacedEntries {
 
     /// Adds to a batch the removals that its vector allows. `store` has the state before the batch.
     pub(super) fn remove_covered(&mut self, batch: &mut Batch, store: &dyn Read) -> Result<(), StoreError> {
-        let mut confirmed = Vec::new();
-        for (older, hint) in self.covered.drain(..) {
-            if store.change(hint.entry)? == Some(hint.key) {
-                confirmed.push((older, None));
-            }
-        }
-        // Prepend the removals, because the check has not seen what the batch does to the same
-        // entries.
-        batch.changes.splice(0..0, confirmed);
-
+        let mut removed = Vec::with_capacity(batch.changes.len());
+        let mut staged = HashMap::<_, _, DefaultHashBuilder>::default();
         for (&origin, &up_to) in &batch.vector {
             let Some(waiting) = self.waiting.get_mut(&origin) else { continue };
-            for replacement in waiting.extract_if(.., |it| it.newer <= up_to) {
+            for Replacement { older, hint, .. } in waiting.extract_if(.., |it| it.newer <= up_to) {
                 self.waiting_len -= 1;
-                let older = Dot { origin, version: replacement.older };
-                match replacement.hint {
-                    None => batch.changes.push((older, None)),
-                    // Check the hint in the next commit: its entry may be in this batch, which
-                    // reads cannot see yet.
-                    Some(hint) => self.covered.push((older, *hint)),
+                if let Some(hint) = hint {
+                    // The store cannot see this batch yet. Most batches have no hint, and need no map.
+                    if staged.is_empty() {
+                        staged.extend(batch.changes.iter().map(|(dot, key)| (*dot, key)));
+                    }
+                    let logged = match staged.get(&hint.entry) {
+                        Some(&key) => key.clone(),
+                        None => store.change(hint.entry)?,
+                    };
+                    if logged != Some(hint.key) {
+                        continue;
+                    }
                 }
+                removed.push(Dot { origin, version: older });
             }
         }
+        batch.changes.extend(removed.into_iter().map(|dot| (dot, None)));
         Ok(())
     }
 }

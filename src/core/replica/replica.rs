@@ -267,7 +267,7 @@ impl<S: Store> Replica<S> {
     /// # Errors
     /// The store cannot be read.
     pub fn purge_entries(&mut self, suspects: &[Suspect]) -> Result<(), StoreError> {
-        suspects.iter().try_for_each(|&suspect| purge_entry(&mut self.core, suspect))
+        suspects.iter().try_for_each(|suspect| purge_entry(&mut self.core, suspect))
     }
 
     /// Handles a new link to a peer, replacing any earlier link to it.
@@ -491,7 +491,7 @@ impl<S: Store> Replica<S> {
         {
             return Ok(Some(transmit));
         }
-        if let Some(part) = feeds.poll_part(core, now.mono)? {
+        if let Some(part) = feeds.poll_part(core, peers, now.mono)? {
             return Ok(Some(part));
         }
         if let Some(chunk) = bootstrap.poll_chunk(core)? {

@@ -4,21 +4,28 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     crdt::{
-        ContentId, Dot, Key, MergeResult, Monotonic, Origin, ProfileId, Register, Slot, Stamp, TitleId,
-        Version, VersionVector, WallTime, WriteResult,
+        ContentId, Dot, EntryKey, EntryKind, Key, MergeResult, Monotonic, Origin, ProfileId, Register, Slot,
+        Stamp, TitleId, Version, VersionVector, WallTime, WriteResult,
     },
     replica::{
         options::{ReplicaOptions, RetainRule},
         replaced::ReplacedEntries,
         unpruned::UnprunedProfiles,
     },
-    store::{Batch, CommitMode, Read, RegisterChanges, StoreError, TitleRegisters},
+    store::{
+        Batch, CommitMode, Read, RegisterChanges, SharedRegisters, StoreError, TitleRegisters, apply_changes,
+        get_slot, title_bytes,
+    },
 };
 
 /// Number of changed registers at which a batch is full: 4 MB with the longest keys.
 ///
 /// One tombstone can delete millions of registers. The next commits then delete the rest.
 pub const STAGED_REGISTERS_MAX: usize = 8_192;
+
+/// Total size of the changed titles at which a batch is full. The tables store whole titles, so a
+/// small change can write 60 kB.
+const STAGED_TITLE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Number of registers that a batch scans to apply profile tombstones: about a millisecond of
 /// reading.
@@ -60,11 +67,13 @@ pub(super) struct Stage {
     batch: Batch,
     replaced: ReplacedEntries,
     /// Index changes from a purge. Entries logged in this turn take precedence.
-    corrections: Vec<(Dot, Option<Key>)>,
+    corrections: Vec<(Dot, Option<EntryKey>)>,
     /// Registers found below the GC horizon.
     expired: Vec<Key>,
     /// Number of stored registers that this batch has read to prune profiles.
     examined: usize,
+    /// Committed size of the titles that this batch changes.
+    title_bytes: usize,
     /// Minimum durability of the next commit.
     pub(super) mode: CommitMode,
     /// Origins whose entries above the vector are removed, so that their spans start again.
@@ -81,6 +90,7 @@ impl Stage {
             corrections: Vec::new(),
             expired: Vec::new(),
             examined: 0,
+            title_bytes: 0,
             mode: CommitMode::default(),
             restarted_origins: BTreeSet::new(),
             unpruned: UnprunedProfiles::default(),
@@ -92,7 +102,9 @@ impl Stage {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.batch.registers.len() >= STAGED_REGISTERS_MAX || self.examined >= EXAMINED_REGISTERS_MAX
+        self.batch.registers.len() >= STAGED_REGISTERS_MAX
+            || self.title_bytes >= STAGED_TITLE_BYTES_MAX
+            || self.examined >= EXAMINED_REGISTERS_MAX
     }
 
     /// An origin's version, including staged changes.
@@ -116,14 +128,42 @@ impl Stage {
         self.batch.metadata.insert(name.into(), value);
     }
 
-    /// Adds an entry to the change index, even if its register did not change.
-    pub(super) fn log(&mut self, dot: Dot, key: &Key) {
+    /// Stores a register, or deletes it. `stored` has the committed registers of its title.
+    fn set_register(&mut self, key: Key, register: Option<Register>, stored: &[(Slot, Register)]) {
+        let titles = self.batch.registers.titles().len();
+        self.batch.registers.insert(key, register);
+        if self.batch.registers.titles().len() > titles {
+            self.title_bytes += title_bytes(stored);
+        }
+    }
+
+    /// Adds an entry to the change index. `stored` has the committed registers of its title, whose
+    /// dots help to find the entry that it replaces.
+    pub(super) fn log(&mut self, dot: Dot, key: EntryKey, stored: &[(Slot, Register)]) {
         // A feed logs both a register's dot and the entry that it answers, which are usually the
         // same.
         self.batch.changes.pop_if(|(last, _)| *last == dot);
-        self.batch.changes.push((dot, Some(key.clone())));
-        let staged = self.batch.registers.get(key).and_then(Option::as_ref);
-        self.replaced.handle_entry(dot, key, staged.map(|register| register.dot));
+        self.replaced.handle_entry(dot, &key, stored);
+        self.batch.changes.push((dot, Some(key)));
+    }
+
+    /// Logs a local write, and advances the vector. The registers of a heartbeat share one entry.
+    pub(super) fn log_own(&mut self, dot: Dot, key: EntryKey, stored: &[(Slot, Register)]) {
+        self.advance(dot.origin, dot.version);
+        match self.batch.changes.last_mut() {
+            Some((last, Some(logged)))
+                if last.origin == dot.origin && key.kind == EntryKind::Title && *logged == key =>
+            {
+                *last = dot;
+                self.replaced.handle_move(dot, &key);
+            }
+            Some(_) | None => self.log(dot, key, stored),
+        }
+    }
+
+    /// Removes the stored value of a title, unless it has become readable.
+    pub(super) fn remove_corrupt(&mut self, title: TitleId) {
+        self.batch.registers.rewrite(title);
     }
 
     /// Removes an entry above the vector from the change index.
@@ -144,7 +184,7 @@ impl Stage {
     }
 
     /// Changes the key of an index entry.
-    pub(super) fn redirect(&mut self, dot: Dot, key: Key) {
+    pub(super) fn redirect(&mut self, dot: Dot, key: EntryKey) {
         self.corrections.push((dot, Some(key)));
         self.replaced.keep(dot);
     }
@@ -152,6 +192,7 @@ impl Stage {
     /// Takes the batch for its commit, and begins the next one.
     pub(super) fn take_batch(&mut self) -> Batch {
         self.examined = 0;
+        self.title_bytes = 0;
         // The next turn is probably as large as this one.
         let registers = RegisterChanges::with_capacity(self.batch.registers.len());
         std::mem::replace(&mut self.batch, Batch { registers, ..Batch::default() })
@@ -207,13 +248,30 @@ impl Merger<'_> {
             .is_some_and(|range| !(title.is_profile_entry() && Some(&title.profile) == range.partial_profile))
     }
 
+    /// A title's registers, including staged changes.
+    pub(super) fn title(&self, title: &TitleId) -> Result<Vec<(Slot, Register)>, StoreError> {
+        Ok(apply_changes(self.stored(title)?.to_vec(), self.stage.batch.registers.title(title)))
+    }
+
+    /// A title's committed registers.
+    pub(super) fn stored(&self, title: &TitleId) -> Result<SharedRegisters, StoreError> {
+        let stored = if self.is_vacant(title) { None } else { self.store.shared_title(title)? };
+        Ok(stored.unwrap_or_default())
+    }
+
+    /// Like [`Self::register`], if the caller has read the committed title.
+    fn current(&self, key: &Key, stored: &[(Slot, Register)]) -> Option<Register> {
+        match self.stage.batch.registers.get(key) {
+            Some(staged) => staged.clone(),
+            None => get_slot(stored, key.slot).cloned(),
+        }
+    }
+
     /// A title's slots and stamps, including staged changes.
-    fn title(&self, title: &TitleId) -> Result<BTreeMap<Slot, Stamp>, StoreError> {
+    fn stamps(&self, title: &TitleId, stored: &[(Slot, Register)]) -> BTreeMap<Slot, Stamp> {
         let mut stamps = BTreeMap::new();
-        if !self.is_vacant(title) {
-            for (slot, committed) in self.store.title(title)? {
-                stamps.insert(slot, committed.stamp);
-            }
+        for (slot, committed) in stored {
+            stamps.insert(*slot, committed.stamp);
         }
         for (slot, staged) in self.stage.batch.registers.title(title) {
             match staged {
@@ -221,26 +279,31 @@ impl Merger<'_> {
                 None => stamps.remove(slot),
             };
         }
-        Ok(stamps)
+        stamps
     }
 
     /// Merges a register into the current one under its key, and prunes the title if it gained one.
     ///
     /// The caller must log the version, because only it knows which index entry the register
     /// answers.
-    pub(super) fn merge(&mut self, key: &Key, register: &Register) -> Result<MergeResult, StoreError> {
-        let current = self.register(key)?;
-        self.merge_into(key, current, register)
+    pub(super) fn merge(
+        &mut self,
+        key: &Key,
+        register: &Register,
+        stored: &[(Slot, Register)],
+    ) -> Result<MergeResult, StoreError> {
+        self.merge_into(key, self.current(key, stored), register, stored)
     }
 
-    /// Merges a local write and returns its result.
+    /// Merges a local write, logs it if it is stored, and returns its result.
     ///
     /// A duplicate of a stored write keeps the original dot, so that it is not replicated again.
     pub(super) fn write(&mut self, key: &Key, register: &Register) -> Result<WriteResult, StoreError> {
         if self.retain.is_expired(key, register) {
             return Ok(WriteResult::Rejected { horizon: self.retain.horizon });
         }
-        let current = self.register(key)?;
+        let stored = self.stored(&key.title)?;
+        let current = self.current(key, &stored);
         let mut superseded_by = None;
         if let Some(current) = &current {
             let is_stored = current.stamp == register.stamp && current.value == register.value;
@@ -249,12 +312,13 @@ impl Merger<'_> {
             }
             superseded_by = Some(current.stamp);
         }
-        if self.merge_into(key, current, register)? == MergeResult::Changed {
+        if self.merge_into(key, current, register, &stored)? == MergeResult::Changed {
+            self.stage.log_own(register.dot, self.retain.rule.entry_key(key), &stored);
             return Ok(WriteResult::Stored);
         }
         let by = match superseded_by {
             Some(by) => by,
-            None => self.pruned_by(key, register.stamp)?,
+            None => self.pruned_by(key, register.stamp, &stored)?,
         };
         Ok(WriteResult::Superseded { by })
     }
@@ -263,10 +327,10 @@ impl Merger<'_> {
     ///
     /// The stamp belongs to a tombstone, or to the oldest register of the same kind that the title
     /// keeps.
-    fn pruned_by(&self, key: &Key, stamp: Stamp) -> Result<Stamp, StoreError> {
+    fn pruned_by(&self, key: &Key, stamp: Stamp, stored: &[(Slot, Register)]) -> Result<Stamp, StoreError> {
         let mut tombstone = self.profile_tombstone(&key.title)?;
         let mut kept = Vec::new();
-        for (slot, existing) in self.title(&key.title)? {
+        for (slot, existing) in self.stamps(&key.title, stored) {
             if self.retain.is_tombstone(slot) {
                 tombstone = tombstone.max(Some(existing));
             }
@@ -288,9 +352,10 @@ impl Merger<'_> {
         key: &Key,
         current: Option<Register>,
         register: &Register,
+        stored: &[(Slot, Register)],
     ) -> Result<MergeResult, StoreError> {
         let Some(mut current) = current else {
-            return self.insert(key, register);
+            return self.insert(key, register, stored);
         };
         if self.retain.is_expired(key, register) {
             return Ok(MergeResult::Unchanged);
@@ -299,23 +364,28 @@ impl Merger<'_> {
         if current.merge(register) == MergeResult::Unchanged {
             return Ok(MergeResult::Unchanged);
         }
-        self.stage.replaced.handle_overwrite(key, replaced, current.dot);
-        self.stage.batch.registers.insert(key.clone(), Some(current));
+        self.stage.replaced.handle_overwrite(key, replaced, current.dot, stored);
+        self.stage.set_register(key.clone(), Some(current), stored);
         self.apply_tombstone(key)?;
         Ok(MergeResult::Changed)
     }
 
     /// Merges a register into an empty slot. If it is pruned immediately, nothing changes.
-    fn insert(&mut self, key: &Key, register: &Register) -> Result<MergeResult, StoreError> {
-        let mut stamps = self.title(&key.title)?;
+    fn insert(
+        &mut self,
+        key: &Key,
+        register: &Register,
+        stored: &[(Slot, Register)],
+    ) -> Result<MergeResult, StoreError> {
+        let mut stamps = self.stamps(&key.title, stored);
         stamps.insert(key.slot, register.stamp);
         let tombstone = self.profile_tombstone(&key.title)?;
         let removed = self.retain.select_removed(&stamps.into_iter().collect::<Vec<_>>(), tombstone);
         if removed.contains(&key.slot) {
             return Ok(MergeResult::Unchanged);
         }
-        self.stage.batch.registers.insert(key.clone(), Some(register.clone()));
-        self.remove(&key.title, removed)?;
+        self.stage.set_register(key.clone(), Some(register.clone()), stored);
+        self.remove(&key.title, removed, stored);
         // This title is pruned already. Only the tombstone of a profile reaches other titles.
         if key.title.is_profile_entry() {
             self.apply_tombstone(key)?;
@@ -400,22 +470,21 @@ impl Merger<'_> {
 
     /// Removes the registers that a title does not keep.
     pub(super) fn prune(&mut self, title: &TitleId) -> Result<(), StoreError> {
-        let stamps: Vec<_> = self.title(title)?.into_iter().collect();
+        let stored = self.stored(title)?;
+        let stamps: Vec<_> = self.stamps(title, &stored).into_iter().collect();
         let tombstone = self.profile_tombstone(title)?;
-        self.remove(title, self.retain.select_removed(&stamps, tombstone))
+        self.remove(title, self.retain.select_removed(&stamps, tombstone), &stored);
+        Ok(())
     }
 
-    fn remove(&mut self, title: &TitleId, removed: Vec<Slot>) -> Result<(), StoreError> {
+    fn remove(&mut self, title: &TitleId, removed: Vec<Slot>, stored: &[(Slot, Register)]) {
         for slot in removed {
             let key = title.key(slot);
             // The register's index entry stays, and feeds answer it with the rest of the title.
-            // Track the entry so that a later one can replace it: the session may still be playing,
-            // and recreate the register with each heartbeat.
-            if let Some(register) = self.register(&key)? {
-                self.stage.replaced.handle_entry(register.dot, &key, None);
+            if let Some(register) = get_slot(stored, slot) {
+                self.stage.replaced.handle_removal(&key, register.dot.origin, stored);
             }
-            self.stage.batch.registers.insert(key, None);
+            self.stage.set_register(key, None, stored);
         }
-        Ok(())
     }
 }

@@ -6,7 +6,7 @@ use indexmap::IndexMap;
 use quick_cache::DefaultHashBuilder;
 use smallvec::SmallVec;
 
-use crate::crdt::{Dot, INLINE_BYTES_MAX, Key, Monotonic, Register, Slot, TitleId, VersionVector};
+use crate::crdt::{Dot, EntryKey, INLINE_BYTES_MAX, Key, Monotonic, Register, Slot, TitleId, VersionVector};
 
 /// All changes of one turn. A later change replaces an earlier one of the same key.
 #[derive(Clone, Default, Debug, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub struct Batch {
     /// Registers to store or to delete.
     pub registers: RegisterChanges,
     /// Change index entries to store, or to delete (`None`).
-    pub changes: Vec<(Dot, Option<Key>)>,
+    pub changes: Vec<(Dot, Option<EntryKey>)>,
     /// Versions to raise in the vector.
     pub vector: VersionVector,
     /// Metadata to store.
@@ -82,7 +82,7 @@ impl RegisterChanges {
     }
 
     /// The titles with their changes, ordered by slot.
-    pub fn titles(&self) -> impl Iterator<Item = (&TitleId, &[SlotChange])> {
+    pub fn titles(&self) -> impl ExactSizeIterator<Item = (&TitleId, &[SlotChange])> {
         self.titles.iter().map(|(title, slots)| (title, slots.as_slice()))
     }
 

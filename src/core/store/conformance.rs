@@ -13,8 +13,8 @@ use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use crate::{
     crdt::{
-        CONTENT_BYTES_MAX, Dot, Key, Now, Origin, PROFILE_BYTES_MAX, Register, SHARDS, Slot, Span, Stamp,
-        TitleId, VALUE_BYTES_MAX, Version, WallTime,
+        CONTENT_BYTES_MAX, Dot, EntryKind, Key, Now, Origin, PROFILE_BYTES_MAX, Register, SHARDS, Slot, Span,
+        Stamp, TitleId, VALUE_BYTES_MAX, Version, WallTime,
     },
     store::{Batch, CommitMode, MemoryStore, Read, Store, StoreError, TitleRegisters},
 };
@@ -79,7 +79,9 @@ fn batch(rng: &mut SmallRng, titles: &[TitleId]) -> Batch {
         batch.registers.insert(key, register);
     }
     for _ in 0..rng.random_range(0..=CHANGES_MAX) {
-        let key = rng.random_ratio(2, 3).then(|| key(rng, titles));
+        let Key { title, slot } = key(rng, titles);
+        let kind = pick(rng, &[EntryKind::Title, EntryKind::WholeTitle, EntryKind::Register(slot)]);
+        let key = rng.random_ratio(2, 3).then(|| title.entry(kind));
         let dot = Dot { origin: pick(rng, &origins()), version: pick(rng, &versions()) };
         batch.changes.push((dot, key));
     }

@@ -12,7 +12,10 @@ use std::{
 };
 
 use crate::{
-    crdt::{ContentId, Dot, Key, Origin, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector},
+    crdt::{
+        ContentId, Dot, EntryKey, Key, Origin, ProfileId, Register, Slot, Span, TitleId, Version,
+        VersionVector,
+    },
     store::{
         Batch, CommitMode, JournalEdit, Read, Record, RecordNumber, RegisterChanges, Store, StoreError,
         TableBatch, Tables, TitleRegisters, get_slot,
@@ -31,7 +34,7 @@ pub const UNSYNCED_BATCHES_MAX: usize = 65_536;
 #[derive(Clone, Default, Debug)]
 pub struct MemoryStore {
     registers: BTreeMap<Key, Register>,
-    changes: BTreeMap<(Origin, Version), Key>,
+    changes: BTreeMap<(Origin, Version), EntryKey>,
     vector: VersionVector,
     metadata: BTreeMap<String, Vec<u8>>,
     journal: BTreeMap<RecordNumber, Vec<u8>>,
@@ -53,7 +56,7 @@ pub enum FailedCommit {
 #[derive(Clone, Debug)]
 struct Undo {
     registers: Vec<(Key, Option<Register>)>,
-    changes: Vec<((Origin, Version), Option<Key>)>,
+    changes: Vec<((Origin, Version), Option<EntryKey>)>,
     // `None` if the batch did not change it.
     vector: Option<VersionVector>,
     metadata: Vec<(String, Option<Vec<u8>>)>,
@@ -67,7 +70,7 @@ impl MemoryStore {
     }
 
     /// All entries of the change index, ordered by origin and version.
-    pub fn entries(&self) -> impl Iterator<Item = (Origin, Version, &Key)> {
+    pub fn entries(&self) -> impl Iterator<Item = (Origin, Version, &EntryKey)> {
         self.changes.iter().map(|(&(origin, version), key)| (origin, version, key))
     }
 
@@ -260,7 +263,7 @@ impl Read for MemoryStore {
         Ok(())
     }
 
-    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, Key)>, StoreError> {
+    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, EntryKey)>, StoreError> {
         if span.after >= span.up_to {
             return Ok(Vec::new());
         }
@@ -392,20 +395,20 @@ mod tests {
         let mut store = MemoryStore::default();
         let mut batch = Batch::default();
         batch.registers.insert(key.clone(), Some(register.clone()));
-        batch.changes.push((first, Some(key.clone())));
+        batch.changes.push((first, Some(key.clone().into())));
         batch.vector.advance(origin, first.version);
         store.commit(&batch, CommitMode::Synced).expect("memory does not fail");
 
         let mut lost = Batch::default();
         lost.registers.insert(key.clone(), None);
         lost.changes.push((first, None));
-        lost.changes.push((second, Some(key.clone())));
+        lost.changes.push((second, Some(key.clone().into())));
         lost.vector.advance(origin, second.version);
         store.commit(&lost, CommitMode::Buffered).expect("memory does not fail");
         assert_eq!(store.lose_unsynced(0), 1);
 
         assert_eq!(store.registers().collect::<Vec<_>>(), [(&key, &register)]);
-        assert_eq!(store.entries().collect::<Vec<_>>(), [(origin, first.version, &key)]);
+        assert_eq!(store.entries().collect::<Vec<_>>(), [(origin, first.version, &key.into())]);
         assert_eq!(store.vector().expect("memory does not fail"), batch.vector);
     }
 

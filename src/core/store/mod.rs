@@ -4,7 +4,7 @@
 //! each turn commits one [`Batch`] of registers, index entries and vector, and the store applies it
 //! atomically. No write counts as seen before it is durable, and no repair step runs at start.
 //!
-//! The change index maps (origin, version) → key, and feeds read it. Unlike in a log, entries
+//! The change index maps (origin, version) → [`EntryKey`], and feeds read it. Unlike in a log, entries
 //! have no values, so overwritten writes cost a slow receiver nothing.
 //!
 //! A node writes through the [write-back cache](CachedStore), which needs [`Tables`] with a journal.
@@ -30,7 +30,9 @@ use std::{
     sync::Arc,
 };
 
-use crate::crdt::{ContentId, Dot, Key, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector};
+use crate::crdt::{
+    ContentId, Dot, EntryKey, Key, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector,
+};
 
 /// A title with all of its registers, in the order of slots.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -98,10 +100,10 @@ pub trait Read {
     ///
     /// During a commit, the entries that it removes may disappear before the ones that it adds
     /// appear.
-    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, Key)>, StoreError>;
+    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, EntryKey)>, StoreError>;
 
     /// The key of one entry of the change index.
-    fn change(&self, entry: Dot) -> Result<Option<Key>, StoreError> {
+    fn change(&self, entry: Dot) -> Result<Option<EntryKey>, StoreError> {
         let after = Version::from_u64(entry.version.as_u64().saturating_sub(1));
         let span = Span { origin: entry.origin, after, up_to: entry.version };
         Ok(self.changes(span, 1)?.pop().map(|(_, key)| key))

@@ -9,7 +9,7 @@ use axum::{
 };
 use playmark_core::{
     cells::CellState,
-    crdt::{Key, ProfileId, Span, TitleId, VersionVector},
+    crdt::{EntryKey, EntryKind, Origin, ProfileId, Span, TitleId, VersionVector},
     playback::{ProfileState, TitleState, slot::SETTINGS},
 };
 use playmark_node::{CursorStatus, ReadError, TAIL_ENTRIES_MAX};
@@ -175,7 +175,7 @@ impl ChangePage {
                     if key.title.profile.is_of_cell() {
                         continue;
                     }
-                    self.add_title(app, &key, &up_to)?;
+                    self.add_title(app, span.origin, &key, &up_to)?;
                     if Instant::now() >= deadline {
                         return self.end_early(app, key.title);
                     }
@@ -190,11 +190,17 @@ impl ChangePage {
         Ok(())
     }
 
-    fn add_title(&mut self, app: &App, key: &Key, up_to: &VersionVector) -> Result<(), ReadError> {
+    fn add_title(
+        &mut self,
+        app: &App,
+        origin: Origin,
+        key: &EntryKey,
+        up_to: &VersionVector,
+    ) -> Result<(), ReadError> {
         let title = &key.title;
         let is_postponed = self.postponed.get(title).is_some_and(|due| !self.read_up_to.covers_all(due));
         // Settings change no title, and a line for them would make consumers export the whole profile.
-        if is_postponed || self.sent.contains(title) || key.slot == SETTINGS {
+        if is_postponed || self.sent.contains(title) || key.kind == EntryKind::Register(SETTINGS) {
             return Ok(());
         }
         if title.is_profile_entry() {
@@ -206,7 +212,8 @@ impl ChangePage {
         // The rest of the log may have another register of the title, which then reports it.
         let mut due = VersionVector::default();
         for (_, register) in &*state.registers {
-            is_new |= !self.from.covers(register.dot);
+            // An earlier page may have passed this register's dot, whose entry had moved here.
+            is_new |= !self.from.covers(register.dot) || register.dot.origin == origin;
             if up_to.covers(register.dot) {
                 due.advance(register.dot.origin, register.dot.version);
             }

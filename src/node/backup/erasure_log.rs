@@ -484,10 +484,10 @@ fn append_spans<S: Read>(log: &mut File, store: &S, spans: Vec<Span>) -> io::Res
         loop {
             let entries = store.changes(span, ENTRIES_MAX).map_err(io::Error::other)?;
             let mut lines = String::new();
-            for (_, key) in &entries {
+            for key in entries.iter().filter_map(|(_, key)| key.register()) {
                 if key.slot.kind == TOMBSTONE.kind
-                    && let Some(tombstone) = store.register(key).map_err(io::Error::other)?
-                    && let Some(erasure) = LogRecord::new(key, &tombstone)
+                    && let Some(tombstone) = store.register(&key).map_err(io::Error::other)?
+                    && let Some(erasure) = LogRecord::new(&key, &tombstone)
                 {
                     lines += &encode_line(&JsonLine::Erasure(erasure));
                 }
@@ -619,7 +619,7 @@ mod tests {
             let dot = Dot { origin: Origin::from_random(1), version: Version::from_u64(time) };
             let mut batch = Batch::default();
             batch.registers.insert(write.key.clone(), Some(register(&write, dot)));
-            batch.changes.push((dot, Some(write.key.clone())));
+            batch.changes.push((dot, Some(write.key.clone().into())));
             batch.vector.advance(dot.origin, dot.version);
             store.commit(&batch, CommitMode::Synced).expect("memory can be written");
             log.update(&store, &batch.vector, Watermarking::Never).expect("the disk can be written");
@@ -647,7 +647,7 @@ mod tests {
             for write in [write, &other] {
                 batch.registers.insert(write.key.clone(), Some(register(write, dot)));
             }
-            batch.changes.push((dot, Some(write.key.clone())));
+            batch.changes.push((dot, Some(write.key.clone().into())));
             batch.vector.advance(dot.origin, dot.version);
             store.commit(&batch, CommitMode::Synced).expect("memory can be written");
             let up_to = store.vector().expect("memory can be read");

@@ -53,7 +53,7 @@ use self::retention::{remove_old_backups, remove_partial_backups};
 use crate::lifecycle::cluster_name;
 
 /// Format version of the manifest.
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
 
 /// Size of one read of a file that is hashed.
 const READ_BYTES: usize = 256 * 1024;
@@ -275,7 +275,7 @@ mod tests {
     use super::*;
 
     const GOLDEN: &str = r#"{
-  "format": 2,
+  "format": 3,
   "version": "0.1.0",
   "node": "eu-1",
   "region": "eu",

@@ -10,8 +10,9 @@ use std::{
 
 use parking_lot::Mutex;
 use playmark_core::{
-    crdt::{ContentId, Key, ProfileId, Span, VersionVector},
-    playback::{SessionId, SlotKind},
+    crdt::{ContentId, EntryKey, EntryKind, ProfileId, Span, VersionVector},
+    playback::SessionId,
+    store::{Read, StoreError},
 };
 use tokio::sync::Notify;
 
@@ -111,15 +112,27 @@ impl Subscribers {
         spans
     }
 
-    /// Notifies subscribers of changed keys.
-    pub(crate) fn notify<'a>(&self, keys: impl Iterator<Item = &'a Key>) {
+    /// Notifies subscribers of new index entries.
+    pub(crate) fn notify<'a>(
+        &self,
+        store: &dyn Read,
+        keys: impl Iterator<Item = &'a EntryKey>,
+    ) -> Result<(), StoreError> {
         let inner = self.inner.lock();
-        for key in keys {
-            let subscribers = inner.by_profile.get(&key.title.profile).into_iter().flatten();
-            for subscriber in subscribers.filter(|subscriber| !subscriber.is_own_write(key)) {
-                subscriber.notify(key, inner.round, &inner.notified);
+        let followed: Vec<_> = keys.filter(|key| inner.by_profile.contains_key(&key.title.profile)).collect();
+        let notified = Arc::clone(&inner.notified);
+        // Reading a title may wait for the disk.
+        drop(inner);
+        for key in followed {
+            let writer = find_only_writer(store, key, &notified)?;
+            let inner = self.inner.lock();
+            for subscriber in inner.by_profile.get(&key.title.profile).into_iter().flatten() {
+                if writer.is_none() || subscriber.session != writer {
+                    subscriber.notify(key, inner.round, &inner.notified);
+                }
             }
         }
+        Ok(())
     }
 
     /// Ends a round: subscribers were notified of everything that its vector covers.
@@ -141,14 +154,23 @@ impl Subscribers {
     }
 }
 
-impl Subscriber {
-    /// Whether the subscriber's own session writes this key.
-    fn is_own_write(&self, key: &Key) -> bool {
-        let is_session_slot = SlotKind::from_slot(key.slot).is_some_and(SlotKind::has_session);
-        is_session_slot && self.session.is_some_and(|session| *session.as_bytes() == key.slot.id)
+/// The session that has written all of a title's registers beyond `notified`, if there is one.
+fn find_only_writer(
+    store: &dyn Read,
+    key: &EntryKey,
+    notified: &VersionVector,
+) -> Result<Option<SessionId>, StoreError> {
+    if key.kind != EntryKind::Title {
+        return Ok(None);
     }
+    let registers = store.shared_title(&key.title)?.unwrap_or_default();
+    let new = registers.iter().filter(|(_, register)| !notified.covers(register.dot));
+    let mut writers = new.map(|(_, register)| SessionId::from_bytes(register.stamp.writer));
+    Ok(writers.next().filter(|&first| writers.all(|other| other == first)))
+}
 
-    fn notify(&self, key: &Key, round: u64, before: &Arc<VersionVector>) {
+impl Subscriber {
+    fn notify(&self, key: &EntryKey, round: u64, before: &Arc<VersionVector>) {
         let mut queue = self.queue.lock();
         let content = &key.title.content;
         if round <= queue.subscribed_in_round {

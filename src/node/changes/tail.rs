@@ -98,7 +98,7 @@ async fn notify_subscribers<S: Read>(
         if let Some((last, _)) = entries.last() {
             rest.after = *last;
         }
-        subscribers.notify(entries.iter().map(|(_, key)| key));
+        subscribers.notify(store, entries.iter().map(|(_, key)| key))?;
         if is_last {
             return Ok(());
         }
@@ -115,7 +115,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::Subscription;
+    use crate::{Subscription, options::RETAIN_RULE};
 
     /// A store with its subscribers, in place of a driver.
     struct Fixture {
@@ -138,9 +138,14 @@ mod tests {
 
         fn write_key(&mut self, origin: u128, version: u64, key: &Key) {
             let dot = Dot { origin: Origin::from_random(origin), version: Version::from_u64(version) };
-            let register = Register::new(key, Stamp::default(), dot, [].as_slice().into());
+            let register = Register::new(
+                key,
+                Stamp { writer: key.slot.id, ..Stamp::default() },
+                dot,
+                [].as_slice().into(),
+            );
             self.batch.registers.insert(key.clone(), Some(register));
-            self.batch.changes.push((dot, Some(key.clone())));
+            self.batch.changes.push((dot, Some(RETAIN_RULE.entry_key(key))));
             self.batch.vector.advance(dot.origin, dot.version);
         }
 

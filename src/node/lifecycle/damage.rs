@@ -31,7 +31,7 @@ use playmark_core::{
 };
 use playmark_rocks::{RocksReader, RocksStore};
 
-use crate::{Options, purge::schedule::time_left};
+use crate::{Options, options::RETAIN_RULE, purge::schedule::time_left};
 
 /// Time for which an operator can examine a damaged store. No erasure reaches it, not even `playmark purge`.
 const DAMAGED_STORE_KEPT: Duration = Duration::from_hours(12);
@@ -193,6 +193,7 @@ fn copy_store(options: &Options, to: &Path, is_standalone: bool) -> Result<CopyS
     let mut batch = Batch::default();
     for shard in 0..SHARDS {
         let is_complete = old.visit_readable(shard, |TitleRegisters { title, registers }| {
+            let mut writes = Vec::new();
             for (slot, mut register) in registers {
                 let key = title.key(slot);
                 if let Some(newer) = journal.get(&key) {
@@ -201,8 +202,11 @@ fn copy_store(options: &Options, to: &Path, is_standalone: bool) -> Result<CopyS
                 let dot = register.dot;
                 readable_vector.advance(dot.origin, dot.version);
                 copied.registers += 1;
-                batch.changes.push((dot, Some(key.clone())));
+                writes.push((slot, dot));
                 batch.registers.insert(key, Some(register));
+            }
+            for (dot, key) in RETAIN_RULE.entries(&title, &writes) {
+                batch.changes.push((dot, Some(key)));
             }
             if batch.registers.len() >= BATCH_ENTRIES_MAX {
                 new.commit(&std::mem::take(&mut batch), CommitMode::Buffered)?;
@@ -311,7 +315,7 @@ mod tests {
         for number in numbers {
             let (key, register) = numbered_register(number);
             batch.vector.advance(register.dot.origin, register.dot.version);
-            batch.changes.push((register.dot, Some(key.clone())));
+            batch.changes.push((register.dot, Some(RETAIN_RULE.entry_key(&key))));
             batch.registers.insert(key, Some(register));
         }
         batch.metadata.insert("gc".into(), vec![7; 8]);

@@ -267,7 +267,7 @@ fn tls_alert(code: u64) -> Option<String> {
         48 => "the certificate is signed by an unknown authority",
         51 => "the certificate's signature is wrong",
         116 => "a certificate is required",
-        120 => "no common protocol",
+        120 => "no common protocol: run the same version of Playmark on all nodes",
         _ => "TLS failed",
     };
     Some(format!("{description} (alert {alert})"))

@@ -82,6 +82,31 @@ fn a_restored_replica_detects_the_fork_and_loses_no_write_of_either_run() {
     }
 }
 
+/// Feeds trust the receiver's vector, which covers a write that only the fork's other run has made.
+#[test]
+fn peer_repairs_a_tombstone_that_a_fork_has_hidden_from_feeds() {
+    let mut net = Net::new(2);
+    net.write(0, &key(1), 10, b"erased");
+    net.advance_time(STATUS_INTERVAL);
+    let snapshot = net.replicas[0].store().snapshot();
+    net.is_lost = |from, _, _| from == 1;
+    let hidden = net.write(1, &key(2), 20, b"erased too");
+    net.write(0, &title().key(TOMBSTONE), 30, b"");
+    net.advance_time(STATUS_INTERVAL);
+
+    net.is_lost = |_, _, message| matches!(message, Message::Comparison(_));
+    net.open(0, options(0, 100), snapshot);
+    net.write(0, &TitleId::parse("bob", "faust").expect("ids").key(slot(1)), 40, b"after the restore");
+    net.advance_time(STALL_TIMEOUT + 3 * STATUS_INTERVAL);
+    assert!(net.replicas[0].vector().covers(hidden));
+    assert!(net.value(0, &key(1)).is_some() && net.value(0, &key(2)).is_none(), "this is the exception");
+
+    net.is_lost = |_, _, _| false;
+    net.advance_time(2 * ANTI_ENTROPY_INTERVAL_MAX);
+    net.assert_converged();
+    assert!(matches!(net.title_registers(0)[..], [(TOMBSTONE, _)]));
+}
+
 #[test]
 fn versions_start_above_the_reissued_writes_if_the_clock_is_set_back() {
     let (mut net, _) = restore(Sign::ClockCorrected, Duration::from_millis(1), Duration::from_millis(100));

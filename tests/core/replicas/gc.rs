@@ -138,7 +138,7 @@ fn purge_removes_expired_titles_that_were_written_late_also_with_little_memory()
         net.write(0, &old.expect("both are ids").key(slot(1)), 10, b"expires");
         let key = new.expect("both are ids").key(slot(1));
         net.write(0, &key, 30, b"stays");
-        kept.push(key);
+        kept.push(key.title.entry(EntryKind::Title));
     }
     net.raise_horizon(0, 20);
     net.advance_time(Duration::from_secs(2));
@@ -160,7 +160,7 @@ fn purge_keeps_one_index_entry_of_each_origin_for_a_tombstone() {
         net.purge(index);
         assert_eq!(
             net.index_keys(index),
-            [tombstone(), tombstone()],
+            [tombstone().into(), tombstone().into()],
             "one of the titles' writer, one of its own"
         );
     }

@@ -6,7 +6,7 @@
 use std::fmt::Write;
 
 use playmark_core::{
-    crdt::{Dot, ProfileId, Register, Slot, TitleId, Version, VersionVector, WallTime},
+    crdt::{Dot, EntryKind, ProfileId, Register, Slot, TitleId, Version, VersionVector, WallTime},
     replica::{
         Ack, Chunk, ChunkRange, ChunkRequest, Comparison, Delta, Item, Leaf, Message, Part, SetDigest,
         ShardSet, Status, Step, Subscribe,
@@ -74,8 +74,8 @@ fn every_message() -> Vec<(&'static str, Message)> {
     let subscribe = Subscribe { subscription: 9, after: after.into(), answered: [].into() };
     let answered = [(origin(7), Version::from_u64(4))].into();
     let version = Version::from_u64(4);
-    let item = Item { version, key: key(1), registers: vec![(slot(1), register())] };
-    let pruned = Item { version, key: key(1), registers: Vec::new() };
+    let item = Item { version, key: title().entry(EntryKind::Title), registers: vec![(slot(1), register())] };
+    let pruned = Item { version, key: key(1).into(), registers: Vec::new() };
     let ack = Ack { subscription: 9, parts: 3, synced: vector() };
     let mut all = vec![
         ("status", Message::Status(status.clone())),
@@ -100,7 +100,11 @@ fn every_message() -> Vec<(&'static str, Message)> {
 fn every_bootstrap_message() -> Vec<(&'static str, Message)> {
     let up_to = Version::from_u64(4);
     let entries = ChunkRange::Entries { origin: origin(7), after: Version::from_u64(3), up_to };
-    let item = Item { version: Version::ZERO, key: key(1), registers: vec![(slot(1), register())] };
+    let item = Item {
+        version: Version::ZERO,
+        key: title().entry(EntryKind::WholeTitle),
+        registers: vec![(slot(1), register())],
+    };
     let chunk = Chunk {
         number: 6,
         is_last: true,

@@ -1,6 +1,6 @@
-//! The change index grows with keys and origins, and not with writes.
+//! The change index grows with titles and origins, and not with writes.
 
-use playmark_core::{playback::retain, replica::WHOLE_TITLE};
+use playmark_core::playback::retain;
 
 use super::*;
 
@@ -49,11 +49,11 @@ fn partition_in_the_middle_of_a_session_leaves_no_further_entries() {
 }
 
 #[test]
-fn sessions_that_prune_each_other_leave_one_entry_each() {
+fn sessions_that_prune_each_other_leave_one_entry() {
     let mut net = Net::new(2);
     // The title keeps three.
     net.play(&[key(1), key(2), key(3), key(4)], 1, HEARTBEATS);
-    assert_eq!(net.index_lengths(), [4; 2]);
+    assert_eq!(net.index_lengths(), [1; 2]);
 }
 
 #[test]
@@ -83,7 +83,7 @@ fn purge_removes_the_entry_that_a_restart_has_left() {
 }
 
 #[test]
-fn purge_leaves_one_entry_for_all_pruned_sessions_and_a_lagging_replica_converges() {
+fn one_entry_stands_for_all_sessions_and_a_lagging_replica_converges() {
     let mut net = Net::new(2);
     for index in 0..2 {
         net.restart(index, |options| options.retain_rule.select_removed = retain);
@@ -91,8 +91,7 @@ fn purge_leaves_one_entry_for_all_pruned_sessions_and_a_lagging_replica_converge
     net.is_lost = |_, _, _| true;
     let sessions: Vec<_> = (1..=200).map(key).collect();
     net.play(&sessions, 1, sessions.len());
-    net.purge(0);
-    assert_eq!(net.index_keys(0), [&[title().key(WHOLE_TITLE)], &sessions[192..]].concat());
+    assert_eq!(net.index_keys(0), [title().entry(EntryKind::Title)]);
 
     net.is_lost = |_, _, _| false;
     net.advance_time(STALL_TIMEOUT + 2 * STATUS_INTERVAL);
@@ -110,5 +109,50 @@ fn entry_that_stands_for_a_tombstone_outlives_a_new_write_of_its_old_key() {
     net.purge(0);
     // The replica still remembers its first entry as displaced.
     net.play(&[key(1)], 1, 1);
-    assert_eq!(net.index_keys(0), [tombstone.clone(), key(1), tombstone]);
+    assert_eq!(
+        net.index_keys(0),
+        [tombstone.clone().into(), title().entry(EntryKind::Title), tombstone.into()]
+    );
+}
+
+#[test]
+fn restart_recovers_the_entries_of_a_title_from_its_dots() {
+    let mut net = Net::new(3);
+    net.play(&[key(1), key(2)], 2, 2);
+    net.restart(2, |_| ());
+    // Each replica overwrites the other's register.
+    net.play(&[key(2), key(1)], 2, 2);
+    assert_eq!(net.index_lengths(), [2; 3]);
+}
+
+#[test]
+fn title_entry_is_answered_only_with_the_registers_that_the_receiver_lacks() {
+    let mut net = Net::new(3);
+    net.play(&[key(1), key(2)], 2, 2);
+    net.advance_time(2 * STATUS_INTERVAL);
+    net.is_lost = |_, _, message| {
+        if let Message::Part(part) = message {
+            let registers = part.delta.items.iter().flat_map(|item| &item.registers);
+            assert_eq!(registers.map(|(slot, _)| *slot).collect::<Vec<_>>(), [slot(3)]);
+        }
+        false
+    };
+    net.play(&[key(3)], 1, 3);
+    net.assert_converged();
+}
+
+#[test]
+fn few_small_writes_to_large_titles_fill_a_batch() {
+    let mut net = Net::new(1);
+    net.restart(0, |options| options.retain_rule.select_removed = retain);
+    let titles: Vec<_> =
+        (0..500).map(|number| TitleId::parse("ada", &number.to_string()).expect("ids")).collect();
+    for title in &titles {
+        (1..=8).for_each(|session| net.stage(0, &title.key(slot(session)), 10, &[7; 1_024]));
+    }
+    net.commit(0);
+    for title in &titles {
+        net.stage(0, &title.key(slot(1)), 20, b"here");
+    }
+    assert!(net.replicas[0].is_stage_full());
 }

@@ -35,7 +35,8 @@ fn metadata_keeps_its_keys_and_encoding() {
         unreachable!()
     };
     // An entry is answered with a register of another origin, of which nothing is known yet.
-    let item = Item { version: Version::from_u64(4), key: key(1), registers: vec![(slot(1), register())] };
+    let item =
+        Item { version: Version::from_u64(4), key: key(1).into(), registers: vec![(slot(1), register())] };
     let after = Version::ZERO;
     let horizon = WallTime::default();
     let delta = Delta { origin: origin(8), after, up_to: None, items: vec![item], horizon };
@@ -90,7 +91,7 @@ fn stored_metadata_is_decoded() {
     let dot = Dot { origin: origin(9), version: logged };
     let stored = Register::new(&key(1), stamp(5), dot, b"here".as_slice().into());
     batch.registers.insert(key(1), Some(stored));
-    batch.changes.push((dot, Some(key(1))));
+    batch.changes.push((dot, Some(key(1).into())));
     batch.vector.advance(dot.origin, dot.version);
     store.commit(&batch, CommitMode::Synced).expect("memory");
     let joins = ReplicaOptions { start_mode: StartMode::Join, ..options(0, 10) };

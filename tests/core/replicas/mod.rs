@@ -23,7 +23,10 @@ use std::{
 
 use bytes::Bytes;
 use playmark_core::{
-    crdt::{Dot, Key, Now, Origin, Region, Register, ReplicaId, Slot, Stamp, TitleId, WallTime, WriteResult},
+    crdt::{
+        Dot, EntryKey, EntryKind, Key, Now, Origin, Region, Register, ReplicaId, Slot, Stamp, TitleId,
+        WallTime, WriteResult,
+    },
     replica::{
         GcOptions, Linger, Message, Part, Replica, ReplicaOptions, RetainRule, SOLO_TIMEOUT, STALL_TIMEOUT,
         STATUS_INTERVAL, StartMode, Status, WINDOW_PARTS,
@@ -260,7 +263,7 @@ impl Net {
     }
 
     /// The keys in a replica's change index.
-    fn index_keys(&self, index: usize) -> Vec<Key> {
+    fn index_keys(&self, index: usize) -> Vec<EntryKey> {
         self.replicas[index].store().memory().entries().map(|(_, _, key)| key.clone()).collect()
     }
 

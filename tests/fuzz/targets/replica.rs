@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use playmark_core::{
-    crdt::{Key, Now, Origin, Register, ReplicaId, Stamp, TitleId},
+    crdt::{EntryKey, Now, Origin, Register, ReplicaId, Stamp, TitleId},
     playback::{Event, Sample, SessionId, retain, slot},
     replica::{
         GcOptions, HandleError, Item, Linger, Message, Replica, ReplicaOptions, RetainRule, SOLO_TIMEOUT,
@@ -157,7 +157,7 @@ fn correct_checksums(message: &mut Message) {
         | Message::Comparison(_)
         | Message::ChunkRequest(_) => return,
     };
-    for Item { key: Key { title, .. }, registers, .. } in items {
+    for Item { key: EntryKey { title, .. }, registers, .. } in items {
         for (slot, register) in registers {
             let Register { stamp, dot, value, .. } = register.clone();
             *register = Register::new(&title.key(*slot), stamp, dot, value);

@@ -17,7 +17,7 @@ pub fn corrupt_log(store: &Path) {
 /// Flips a bit in the first block of the largest table with registers.
 pub fn corrupt_table(store: &Path) {
     // How each table names its column family.
-    const NAME: &[u8] = b"nameregisters";
+    const NAME: &[u8] = b"nametitles";
     let (mut bytes, path) =
         largest_file(store, "sst", |bytes| bytes.windows(NAME.len()).any(|part| part == NAME));
     bytes[700] ^= 1;

@@ -6,7 +6,10 @@ use axum::{
     body::{Body, to_bytes},
     extract::Request,
 };
-use harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat, start_in_process};
+use harness::{
+    Authority, HttpClient, Node, expect_invalid, expect_problem, session_heartbeat, start_in_process,
+    wait_until,
+};
 use playmark_core::{
     crdt::VersionVector,
     playback::{Policy, TokenKeys},
@@ -57,7 +60,7 @@ async fn pages_contain_every_title_once_and_then_only_changes() {
         for round in 0..3 {
             node.store_position(&format!("film {number}"), number * 10_000 + round * 3_000).await;
         }
-        // A second session, so the index has two entries for the title.
+        // A second session, so the title has two registers.
         let opened = node.open_session(&format!("film {number}")).await;
         node.store_heartbeat(&session_heartbeat(&opened, 1, number * 10_000 + 9_000, "playing")).await;
     }
@@ -94,6 +97,28 @@ async fn cursor_of_a_line_resumes_in_the_middle_of_a_page() {
     let third = page.lines[2]["cursor"].as_str().expect("a cursor");
     let rest = Page::get(&node, third, 1_000).await;
     assert_eq!(rest.positions(), page.positions()[3..]);
+}
+
+#[tokio::test]
+async fn title_is_reported_although_an_earlier_page_has_passed_all_its_dots() {
+    let authority = Authority::create().await;
+    let serve_eu = authority.prepare_node("eu", &[]).await;
+    let eu = serve_eu.start().await;
+    let us = authority.prepare_node("us", &[("eu", serve_eu.replication_address())]).await.start().await;
+    us.wait_until_ready().await;
+    let session = eu.open_session("metropolis").await;
+    eu.store_heartbeat(&session_heartbeat(&session, 1, 30_000, "paused")).await;
+    eu.store_position("faust", 99_000).await;
+    // The title's entry moves past that of Faust, and then the other node overwrites the position.
+    eu.store_heartbeat(&session_heartbeat(&session, 2, 200_000, "paused")).await;
+    us.store_heartbeat(&session_heartbeat(&session, 3, 300_000, "paused")).await;
+    wait_until(async || eu.position("metropolis").await == Some(300_000)).await;
+    // The origin with the latest write is read last.
+    eu.store_position("nosferatu", 99_000).await;
+
+    let first = Page::get(&eu, "", 1).await;
+    assert_eq!(first.positions(), [("faust", 99_000)]);
+    assert_eq!(Page::get(&eu, &first.cursor, 1).await.positions(), [("metropolis", 300_000)]);
 }
 
 #[tokio::test]
@@ -192,7 +217,6 @@ async fn page_that_is_out_of_time_is_not_empty_and_names_no_erased_title() {
         to_bytes(response.into_body(), usize::MAX).await.expect("a body")
     };
     for (profile, content) in [("eve", "secret"), ("ada", "faust")] {
-        // Two registers, so the first entry of the title has no line of its own.
         let heartbeat = json!({"profile": profile, "content": content, "position_ms": 99_000, "next": "n"});
         send("POST", "/v1/heartbeats", heartbeat.to_string()).await;
     }
@@ -205,5 +229,5 @@ async fn page_that_is_out_of_time_is_not_empty_and_names_no_erased_title() {
         listed.push(line.get("content").unwrap_or(&line["profile"]).clone());
     }
     node.shut_down().await.expect("it ends cleanly");
-    assert_eq!(listed, ["eve", "eve", "faust", "faust", "eve"]);
+    assert_eq!(listed, ["eve", "faust", "eve"]);
 }

@@ -1,6 +1,8 @@
 //! Corrupt files: a node restores the lost data from its peers.
 
-use harness::{ThreeRegions, corrupt_log, corrupt_table, wait_for};
+use harness::{Authority, ThreeRegions, corrupt_log, corrupt_table, wait_for, wait_until};
+
+use crate::store::corruption::corrupt_titles;
 
 #[tokio::test]
 #[ignore = "slow"]
@@ -46,4 +48,24 @@ async fn node_with_a_corrupt_table_is_repaired_from_its_peers() {
     cluster.ap.store_position("film 7", 99_000).await;
     cluster.wait_until_converged().await;
     assert_eq!(cluster.eu.position("film 7").await, Some(99_000));
+}
+
+#[tokio::test]
+async fn peer_repairs_corrupt_titles_and_their_tombstones() {
+    let authority = Authority::create().await;
+    let serve_eu = authority.prepare_node("eu", &[]).await;
+    let eu = serve_eu.start().await;
+    assert_eq!(eu.delete("/v1/profiles/ada/titles/faust").await.status(), 202);
+    eu.store_position("metropolis", 99_000).await;
+    let serve_us = authority.prepare_node("us", &[("eu", serve_eu.replication_address())]).await;
+    let us = serve_us.start().await;
+    us.wait_until_ready().await;
+    us.stop().await;
+    corrupt_titles(&serve_us.store());
+
+    let us = serve_us.start().await;
+    us.wait_until_ready().await;
+    wait_until(async || us.position("metropolis").await == Some(99_000)).await;
+    wait_until(async || us.get_text("/v1/profiles/ada/export").await.contains("tombstone")).await;
+    assert!(us.status_view().await.corrupt_registers_total > 0);
 }

@@ -2,7 +2,7 @@
 //!
 //! The tests search the bytes of the files, and of each compressed block in them. The keys of a block share
 //! prefixes, so the tests do not search for whole ids, but for every piece of 12 bytes. Before a purge, they check
-//! that this finds each id in a table.
+//! that this finds each id in a table. Content ids are UUIDs, which the change index stores in binary.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,6 +27,9 @@ use playmark_rocks::{RocksOptions, RocksStore};
 use rand::{RngExt, distr::Alphanumeric};
 use serde_json::json;
 use tempfile::TempDir;
+use uuid::Uuid;
+
+use crate::store::corruption::corrupt_titles;
 
 const PIECE_BYTES: usize = 12;
 
@@ -41,7 +44,8 @@ struct Secret {
 
 impl Secret {
     fn new(profile: &'static str) -> Self {
-        let [content, series, device, state] = [(); 4].map(|()| random_text());
+        let content = Uuid::from_u128(rand::random()).to_string();
+        let [series, device, state] = [(); 3].map(|()| random_text());
         Self { profile, content, series, device, state }
     }
 
@@ -74,6 +78,9 @@ fn random_text() -> String {
 fn search<'a>(directory: &Path, texts: &[&'a str]) -> BTreeMap<&'a str, BTreeSet<PathBuf>> {
     let mut pieces = BTreeMap::new();
     for &text in texts {
+        if let Ok(uuid) = Uuid::try_parse(text) {
+            pieces.insert(uuid.as_bytes()[..PIECE_BYTES].to_vec(), text);
+        }
         for piece in text.as_bytes().windows(PIECE_BYTES) {
             pieces.insert(piece.to_vec(), text);
             pieces.insert(data_encoding::HEXUPPER.encode(piece).as_bytes()[..PIECE_BYTES].to_vec(), text);
@@ -84,7 +91,7 @@ fn search<'a>(directory: &Path, texts: &[&'a str]) -> BTreeMap<&'a str, BTreeSet
         // A running node may have removed it.
         let mut bytes = fs::read(&file).unwrap_or_default();
         bytes.extend(decompress_blocks(&bytes));
-        for window in bytes.windows(PIECE_BYTES).filter(|window| window[0].is_ascii_alphanumeric()) {
+        for window in bytes.windows(PIECE_BYTES).filter(|window| **window != [0; PIECE_BYTES]) {
             if let Some(&text) = pieces.get(window) {
                 found.entry(text).or_default().insert(file.clone());
             }
@@ -260,6 +267,28 @@ async fn purge_removes_registers_that_a_deletion_only_hides() {
     node.run_command(&["purge"]).await.expect_success();
     assert_nowhere(&data, &hidden);
     assert!(!span.is_shown(&node).await && !series.is_shown(&node).await);
+}
+
+#[tokio::test]
+async fn purge_removes_erased_titles_that_are_corrupt() {
+    let home = TempDir::new().expect("a directory can be made");
+    let serve = ServeCommand::new(home.path());
+    let node = serve.start().await;
+    let [profile, series] = ["ann", "bob"].map(Secret::new);
+    profile.play(&node).await;
+    series.play(&node).await;
+    node.stop().await;
+    corrupt_titles(&serve.store());
+
+    let node = serve.start().await;
+    let mut gone = profile.all_texts();
+    gone.extend([&series.device, &series.state].map(String::as_str));
+    assert_in_tables(home.path(), &gone);
+    assert!(!profile.is_shown(&node).await);
+    erase(&node, "ann").await;
+    erase(&node, &format!("bob/series/{}", series.series)).await;
+    node.run_command(&["purge"]).await.expect_success();
+    assert_nowhere(home.path(), &gone);
 }
 
 #[tokio::test]

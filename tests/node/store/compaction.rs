@@ -38,7 +38,7 @@ async fn disk_space_of_deleted_registers_is_reclaimed_without_new_writes() {
         let mut value = vec![0; VALUE_BYTES];
         rng.fill(value.as_mut_slice());
         let register = register(&key, version, value);
-        batch.changes.push((Dot { version, ..register.dot }, Some(key.clone())));
+        batch.changes.push((Dot { version, ..register.dot }, Some(key.clone().into())));
         batch.registers.insert(key, Some(register));
     });
     // Up to a third is still in write buffers, and a flush runs in the background.

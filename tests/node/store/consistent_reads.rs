@@ -63,7 +63,7 @@ fn commit_round(store: &mut CachedStore<RocksStore>, round: u64) {
         let register = register(&key, version, round.to_be_bytes().into());
         let origin = register.dot.origin;
         batch.changes.push((Dot { origin, version: replaced }, None));
-        batch.changes.push((Dot { origin, version }, Some(key.clone())));
+        batch.changes.push((Dot { origin, version }, Some(key.clone().into())));
         batch.vector.advance(origin, version);
         batch.registers.insert(key, Some(register));
     }

@@ -167,13 +167,22 @@ fn restore_format(directory: &Path, family: &str) {
 
 /// Replaces the format byte of every value in a column family.
 fn change_formats(directory: &Path, family: &str, format: u8) {
+    change_values(directory, family, |value| value[0] = format);
+}
+
+/// Damages the checksum of every title in a closed store. RocksDB's own checksums stay valid.
+pub(crate) fn corrupt_titles(directory: &Path) {
+    change_values(directory, "titles", |value| value[1] ^= 1);
+}
+
+fn change_values(directory: &Path, family: &str, change: impl Fn(&mut [u8])) {
     let families = rocksdb::DB::list_cf(&rocksdb::Options::default(), directory).expect("it is a database");
     let db = rocksdb::DB::open_cf(&rocksdb::Options::default(), directory, families)
         .expect("no process has it open");
     let handle = db.cf_handle(family).expect("the family is there");
     for entry in db.iterator_cf(handle, rocksdb::IteratorMode::Start) {
         let (key, mut value) = entry.expect("the device is sound");
-        value[0] = format;
+        change(&mut value);
         db.put_cf(handle, key, value).expect("the device is sound");
     }
 }

@@ -5,7 +5,7 @@ mod child;
 mod compaction;
 mod conformance;
 mod consistent_reads;
-mod corruption;
+pub(crate) mod corruption;
 mod crash;
 mod directory;
 #[cfg(target_os = "linux")]

@@ -7,7 +7,7 @@ use std::{
 };
 
 use playmark_core::{
-    crdt::{Dot, Key, Origin, Register, Slot, Span, Stamp, TitleId, Version, WallTime},
+    crdt::{Dot, EntryKey, Key, Origin, Register, Slot, Span, Stamp, TitleId, Version, WallTime},
     store::{Batch, CachedStore, CommitMode, MemoryStore, Read, Store, StoreError},
 };
 use playmark_rocks::{RocksOptions, RocksStore};
@@ -83,7 +83,7 @@ pub(super) fn batch(store: &dyn Read, number: u64) -> Batch {
         batch.vector.advance(ORIGIN, version);
         let is_deleted = rng.random_ratio(1, 8);
         if !is_deleted {
-            batch.changes.push((Dot { origin: ORIGIN, version }, Some(key.clone())));
+            batch.changes.push((Dot { origin: ORIGIN, version }, Some(key.clone().into())));
         }
         let mut value = vec![0; rng.random_range(0..200)];
         rng.fill(value.as_mut_slice());
@@ -171,7 +171,7 @@ pub(super) fn titles() -> impl Iterator<Item = TitleId> {
     (0..TITLES).map(|n| key(n, 0).title)
 }
 
-fn entries(store: &dyn Read) -> Vec<(Version, Key)> {
+fn entries(store: &dyn Read) -> Vec<(Version, EntryKey)> {
     let span = Span { origin: ORIGIN, after: Version::ZERO, up_to: Version::from_u64(u64::MAX) };
     store.changes(span, usize::MAX).expect("the device is sound")
 }

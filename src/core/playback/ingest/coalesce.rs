@@ -18,9 +18,9 @@ use crate::{
 ///
 /// # Errors
 /// Returns the first error of `write_one`. Earlier writes have been applied.
-pub fn coalesce<E>(
-    writes: &[&Write],
-    mut write_one: impl FnMut(&Write) -> Result<WriteResult, E>,
+pub fn coalesce<'a, E>(
+    writes: &[&'a Write],
+    mut write_one: impl FnMut(&'a Write) -> Result<WriteResult, E>,
 ) -> Result<Vec<WriteResult>, E> {
     let (turn, winners) = find_winners(writes);
     let mut results = vec![WriteResult::Stored; writes.len()];

@@ -249,7 +249,7 @@ impl AntiEntropy {
     pub(super) fn before_commit(&mut self, core: &mut Core, now: Now) -> Result<(), StoreError> {
         let count = self.pending_repairs.len().min(REISSUED_PER_TURN_MAX);
         for key in self.pending_repairs.drain(..count) {
-            core.reissue(&key, now)?;
+            core.reissue(&key.into(), now)?;
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use crate::{
-    crdt::{Slot, Span, TitleId, Version},
+    crdt::{EntryKind, Span, TitleId, Version},
     replica::{Chunk, ChunkRange, ChunkRequest, Item, gc::GcState},
     store::{Read, StoreError, TitleRegisters},
 };
@@ -81,5 +81,5 @@ fn read_titles(
 }
 
 fn to_item(TitleRegisters { title, registers }: TitleRegisters) -> Item {
-    Item { version: Version::ZERO, key: title.key(Slot::FIRST), registers }
+    Item { version: Version::ZERO, key: title.entry(EntryKind::WholeTitle), registers }
 }

@@ -4,12 +4,8 @@ use std::ops::{ControlFlow, Range};
 
 use super::Bootstrap;
 use crate::{
-    crdt::{Dot, MergeResult, ProfileId, TitleId},
-    replica::{
-        Chunk, ChunkRange, Item,
-        core::Core,
-        stage::{Merger, VacantRange},
-    },
+    crdt::{Dot, ProfileId, TitleId},
+    replica::{Chunk, ChunkRange, Item, core::Core, stage::VacantRange},
     store::StoreError,
 };
 
@@ -27,7 +23,8 @@ impl Bootstrap {
                 // If no peer can end their span, these entries are reissued.
                 core.add_uncovered_origin(origin);
                 for item in &chunk.items {
-                    core.stage.log(Dot { origin, version: item.version }, &item.key);
+                    // Titles are copied after the index, so there is nothing to read yet.
+                    core.stage.log(Dot { origin, version: item.version }, item.key.clone(), &[]);
                 }
                 Ok(())
             }
@@ -80,12 +77,7 @@ impl Bootstrap {
         // A profile's tombstone deletes titles that may lie outside of the vacant range.
         let is_vacant = is_vacant && !item.key.title.is_profile_entry();
         let vacant = is_vacant.then_some(VacantRange { partial_profile });
-        for (key, register) in item.keyed_registers() {
-            let mut merger = Merger { vacant, ..core.merger() };
-            if merger.merge(&key, &register)? == MergeResult::Changed {
-                core.log_uncovered(register.dot, &key, self.copied_up_to(register.dot.origin));
-            }
-        }
+        core.merge_item(item, vacant, |dot| dot.version <= self.copied_up_to(dot.origin))?;
         Ok(())
     }
 }

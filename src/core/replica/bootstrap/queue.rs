@@ -216,8 +216,11 @@ mod tests {
         const CHUNK_VERSIONS: u64 = 100;
         let donor = ReplicaId::from_random(1);
         let key = TitleId::parse("ada", "faust").expect("both are ids").key(Slot::FIRST);
-        let item =
-            |version| Item { version: Version::from_u64(version), key: key.clone(), registers: Vec::new() };
+        let item = |version| Item {
+            version: Version::from_u64(version),
+            key: key.clone().into(),
+            registers: Vec::new(),
+        };
         let mut queue = ChunkQueue::default();
         queue.add(Sequence::Entries(Origin::from_random(1)), Version::from_u64(1_000_000));
         let mut requests = VecDeque::new();

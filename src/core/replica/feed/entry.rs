@@ -1,60 +1,80 @@
 //! Answers entries of the change index for a feed.
 //!
 //! ```text
-//! register of the entry's key                      answer
-//! stored                                           that register, of any origin
-//! stored, and a later entry has the same origin    none: the later entry answers both
-//! pruned, or deleted by a tombstone                the profile's tombstone, then the title
+//! kind of entry                    answer
+//! title                            the profile's tombstone and the title, without known registers
+//! whole title                      the profile's tombstone and the title
+//! register that is stored          that register, of any origin
+//! register that is gone            as for a whole title
 //! ```
+//!
+//! Only a register of the same title, or the profile's tombstone, can replace, prune or delete a
+//! write. So the answer accounts for every write that the entry stands for.
 //!
 //! The title comes last. The receiver logs the version with each item and keeps the last key, from
 //! which it can produce the whole answer again.
 
 use super::sent_titles::SentTitles;
 use crate::{
-    crdt::{Dot, Key, Version},
+    crdt::{Dot, EntryKey, EntryKind, Span, VersionVector},
     replica::{Item, core::Core},
     store::StoreError,
 };
 
-/// Answers an entry of a span that ends at `up_to` with the current registers.
-///
-/// Returns `None` if a later entry of the same origin and key in the same span answers both.
-pub(super) fn read_entry(
-    core: &Core,
-    sent: &mut SentTitles,
-    entry: Dot,
-    key: Key,
-    up_to: Version,
-) -> Result<Option<Vec<Item>>, StoreError> {
-    let Some(register) = core.store.reader().register(&key)? else {
-        return read_pruned(core, sent, entry, key).map(Some);
-    };
-    let Dot { origin, version } = register.dot;
-    // Beyond `up_to`, the later entry is in another span. Skipping this one would then leave a hole.
-    if origin == entry.origin && entry.version < version && version <= up_to {
-        return Ok(None);
-    }
-    let registers = vec![(key.slot, register)];
-    Ok(Some(vec![Item { version: entry.version, key, registers }]))
+/// Answers the entries of one subscription.
+#[derive(Debug, Default, Clone)]
+pub(super) struct Answers {
+    filtered: SentTitles,
+    /// Separate, because a filtered copy cannot answer an entry for the whole title.
+    whole: SentTitles,
 }
 
-/// Answers an entry whose register was pruned or deleted.
-///
-/// Only registers that the title kept can have pruned it. Only the tombstone of its title, which the
-/// title keeps too, or of its profile can have deleted it.
-fn read_pruned(core: &Core, sent: &mut SentTitles, entry: Dot, key: Key) -> Result<Vec<Item>, StoreError> {
-    let version = entry.version;
-    if !sent.insert(&key.title, entry, core.vector()) {
-        return Ok(vec![Item { version, key, registers: Vec::new() }]);
+impl Answers {
+    /// Fills in the registers of `item`, an entry of `span`, and appends the answer to `items`.
+    ///
+    /// `receiver` is the vector in the receiver's status. Leaving out what it covers is safe because a
+    /// vector never falls during a link, and no status outlives its link. How far the span has been
+    /// answered proves nothing: an earlier write's entry may have moved to this one.
+    pub(super) fn append(
+        &mut self,
+        core: &Core,
+        span: Span,
+        receiver: &VersionVector,
+        mut item: Item,
+        items: &mut Vec<Item>,
+    ) -> Result<(), StoreError> {
+        let store = core.store.reader();
+        let entry = Dot { origin: span.origin, version: item.version };
+        if let Some(key) = item.key.register()
+            && let Some(register) = store.register(&key)?
+        {
+            let Dot { origin, version } = register.dot;
+            // Beyond `up_to`, the later entry is in another span. Skipping this one would then leave a hole.
+            let has_later_entry = origin == entry.origin && entry.version < version && version <= span.up_to;
+            if !has_later_entry {
+                item.registers.push((key.slot, register));
+                items.push(item);
+            }
+            return Ok(());
+        }
+        let EntryKey { title, kind } = &item.key;
+        let is_filtered = *kind == EntryKind::Title;
+        let is_known =
+            |dot: Dot| dot.origin == span.origin && dot.version <= span.after || receiver.covers(dot);
+        let is_needed = |dot| !(is_filtered && is_known(dot));
+        let sent = if is_filtered { &mut self.filtered } else { &mut self.whole };
+        if sent.insert(title, entry, core.vector()) {
+            let key = title.profile.profile_entry().key(core.options.retain_rule.tombstone);
+            if let Some(tombstone) = store.register(&key)?
+                && is_needed(tombstone.dot)
+            {
+                let registers = vec![(key.slot, tombstone)];
+                items.push(Item { version: entry.version, key: key.into(), registers });
+            }
+            let stored = store.shared_title(title)?.unwrap_or_default();
+            item.registers.extend(stored.iter().filter(|(_, register)| is_needed(register.dot)).cloned());
+        }
+        items.push(item);
+        Ok(())
     }
-    let mut items = Vec::new();
-    let tombstone_key = key.title.profile.profile_entry().key(core.options.retain_rule.tombstone);
-    if let Some(tombstone) = core.store.reader().register(&tombstone_key)? {
-        let registers = vec![(tombstone_key.slot, tombstone)];
-        items.push(Item { version, key: tombstone_key, registers });
-    }
-    let registers = core.store.reader().title(&key.title)?;
-    items.push(Item { version, key, registers });
-    Ok(items)
 }

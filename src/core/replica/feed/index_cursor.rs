@@ -6,14 +6,14 @@
 //!
 //! To avoid both problems, entries are *listed* before they are answered. Listing needs no network,
 //! and outpaces any writer. When the list reaches the vector, the end is fixed, and every key with
-//! a write below that end is on the list. Each key is later answered with its current register,
+//! a write below that end is on the list. Each key is later answered with its current registers,
 //! even if its entry has moved.
 
 use std::collections::VecDeque;
 
-use super::{entry::read_entry, sender::PART_BYTES_MAX, sent_titles::SentTitles};
+use super::{entry::Answers, sender::PART_BYTES_MAX};
 use crate::{
-    crdt::{Dot, Key, Origin, Span, Version},
+    crdt::{EntryKey, Origin, Span, Version, VersionVector},
     replica::{Delta, Item, core::Core},
     store::{StoreError, key_bytes},
 };
@@ -36,7 +36,7 @@ pub(super) struct IndexCursor {
     /// The last listed version.
     listed_up_to: Version,
     /// Listed entries without an answer.
-    pending: VecDeque<(Version, Key)>,
+    pending: VecDeque<(Version, EntryKey)>,
     // Invariant: equals the memory used by the keys in `pending`.
     pending_bytes: usize,
     /// End of the span, once the list has reached it.
@@ -64,8 +64,9 @@ impl IndexCursor {
     pub(super) fn read(
         &mut self,
         core: &Core,
-        sent_titles: &mut SentTitles,
+        answers: &mut Answers,
         origin: Origin,
+        receiver: &VersionVector,
     ) -> Result<Delta, StoreError> {
         self.list_entries(core, origin)?;
         // Until the end is fixed, later entries up to the vector are on the list, or will be.
@@ -81,11 +82,10 @@ impl IndexCursor {
             }
             let Some((version, key)) = self.pending.pop_front() else { break };
             self.pending_bytes -= key_bytes(&key.title);
-            let entry = Dot { origin, version };
-            if let Some(items) = read_entry(core, sent_titles, entry, key, up_to)? {
-                bytes += items.iter().map(Item::size).sum::<usize>();
-                delta.items.extend(items);
-            }
+            let first = delta.items.len();
+            let item = Item { version, key, registers: Vec::new() };
+            answers.append(core, Span { origin, after, up_to }, receiver, item, &mut delta.items)?;
+            bytes += delta.items[first..].iter().map(Item::size).sum::<usize>();
         }
         if let Some(up_to) = self.up_to.filter(|_| self.pending.is_empty()) {
             delta.up_to = Some(up_to);

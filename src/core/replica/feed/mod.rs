@@ -201,9 +201,14 @@ impl Feeds {
         None
     }
 
-    pub(super) fn poll_part(&mut self, core: &Core, now: Monotonic) -> Result<Option<Transmit>, StoreError> {
+    pub(super) fn poll_part(
+        &mut self,
+        core: &Core,
+        peers: &Peers,
+        now: Monotonic,
+    ) -> Result<Option<Transmit>, StoreError> {
         for (&to, sender) in &mut self.senders {
-            if let Some(part) = sender.poll(core, now)? {
+            if let Some(part) = sender.poll(core, &peers[&to].vector, now)? {
                 return Ok(Some(Transmit { to, message: Message::Part(part) }));
             }
         }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    crdt::{Dot, MergeResult, Now, Origin, Version, VersionVector},
+    crdt::{Dot, Now, Origin, Version, VersionVector},
     replica::{Ack, Delta, InvalidMessage, Part, Subscribe, bootstrap::Bootstrap, core::Core},
     store::StoreError,
 };
@@ -142,18 +142,13 @@ pub(in crate::replica) fn merge_delta(
     }
     let covered = core.version(delta.origin);
     for item in &delta.items {
-        for (key, register) in item.keyed_registers() {
-            if core.merger().merge(&key, &register)? == MergeResult::Changed {
-                // The register may be of another origin, or newer than the span. Its own dot then needs an entry too.
-                let logged = span_end.filter(|_| delta.origin == register.dot.origin);
-                core.log_uncovered(register.dot, &key, logged.unwrap_or_default());
-            }
-        }
+        let is_logged = |dot: Dot| dot.origin == delta.origin && Some(dot.version) <= span_end;
+        let stored = core.merge_item(item, None, is_logged)?;
         // Log the entry even if nothing changed, so that this replica can answer it for its own
         // peers. Skip covered entries: they were logged before, and may have been replaced or
         // purged since.
         if item.version > covered {
-            core.stage.log(Dot { origin: delta.origin, version: item.version }, &item.key);
+            core.stage.log(Dot { origin: delta.origin, version: item.version }, item.key.clone(), &stored);
             if span_end.is_none() {
                 // If the span never ends, the entry must be removed: it may name an erased title.
                 core.add_uncovered_origin(delta.origin);

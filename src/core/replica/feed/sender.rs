@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{index_cursor::IndexCursor, sent_titles::SentTitles};
+use super::{entry::Answers, index_cursor::IndexCursor};
 use crate::{
     crdt::{Monotonic, Origin, VersionVector},
     replica::{Ack, Part, Subscribe, core::Core},
@@ -36,7 +36,7 @@ pub(super) struct FeedSender {
     acked: u64,
     window: u64,
     cursors: BTreeMap<Origin, IndexCursor>,
-    sent_titles: SentTitles,
+    answers: Answers,
     /// The next origin to read, so that a busy one does not starve the others.
     next: Origin,
     /// When the linger ends, which batches small commits into one part.
@@ -57,7 +57,7 @@ impl FeedSender {
             acked: 0,
             window: WINDOW_PARTS_INITIAL,
             cursors,
-            sent_titles: SentTitles::default(),
+            answers: Answers::default(),
             next: Origin::default(),
             due: Some(now),
         }
@@ -106,8 +106,13 @@ impl FeedSender {
         self.due
     }
 
-    /// Builds the next part from committed state, if it is due.
-    pub(super) fn poll(&mut self, core: &Core, now: Monotonic) -> Result<Option<Part>, StoreError> {
+    /// Builds the next part from committed state, if it is due. `receiver` is the vector in the peer's status.
+    pub(super) fn poll(
+        &mut self,
+        core: &Core,
+        receiver: &VersionVector,
+        now: Monotonic,
+    ) -> Result<Option<Part>, StoreError> {
         if self.due.is_none_or(|due| due > now) {
             return Ok(None);
         }
@@ -116,7 +121,7 @@ impl FeedSender {
             return Ok(None);
         };
         let cursor = self.cursors.get_mut(&origin).expect("the next origin has a cursor");
-        let delta = cursor.read(core, &mut self.sent_titles, origin)?;
+        let delta = cursor.read(core, &mut self.answers, origin, receiver)?;
         if delta.items.is_empty() && delta.up_to.is_none() {
             // The next turn continues.
             return Ok(None);

@@ -1,12 +1,12 @@
 //! Remembers which titles a feed has already sent.
 //!
-//! An entry whose register was pruned is answered with all registers of its title. After a long
-//! absence most entries are of this kind, many for the same title. Sending the title for each would
-//! cost many times the state. One copy is enough for every entry that was committed before it was
-//! sent: it contains either the entry's register, or one that pruned it. Later entries need a new
-//! copy.
+//! A title can have several entries: one of each origin, and more until a purge. One copy answers
+//! every entry that was committed before it was sent, because it contains either the entry's write
+//! or what replaced it. Later entries need a new copy.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
+
+use quick_cache::DefaultHashBuilder;
 
 use crate::crdt::{Dot, TitleId, VersionVector};
 
@@ -19,7 +19,7 @@ const TITLES_MAX: usize = 4_096;
 pub(super) struct SentTitles {
     /// The version vector when the first of these titles was sent.
     since: VersionVector,
-    titles: BTreeSet<TitleId>,
+    titles: HashSet<TitleId, DefaultHashBuilder>,
 }
 
 impl SentTitles {

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | its title has expired | it is removed |
 //! | a tombstone has deleted its title | it gets the tombstone's key |
-//! | its title has pruned its register | it gets the key of the whole title |
+//! | it names one register, which its title has pruned | it gets the key of the whole title |
 //! | a later entry of its origin has the same key | it is removed |
 //!
 //! The entries of deleted and pruned registers cannot just go. Through them, a subscriber receives what has removed
 //! these registers, before its vector covers their writes. But once they share a key, one entry of each origin is
 //! enough.
+//!
+//! The purge also removes corrupt titles. No erasure can tell whether it covers them.
 //!
 //! [`IndexPurge`] searches, and needs only a reader of the store. So a node runs it beside the driver. The replica
 //! then checks each [`Suspect`] again, and changes the index.
@@ -21,20 +23,15 @@
 use std::ops::ControlFlow;
 
 use crate::{
-    crdt::{Dot, Key, Register, SHARDS, Slot, Span, TitleId, Version, VersionVector, WallTime},
+    crdt::{
+        Dot, EntryKey, EntryKind, Register, SHARDS, Slot, Span, TitleId, Version, VersionVector, WallTime,
+    },
     replica::{
         core::Core,
-        recent_entries::{RecentEntries, hash_key, hash_title},
+        recent_entries::{EntryHash, RecentEntries, hash_title},
     },
-    store::{Read, StoreError, TitleRegisters},
+    store::{Read, StoreError, TitleRegisters, get_slot},
 };
-
-/// The slot in an entry that stands for pruned registers. It is never stored, so feeds answer it with the title.
-pub const WHOLE_TITLE: Slot = Slot::FIRST;
-
-/// Number of registers of one kind from which a title is searched for pruned ones: the sessions that it keeps. With
-/// fewer, it can have pruned only their starts.
-const CROWDED_FROM: usize = 8;
 
 /// A search for the index entries that a purge changes.
 #[derive(Clone, Debug)]
@@ -43,7 +40,7 @@ pub struct IndexPurge {
     /// The search is limited to the entries that this vector covers.
     vector: VersionVector,
     titles: TitleSet,
-    /// The last entries of stored registers.
+    /// The last entries of stored titles.
     stored: RecentEntries,
     /// The last entries of deleted and pruned registers. There are fewer of these, but two entries
     /// for one key can be years apart.
@@ -60,12 +57,18 @@ enum Phase {
     Done,
 }
 
-/// An index entry that a purge probably changes.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Suspect {
-    entry: Dot,
-    /// An earlier entry of its origin that it seems to repeat.
-    repeats: Option<Version>,
+/// Something that a purge probably changes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Suspect {
+    /// An index entry.
+    Entry {
+        /// The entry's dot.
+        entry: Dot,
+        /// An earlier entry of its origin that it seems to repeat.
+        repeats: Option<Version>,
+    },
+    /// A title whose stored value is unreadable.
+    CorruptTitle(TitleId),
 }
 
 impl IndexPurge {
@@ -76,7 +79,7 @@ impl IndexPurge {
             tombstone: core.options.retain_rule.tombstone,
             vector: core.vector().clone(),
             titles: TitleSet {
-                members: if has_expired { Members::Complete } else { Members::Incomplete },
+                members: if has_expired { Members::WithoutTombstone } else { Members::WithTombstone },
                 hashes: Vec::new(),
                 len_max: bytes_max / 2 / size_of::<u64>(),
                 after: None,
@@ -108,7 +111,7 @@ impl IndexPurge {
         let mut suspects = Vec::new();
         match &mut self.phase {
             Phase::ReadingTitles => {
-                if self.titles.read(store, self.tombstone, reads_max)?.is_break() {
+                if self.titles.read(store, self.tombstone, reads_max, &mut suspects)?.is_break() {
                     self.phase = Phase::ReadingEntries(self.vector.missing_in(&VersionVector::default()));
                 }
             }
@@ -131,7 +134,12 @@ impl IndexPurge {
         Ok(suspects)
     }
 
-    fn examine(&mut self, store: &dyn Read, entry: Dot, key: &Key) -> Result<Option<Suspect>, StoreError> {
+    fn examine(
+        &mut self,
+        store: &dyn Read,
+        entry: Dot,
+        key: &EntryKey,
+    ) -> Result<Option<Suspect>, StoreError> {
         if !self.titles.is_in_pass(&key.title) {
             return Ok(None);
         }
@@ -142,16 +150,14 @@ impl IndexPurge {
             target = find_target(store, self.tombstone, key)?;
             recent = &mut self.removed;
         }
-        let Some(target) = target else { return Ok(Some(Suspect { entry, repeats: None })) };
-        let repeats = recent.take(entry.origin, &target).filter(|&earlier| earlier < entry.version);
-        recent.insert(entry, &target);
-        Ok((target != *key || repeats.is_some()).then_some(Suspect { entry, repeats }))
+        let Some(target) = target else { return Ok(Some(Suspect::Entry { entry, repeats: None })) };
+        let earlier = recent.insert(EntryHash::new(entry.origin, &target), entry.version);
+        let repeats = earlier.filter(|&earlier| earlier < entry.version);
+        Ok((target != *key || repeats.is_some()).then_some(Suspect::Entry { entry, repeats }))
     }
 }
 
-/// Tells which registers of a pass may be gone, without a read.
-///
-/// The set holds title hashes, plus the hash of every key in a crowded title.
+/// A set of hashes that tells which titles of a pass may be gone, without a read.
 #[derive(Clone, Debug)]
 struct TitleSet {
     members: Members,
@@ -168,12 +174,10 @@ struct TitleSet {
 /// The titles that a [`TitleSet`] contains.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Members {
-    /// Titles that may lack registers: crowded or deleted titles, and profiles with a tombstone.
-    /// Such titles are rare.
-    Incomplete,
-    /// Titles that lack no registers. An expired title leaves no trace, so it can be detected only
-    /// by its absence.
-    Complete,
+    /// Titles and profiles with a tombstone, which are rare.
+    WithTombstone,
+    /// All others. An expired title leaves no trace, so it can be detected only by its absence.
+    WithoutTombstone,
 }
 
 impl TitleSet {
@@ -183,6 +187,7 @@ impl TitleSet {
         store: &dyn Read,
         tombstone: Slot,
         mut reads: usize,
+        suspects: &mut Vec<Suspect>,
     ) -> Result<ControlFlow<()>, StoreError> {
         let start = self.up_to.clone().or_else(|| self.after.clone());
         let first_shard = start.as_ref().map_or(0, |title| title.profile.shard());
@@ -198,6 +203,9 @@ impl TitleSet {
                 if is_full || reads == 0 {
                     is_store_read = false;
                     return ControlFlow::Break(());
+                }
+                if registers.is_empty() {
+                    suspects.push(Suspect::CorruptTitle(title.clone()));
                 }
                 self.add(&title, &registers, tombstone);
                 reads = reads.saturating_sub(registers.len().max(1));
@@ -215,15 +223,10 @@ impl TitleSet {
     }
 
     fn add(&mut self, title: &TitleId, registers: &[(Slot, Register)], tombstone: Slot) {
-        let mut kinds = registers.chunk_by(|(one, _), (other, _)| one.kind == other.kind);
-        let is_crowded = kinds.any(|kind| kind.len() >= CROWDED_FROM);
-        let has_tombstone = registers.iter().any(|(slot, _)| *slot == tombstone);
-        let is_incomplete = is_crowded || has_tombstone;
-        if is_incomplete == (self.members == Members::Incomplete) {
+        // A corrupt title may have had one.
+        let has_tombstone = registers.is_empty() || registers.iter().any(|(slot, _)| *slot == tombstone);
+        if has_tombstone == (self.members == Members::WithTombstone) {
             self.hashes.push(hash_title(title));
-        }
-        if is_crowded {
-            self.hashes.extend(registers.iter().map(|(slot, _)| hash_key(&title.key(*slot))));
         }
     }
 
@@ -240,20 +243,27 @@ impl TitleSet {
         self.after.as_ref().is_none_or(follows) && !self.up_to.as_ref().is_some_and(follows)
     }
 
-    fn may_lack(&self, key: &Key) -> bool {
+    fn may_lack(&self, key: &EntryKey) -> bool {
         let contains = |hash| self.hashes.binary_search(&hash).is_ok();
         let is_member = contains(hash_title(&key.title));
-        let is_incomplete = match self.members {
-            Members::Incomplete => is_member || contains(hash_title(&key.title.profile.profile_entry())),
-            Members::Complete => !is_member,
+        let may_be_gone = match self.members {
+            Members::WithTombstone => is_member || contains(hash_title(&key.title.profile.profile_entry())),
+            Members::WithoutTombstone => !is_member,
         };
-        is_incomplete && !contains(hash_key(key))
+        // Few entries name a single register, so each of those is looked up.
+        may_be_gone || matches!(key.kind, EntryKind::Register(_))
     }
 }
 
 /// Stages the changes that a suspect needs. Commits may have changed the index since the search.
-pub(in crate::replica) fn purge_entry(core: &mut Core, suspect: Suspect) -> Result<(), StoreError> {
-    let Suspect { entry, repeats } = suspect;
+pub(in crate::replica) fn purge_entry(core: &mut Core, suspect: &Suspect) -> Result<(), StoreError> {
+    let (entry, repeats) = match suspect {
+        &Suspect::Entry { entry, repeats } => (entry, repeats),
+        Suspect::CorruptTitle(title) => {
+            core.stage.remove_corrupt(title.clone());
+            return Ok(());
+        }
+    };
     // Keep entries above the vector: they are the only way to find uncovered writes.
     if !core.vector().covers(entry) {
         return Ok(());
@@ -286,15 +296,18 @@ pub(in crate::replica) fn purge_entry(core: &mut Core, suspect: Suspect) -> Resu
 
 /// The key that an entry needs: its own, that of its whole title, or that of the tombstone that has deleted the
 /// title. `None` if the title is gone without a tombstone.
-fn find_target(store: &dyn Read, tombstone: Slot, key: &Key) -> Result<Option<Key>, StoreError> {
+fn find_target(store: &dyn Read, tombstone: Slot, key: &EntryKey) -> Result<Option<EntryKey>, StoreError> {
     let registers = store.title(&key.title)?;
     if registers.iter().any(|(slot, _)| *slot != tombstone) {
-        let is_needed = key.slot == tombstone || registers.iter().any(|(slot, _)| *slot == key.slot);
-        return Ok(Some(key.title.key(if is_needed { key.slot } else { WHOLE_TITLE })));
+        let is_pruned = match key.kind {
+            EntryKind::Register(slot) => slot != tombstone && get_slot(&registers, slot).is_none(),
+            EntryKind::Title | EntryKind::WholeTitle => false,
+        };
+        return Ok(Some(key.title.entry(if is_pruned { EntryKind::WholeTitle } else { key.kind })));
     }
     if !registers.is_empty() {
-        return Ok(Some(key.title.key(tombstone)));
+        return Ok(Some(key.title.key(tombstone).into()));
     }
     let profile_tombstone = key.title.profile.profile_entry().key(tombstone);
-    Ok(store.register(&profile_tombstone)?.map(|_| profile_tombstone))
+    Ok(store.register(&profile_tombstone)?.map(|_| profile_tombstone.into()))
 }

@@ -34,7 +34,7 @@ use crate::{
     store::{Read, StoreError},
 };
 pub(super) use index_purge::purge_entry;
-pub use index_purge::{IndexPurge, Suspect, WHOLE_TITLE};
+pub use index_purge::{IndexPurge, Suspect};
 
 /// Metadata key of [`GcState`].
 const GC_STATE_KEY: &str = "gc";

@@ -6,9 +6,9 @@
 //! sent but not synced. Then no vector ever covers those dots, no replica requests them, and the
 //! replicas that hold them differ from the others permanently.
 //!
-//! To prevent this divergence, each uncovered write is logged under its own dot, above the vector,
-//! where it claims nothing. If for a while no peer is ahead in its origin or runs it, the write is
-//! *reissued*. Its key is logged under a new dot of this replica, the register stays as it is, and
+//! To prevent this divergence, uncovered writes are logged under their own dots, above the vector,
+//! where they claim nothing. If for a while no peer is ahead in its origin or runs it, a write is
+//! *reissued*. Its title is logged under a new dot of this replica, the register stays as it is, and
 //! feeds send it like any other write. If the origin returns after all, the register was sent once
 //! too often.
 
@@ -18,7 +18,7 @@ use std::{
 };
 
 use crate::{
-    crdt::{Dot, Monotonic, Now, Origin},
+    crdt::{Dot, EntryKind, Monotonic, Now, Origin, Register},
     replica::{core::Core, peers::Peers},
     store::StoreError,
 };
@@ -94,10 +94,17 @@ impl UncoveredWrites {
 /// Removes the old index entries of these writes. If the origin returns, its spans must be complete
 /// without them, so its sender starts again from the vector.
 fn reissue_origin(core: &mut Core, origin: Origin, limit: usize, now: Now) -> Result<usize, StoreError> {
-    let entries = core.entries_after(Dot { origin, version: core.version(origin) }, limit)?;
+    let covered = core.version(origin);
+    let entries = core.entries_after(Dot { origin, version: covered }, limit)?;
     for (version, key) in &entries {
         let uncovered = Dot { origin, version: *version };
-        if core.merger().register(key)?.is_some_and(|register| register.dot == uncovered) {
+        let is_needed =
+            core.merger().title(&key.title)?.iter().any(|(slot, Register { dot, .. })| match key.kind {
+                EntryKind::Register(named) => *slot == named && *dot == uncovered,
+                // The entry's own write may be overwritten, but it also stands for earlier ones.
+                EntryKind::Title | EntryKind::WholeTitle => dot.origin == origin && dot.version > covered,
+            });
+        if is_needed {
             core.reissue(key, now)?;
         }
         core.stage.remove_uncovered(uncovered);

@@ -59,8 +59,7 @@ pub struct Chunk {
     /// For entries: the donor's version of their origin when they were read, or a later one.
     #[serde(rename = "3")]
     pub donor_version: Version,
-    /// Entries without registers. Or titles, each with its first slot as key and without a
-    /// version.
+    /// Entries without registers. Or whole titles, without a version.
     #[serde(rename = "4", with = "columns")]
     pub items: Vec<Item>,
     /// The donor's GC horizon. Registers below it are missing.

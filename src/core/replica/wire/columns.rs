@@ -7,7 +7,7 @@
 //!
 //! ```text
 //! items  = [item_versions, shared, times, counters, versions, values, checksums]
-//! shared = [[profile, content, slot kind, slot id, [[slot kind, slot id, writer, origin], …]], …]
+//! shared = [[profile, content, entry kind, [[slot kind, slot id, writer, origin], …]], …]
 //! ```
 //!
 //! Numbers that increase together are sent as differences, which are small. The differences wrap, so
@@ -18,7 +18,8 @@ use serde_bytes::{ByteArray, Bytes};
 
 use super::Item;
 use crate::crdt::{
-    ContentId, Dot, IdError, Key, Origin, ProfileId, Register, Slot, Stamp, TitleId, Version, WallTime,
+    ContentId, Dot, EntryKey, EntryKind, IdError, Origin, ProfileId, Register, Slot, Stamp, TitleId, Version,
+    WallTime,
 };
 
 type Id = ByteArray<16>;
@@ -50,8 +51,7 @@ struct Columns<'a> {
 struct SharedByItem<'a> {
     profile: &'a str,
     content: &'a str,
-    slot_kind: u8,
-    slot_id: Id,
+    kind: EntryKind,
     registers: Vec<SharedByRegister>,
 }
 
@@ -76,7 +76,7 @@ impl Serialize for Columns<'_> {
 
 impl Serialize for SharedByItem<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        (self.profile, self.content, self.slot_kind, self.slot_id, &self.registers).serialize(serializer)
+        (self.profile, self.content, self.kind, &self.registers).serialize(serializer)
     }
 }
 
@@ -107,7 +107,7 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
 impl<'a> Columns<'a> {
     /// Appends an item. `previous` is the version of the item before it.
     fn push(&mut self, item: &'a Item, previous: Version) {
-        let Item { version, key: Key { title, slot }, registers } = item;
+        let Item { version, key: EntryKey { title, kind }, registers } = item;
         self.item_versions.push(version.as_u64().wrapping_sub(previous.as_u64()));
         let mut shared = Vec::with_capacity(registers.len());
         for (slot, Register { stamp, dot, value, checksum }) in registers {
@@ -126,8 +126,7 @@ impl<'a> Columns<'a> {
         self.shared.push(SharedByItem {
             profile: title.profile.as_str(),
             content: title.content.as_str(),
-            slot_kind: slot.kind,
-            slot_id: Id::new(slot.id),
+            kind: *kind,
             registers: shared,
         });
     }
@@ -165,8 +164,8 @@ impl<'a> Columns<'a> {
             }
             let profile = ProfileId::parse(item.profile)?;
             let content = ContentId::parse_or_empty(item.content)?;
-            let slot = Slot { kind: item.slot_kind, id: item.slot_id.into_array() };
-            items.push(Item { version, key: TitleId { profile, content }.key(slot), registers });
+            let key = EntryKey { title: TitleId { profile, content }, kind: item.kind };
+            items.push(Item { version, key, registers });
         }
         Ok(items)
     }

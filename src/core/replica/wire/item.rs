@@ -1,6 +1,6 @@
 //! Items: answers to entries of the change index.
 
-use crate::crdt::{Key, Origin, Register, Slot, Version};
+use crate::crdt::{EntryKey, Key, Origin, Register, Slot, Version};
 
 /// Encoded size of a register without its value.
 const REGISTER_OVERHEAD_BYTES: usize = 104;
@@ -10,10 +10,9 @@ const REGISTER_OVERHEAD_BYTES: usize = 104;
 pub struct Item {
     /// The version in the delta's origin that it answers. The receiver always logs it.
     pub version: Version,
-    /// The key that was written at that version.
-    pub key: Key,
-    /// The current register, or if it was pruned, the remaining registers of its title. Empty if an
-    /// earlier item of the subscription has already sent these.
+    /// What was written at that version.
+    pub key: EntryKey,
+    /// The current registers that the key stands for. Empty if the receiver already has them.
     pub registers: Vec<(Slot, Register)>,
 }
 

@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    crdt::{Dot, Key, Origin, Span, Version},
+    crdt::{Dot, EntryKey, Origin, Span, Version},
     store::{RecordNumber, key_bytes},
 };
 
@@ -32,7 +32,7 @@ struct OriginEntries {
 #[derive(Clone, Debug)]
 struct DirtyEntry {
     /// Boxed, because removing an entry from the B-tree shifts its neighbours.
-    key: Box<Key>,
+    key: Box<EntryKey>,
     /// The journal record that contains this entry.
     record: RecordNumber,
 }
@@ -69,7 +69,7 @@ impl DirtyEntries {
     }
 
     /// Adds an entry. Its origin must have been registered with [`Self::add_origin`].
-    pub(super) fn insert(&mut self, dot: Dot, key: &Key, record: RecordNumber) {
+    pub(super) fn insert(&mut self, dot: Dot, key: &EntryKey, record: RecordNumber) {
         let known = self.origins.get_mut(&dot.origin).expect("the origin was added");
         self.bytes += entry_bytes(key);
         let entry = DirtyEntry { key: Box::new(key.clone()), record };
@@ -89,14 +89,14 @@ impl DirtyEntries {
     }
 
     /// The first `limit` entries in a span.
-    pub(super) fn range(&self, span: Span, limit: usize) -> Vec<(Version, Key)> {
+    pub(super) fn range(&self, span: Span, limit: usize) -> Vec<(Version, EntryKey)> {
         let Span { origin, after, up_to } = span;
         let mut entries = Vec::new();
         if let Some(known) = self.origins.get(&origin)
             && after < up_to
         {
             for (&version, entry) in known.entries.range((Excluded(after), Included(up_to))).take(limit) {
-                entries.push((version, Key::clone(&entry.key)));
+                entries.push((version, EntryKey::clone(&entry.key)));
             }
         }
         entries
@@ -109,7 +109,7 @@ impl DirtyEntries {
         after: Dot,
         before: RecordNumber,
         mut visits: usize,
-        selected: &mut Vec<(Dot, Option<Key>)>,
+        selected: &mut Vec<(Dot, Option<EntryKey>)>,
     ) -> Option<Dot> {
         let mut last = after;
         for (&origin, known) in self.origins.range(after.origin..) {
@@ -121,7 +121,7 @@ impl DirtyEntries {
                 visits -= 1;
                 last = Dot { origin, version };
                 if entry.record < before {
-                    selected.push((last, Some(Key::clone(&entry.key))));
+                    selected.push((last, Some(EntryKey::clone(&entry.key))));
                 }
             }
         }
@@ -129,6 +129,6 @@ impl DirtyEntries {
     }
 }
 
-fn entry_bytes(key: &Key) -> usize {
+fn entry_bytes(key: &EntryKey) -> usize {
     ENTRY_OVERHEAD_BYTES + key_bytes(&key.title)
 }

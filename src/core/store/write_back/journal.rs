@@ -12,7 +12,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    crdt::{DecodeError, Dot, Key, Origin, TitleId, Version, decode, encode_with_capacity},
+    crdt::{DecodeError, Dot, EntryKey, EntryKind, Origin, TitleId, Version, decode, encode_with_capacity},
     store::{
         Batch, CommitMode, JournalEdit, Record, RecordNumber, RegisterChanges, StoreError, TableBatch,
         Tables, batch::SlotChange, key_bytes, register_bytes,
@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Version byte of the records.
-const FORMAT: u8 = 1;
+const FORMAT: u8 = 2;
 
 const KIND: &str = "a record of the journal";
 
@@ -36,11 +36,11 @@ type TitleChanges<'a> = (Cow<'a, TitleId>, Cow<'a, [SlotChange]>);
 #[derive(Serialize, Deserialize)]
 struct Content<'a> {
     registers: Vec<TitleChanges<'a>>,
-    /// Number of leading registers that were logged under their own dots, in order. Their index
-    /// entries are implicit, which avoids storing most keys twice.
+    /// Number of leading titles that were logged under their greatest dots, in order. Their index
+    /// entries are implicit, which avoids storing most ids twice.
     logged: usize,
     /// The index changes that follow the implicit entries.
-    changes: Cow<'a, [(Dot, Option<Key>)]>,
+    changes: Cow<'a, [(Dot, Option<EntryKey>)]>,
 }
 
 /// Encodes what a batch changes.
@@ -56,18 +56,19 @@ pub fn encode_record(batch: &Batch) -> Vec<u8> {
 
 /// Counts the leading index entries that can be derived from the batch's registers.
 fn count_logged(batch: &Batch) -> usize {
-    let mut changes = batch.changes.iter();
     let mut logged = 0;
     for (title, slots) in batch.registers.titles() {
-        for (slot, register) in slots {
-            let (Some(register), Some((dot, Some(key)))) = (register, changes.next()) else { return logged };
-            if register.dot != *dot || key.slot != *slot || key.title != *title {
-                return logged;
-            }
-            logged += 1;
+        let Some((dot, Some(key))) = batch.changes.get(logged) else { break };
+        if key.kind != EntryKind::Title || key.title != *title || greatest_dot(slots) != Some(*dot) {
+            break;
         }
+        logged += 1;
     }
     logged
+}
+
+fn greatest_dot(slots: &[SlotChange]) -> Option<Dot> {
+    slots.iter().filter_map(|(_, register)| Some(register.as_ref()?.dot)).max()
 }
 
 /// Decodes a record into a batch of registers and index entries.
@@ -75,7 +76,7 @@ fn count_logged(batch: &Batch) -> usize {
 /// # Errors
 /// Fails if the record is corrupt, or was written by a later build.
 pub fn decode_record(bytes: &[u8]) -> Result<Batch, StoreError> {
-    let Content { registers, mut logged, changes } = match decode(FORMAT, bytes) {
+    let Content { registers, logged, changes } = match decode(FORMAT, bytes) {
         Ok(record) => record,
         Err(error @ DecodeError::Version { .. }) => {
             return Err(StoreError::CannotDecode { kind: KIND.into(), error: error.to_string() });
@@ -84,13 +85,13 @@ pub fn decode_record(bytes: &[u8]) -> Result<Batch, StoreError> {
     };
     let mut batch = Batch::default();
     for (title, slots) in registers {
+        if batch.changes.len() < logged
+            && let Some(dot) = greatest_dot(&slots)
+        {
+            batch.changes.push((dot, Some(title.entry(EntryKind::Title))));
+        }
         for (slot, register) in slots.into_owned() {
-            let key = title.key(slot);
-            if let Some(register) = register.as_ref().filter(|_| logged > 0) {
-                batch.changes.push((register.dot, Some(key.clone())));
-                logged -= 1;
-            }
-            batch.registers.insert(key, register);
+            batch.registers.insert(title.key(slot), register);
         }
     }
     batch.changes.extend(changes.into_owned());
@@ -180,7 +181,7 @@ impl Records {
 #[derive(Default)]
 struct Replay {
     registers: RegisterChanges,
-    entries: BTreeMap<Dot, Option<Box<Key>>>,
+    entries: BTreeMap<Dot, Option<Box<EntryKey>>>,
     /// The last entry of each origin in the table.
     last_in_table: BTreeMap<Origin, Option<Version>>,
     /// Memory used by the changes. Each register is counted at the size of its first value.
@@ -221,6 +222,6 @@ impl Replay {
     }
 }
 
-fn entry_bytes(key: Option<&Key>) -> usize {
-    size_of::<(Dot, Option<Key>)>() + key.map_or(0, |key| key_bytes(&key.title))
+fn entry_bytes(key: Option<&EntryKey>) -> usize {
+    size_of::<(Dot, Option<EntryKey>)>() + key.map_or(0, |key| key_bytes(&key.title))
 }

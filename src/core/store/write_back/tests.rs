@@ -8,7 +8,7 @@ use std::{
 use super::*;
 use crate::{
     crdt::{
-        ContentId, Dot, Key, Now, Origin, ProfileId, Register, SHARDS, Slot, Span, Stamp, TitleId,
+        ContentId, Dot, EntryKey, Key, Now, Origin, ProfileId, Register, SHARDS, Slot, Span, Stamp, TitleId,
         VALUE_BYTES_MAX, Version, VersionVector, WallTime,
     },
     store::{
@@ -88,7 +88,7 @@ impl Read for SlowReader<'_> {
         self.snapshot.titles_with_registers(profile, after, limit)
     }
 
-    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, Key)>, StoreError> {
+    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, EntryKey)>, StoreError> {
         self.snapshot.changes(span, limit)
     }
 
@@ -222,7 +222,7 @@ fn recovery_in_parts_changes_no_table_if_a_later_record_is_damaged() {
     let key = TitleId::parse("ann", "film").expect("ids").key(Slot::FIRST);
     let mut tables = MemoryStore::default();
     let first = Record { number: RecordNumber::FIRST, bytes: encode_record(&batch(&key, 1)) };
-    let damaged = Record { number: first.number.next(), bytes: vec![1, 0xc1] };
+    let damaged = Record { number: first.number.next(), bytes: vec![2, 0xc1] };
     for (second, record) in [(1, first), (2, damaged)] {
         let journal = JournalEdit { append: Some(record), ..JournalEdit::default() };
         let written = TableBatch::complete(&batch(&key, second), &tables).expect(IN_MEMORY);
@@ -256,7 +256,7 @@ fn write_session(owner: &mut CachedStore<MemoryStore>, title: usize, session: u8
     let dot = Dot { origin: Origin::from_random(1), version: Version::from_u64(owner.next_record().0) };
     let register = Register::new(&key, Stamp::default(), dot, vec![7; value_bytes].into());
     let mut batch = Batch { registers: [(key.clone(), Some(register.clone()))].into(), ..Batch::default() };
-    batch.changes.push((dot, Some(key.clone())));
+    batch.changes.push((dot, Some(key.clone().into())));
     // A full cache keeps a large title only from its second read.
     for _ in 0..2 {
         owner.reader().title(&title).expect(IN_MEMORY);

@@ -5,10 +5,10 @@
 //!
 //! | `--profiles` | titles | registers | store |
 //! |---|---|---|---|
-//! | 2,000, the default | 290,000 | 1.1 million | 0.1 GB |
-//! | 37,000 | 5.4 million | 20 million | 2.7 GB |
-//! | 69,000 | 10 million | 37 million | 5 GB |
-//! | 187,000 | 27 million | 100 million | 14 GB |
+//! | 2,000, the default | 290,000 | 1.1 million | 0.05 GB |
+//! | 37,000 | 5.4 million | 20 million | 1 GB |
+//! | 69,000 | 10 million | 37 million | 1.8 GB |
+//! | 187,000 | 27 million | 100 million | 5 GB |
 //!
 //! The store stays in `~/.cache/playmark/full-store`. A run needs three times as much in `TMPDIR`.
 
@@ -51,6 +51,8 @@ struct Flags {
 enum Case {
     /// Only fills the store, and prints its directory.
     Fill,
+    /// Bytes per history entry, with regular and irregular viewing, behind two and three nodes.
+    Sizes,
     /// Bytes on disk for an episode behind two nodes.
     Episodes,
     /// CPU time of viewers with a long history, and with none.
@@ -80,6 +82,7 @@ async fn main() -> Result<()> {
     let Flags { case, profiles, .. } = Flags::parse();
     match case {
         Some(Case::Fill) => println!("{}", FilledStore::find_or_fill(profiles)?.directory.display()),
+        Some(Case::Sizes) => store::measure_sizes(profiles)?,
         Some(Case::Episodes) => episodes::measure().await?,
         Some(Case::Costs) => costs::measure(&FilledStore::find_or_fill(profiles)?).await?,
         Some(Case::Jobs) => jobs::measure(&FilledStore::find_or_fill(profiles)?).await?,

@@ -1,8 +1,8 @@
-//! Fills a store with what years of watching behind two nodes leave, and keeps it between runs.
+//! Fills a store with what years of watching leave, and keeps it between runs.
 //!
-//! The rules of the core turn each title's first and last heartbeat into registers. Each register has an index entry
-//! of both nodes. The keys are written in their order, which takes minutes instead of hours. As after a purge, no two
-//! tables overlap. But they have only the fast compression of a flush, so a purge shrinks them by about a tenth.
+//! The rules of the core turn each title's first heartbeat, and the last of each session, into registers. The keys
+//! are written in their order, which takes minutes instead of hours. As after a purge, tables hardly overlap. But
+//! they have only the fast compression of a flush, so a purge shrinks them by a few percent.
 
 use std::{
     env, fs,
@@ -13,17 +13,20 @@ use std::{
 use anyhow::{Context, Result};
 use load::History;
 use playmark_core::{
-    crdt::{ContentId, Dot, Origin, ProfileId, Register, Series, Slot, TitleId, Version, WallTime},
+    crdt::{
+        ContentId, Dot, EntryKind, Origin, ProfileId, Register, Series, Slot, TitleId, Version, WallTime,
+    },
     playback::{
         Claims, Device, Heartbeat, Policy, Rights, Sender, SessionId, TitleState, Write, accept, slot,
     },
     store::{Batch, CommitMode, Store, Tables},
 };
 use playmark_rocks::{RocksOptions, RocksStore};
-use xxhash_rust::xxh3::xxh3_128;
+use tempfile::TempDir;
+use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128};
 
-/// The two nodes. The first has received the last heartbeat of each session.
-const ORIGINS: [Origin; 2] = [Origin::from_random(1 << 100), Origin::from_random(1 << 101)];
+/// The shape of the store that the other cases and the comparison use.
+const USUAL: Shape = Shape { nodes: 2, is_irregular: false };
 
 /// Time of the first title of the longest histories, in July 2023.
 const START_MS: u64 = 1_690_000_000_000;
@@ -38,7 +41,12 @@ const PROFILE_MS: u64 = 10;
 const START_ELAPSED_MS: u64 = 89_000;
 const LAST_ELAPSED_MS: u64 = 2_700_000;
 
-/// Number of registers or index entries in a table: about 64 MB.
+/// Maximum time from a heartbeat to its commit.
+const DELAY_MS_MAX: u64 = 499;
+
+const DAY_MS: u64 = 86_400_000;
+
+/// Number of registers or index entries in a table.
 const TABLE_ROWS: usize = 1_200_000;
 
 /// A store at rest, with the histories of the first profiles.
@@ -47,11 +55,38 @@ pub(crate) struct FilledStore {
     pub(crate) profiles: u32,
 }
 
-/// One title that a profile has played.
+/// How the viewers have watched.
+#[derive(Clone, Copy)]
+struct Shape {
+    /// Number of nodes among which the heartbeats of each session alternate.
+    nodes: u64,
+    /// Whether times, positions and the node of each heartbeat are random, and two titles in five take two sessions.
+    /// Otherwise all sessions last equally long, and end at the same node.
+    is_irregular: bool,
+}
+
+/// One session of a title that a profile has played.
 #[derive(Clone, Copy)]
 struct Viewing {
+    shape: Shape,
     history: History,
     index: u32,
+    /// Whether the viewer continues in another session, a day later.
+    is_interrupted: bool,
+}
+
+/// Prints the bytes per history entry for several shapes.
+pub(crate) fn measure_sizes(profiles: u32) -> Result<()> {
+    let titles: u64 = (0..profiles).map(|number| u64::from(History(number).titles())).sum();
+    println!("| irregular | writing nodes | bytes per entry |\n|---|---|---|");
+    for is_irregular in [false, true] {
+        for nodes in [2, 3] {
+            let directory = TempDir::new()?;
+            fill(directory.path(), profiles, Shape { nodes, is_irregular })?;
+            println!("| {is_irregular} | {nodes} | {} |", table_bytes(directory.path())? / titles);
+        }
+    }
+    Ok(())
 }
 
 impl FilledStore {
@@ -62,7 +97,7 @@ impl FilledStore {
             // An interrupted run leaves only this one.
             let unfinished = directory.with_extension("new");
             let _ = fs::remove_dir_all(&unfinished);
-            fill(&unfinished, profiles)?;
+            fill(&unfinished, profiles, USUAL)?;
             fs::rename(unfinished, &directory)?;
         }
         let titles: u32 = (0..profiles).map(|number| History(number).titles()).sum();
@@ -84,7 +119,7 @@ pub(crate) fn table_bytes(store: &Path) -> Result<u64> {
     Ok(bytes)
 }
 
-fn fill(directory: &Path, profiles: u32) -> Result<()> {
+fn fill(directory: &Path, profiles: u32, shape: Shape) -> Result<()> {
     let started_at = Instant::now();
     // So large that only the end of a batch flushes.
     let options = RocksOptions { write_buffer_bytes: 1 << 30, ..RocksOptions::default() };
@@ -93,32 +128,40 @@ fn fill(directory: &Path, profiles: u32) -> Result<()> {
     for history in (0..profiles).map(History) {
         histories.push((ProfileId::parse(&history.profile())?, history));
     }
-    for origin in ORIGINS {
-        write_index(&mut store, origin, &histories)?;
+    for node in 0..shape.nodes {
+        write_index(&mut store, shape, origin(node), &histories)?;
     }
     histories.sort_by_key(|(profile, _)| (profile.shard(), profile.clone()));
-    let registers = write_registers(&mut store, &histories)?;
-    let last = Version::new(WallTime::from_ms(START_MS + u64::from(History::TITLES_MAX) * ROUND_MS), 0);
-    let vector = ORIGINS.into_iter().map(|origin| (origin, last)).collect();
+    let registers = write_registers(&mut store, shape, &histories)?;
+    let last = Version::new(WallTime::from_ms(START_MS + u64::from(History::TITLES_MAX + 1) * ROUND_MS), 0);
+    let vector = (0..shape.nodes).map(|node| (origin(node), last)).collect();
     store.commit(&Batch { vector, ..Batch::default() }, CommitMode::Synced)?;
     eprintln!("wrote {registers} registers in {:.0?}", started_at.elapsed());
     Ok(())
 }
 
-fn write_index(store: &mut RocksStore, origin: Origin, histories: &[(ProfileId, History)]) -> Result<()> {
+fn origin(node: u64) -> Origin {
+    Origin::from_random(xxh3_128(&node.to_le_bytes()))
+}
+
+fn write_index(
+    store: &mut RocksStore,
+    shape: Shape,
+    origin: Origin,
+    histories: &[(ProfileId, History)],
+) -> Result<()> {
     let mut batch = Batch::default();
     for round in 0..History::TITLES_MAX {
         for (profile, history) in histories {
             let Some(index) = (round + history.titles()).checked_sub(History::TITLES_MAX) else { continue };
-            let viewing = Viewing { history: *history, index };
             let title = history.title(index);
             let id = TitleId { profile: profile.clone(), content: ContentId::parse(&title.content)? };
-            let session = viewing.session();
-            let mut slots = vec![slot::start(session), slot::session(session)];
-            slots.extend(title.next.map(|_| slot::NEXT));
-            slots.extend(History::is_finished(index).then(|| slot::completed(session)));
-            for slot in slots {
-                batch.changes.push((Dot { origin, version: viewing.version(slot) }, Some(id.key(slot))));
+            for viewing in Viewing::all(shape, *history, index) {
+                let last = viewing.dot(slot::session(viewing.session()));
+                // A day later, only the entry whose dot the title still has can be found and replaced.
+                if !(viewing.is_interrupted && last.origin == origin) {
+                    batch.changes.push((Dot { origin, ..last }, Some(id.entry(EntryKind::Title))));
+                }
             }
         }
         if batch.changes.len() >= TABLE_ROWS {
@@ -130,13 +173,17 @@ fn write_index(store: &mut RocksStore, origin: Origin, histories: &[(ProfileId, 
 }
 
 /// Returns the number of registers.
-fn write_registers(store: &mut RocksStore, histories: &[(ProfileId, History)]) -> Result<usize> {
+fn write_registers(
+    store: &mut RocksStore,
+    shape: Shape,
+    histories: &[(ProfileId, History)],
+) -> Result<usize> {
     let mut batch = Batch::default();
     let mut registers = 0;
     for (number, &(ref profile, history)) in histories.iter().enumerate() {
-        for viewing in (0..history.titles()).map(|index| Viewing { history, index }) {
+        for viewing in (0..history.titles()).flat_map(|index| Viewing::all(shape, history, index)) {
             for Write { key, stamp, value } in viewing.writes(profile)? {
-                let dot = Dot { origin: ORIGINS[0], version: viewing.version(key.slot) };
+                let dot = viewing.dot(key.slot);
                 let register = Register::new(&key, stamp, dot, value);
                 batch.registers.insert(key, Some(register));
             }
@@ -151,27 +198,63 @@ fn write_registers(store: &mut RocksStore, histories: &[(ProfileId, History)]) -
 }
 
 impl Viewing {
+    /// The sessions of a title, in their order.
+    fn all(shape: Shape, history: History, index: u32) -> impl Iterator<Item = Self> {
+        let last = Self { shape, history, index, is_interrupted: false };
+        last.is_resumed().then_some(Self { is_interrupted: true, ..last }).into_iter().chain([last])
+    }
+
+    fn is_resumed(self) -> bool {
+        !self.is_interrupted && self.noise("sessions", 5) >= 3
+    }
+
+    /// A repeatable random number below `end`, or zero for regular histories.
+    fn noise(self, purpose: &str, end: u64) -> u64 {
+        if !self.shape.is_irregular {
+            return 0;
+        }
+        xxh3_64_with_seed(self.session().as_bytes(), xxh3_64_with_seed(purpose.as_bytes(), 0)) % end
+    }
+
     fn session(self) -> SessionId {
-        SessionId::from_random(xxh3_128(
-            [self.history.0.to_le_bytes(), self.index.to_le_bytes()].as_flattened(),
-        ))
+        let id = xxh3_128([self.history.0.to_le_bytes(), self.index.to_le_bytes()].as_flattened());
+        SessionId::from_random(if self.is_interrupted { xxh3_128(&id.to_le_bytes()) } else { id })
     }
 
     fn opened_at(self) -> WallTime {
         let round = History::TITLES_MAX - self.history.titles() + self.index;
-        let jitter_ms = u64::from(self.session().as_bytes()[0]) % PROFILE_MS;
-        WallTime::from_ms(
-            START_MS + u64::from(round) * ROUND_MS + u64::from(self.history.0) * PROFILE_MS + jitter_ms,
-        )
+        let jitter_ms =
+            u64::from(self.session().as_bytes()[0]) % PROFILE_MS + self.noise("opening", ROUND_MS);
+        let time_ms =
+            START_MS + u64::from(round) * ROUND_MS + u64::from(self.history.0) * PROFILE_MS + jitter_ms;
+        WallTime::from_ms(if self.is_interrupted { time_ms - DAY_MS } else { time_ms })
     }
 
-    /// The version with which a node last wrote a slot.
-    fn version(self, slot: Slot) -> Version {
-        let elapsed_ms = if slot == slot::start(self.session()) { START_ELAPSED_MS } else { LAST_ELAPSED_MS };
-        Version::new(self.opened_at().plus_ms(elapsed_ms), slot.kind.into())
+    fn start_elapsed_ms(self) -> u64 {
+        START_ELAPSED_MS - self.noise("start", 10_000)
     }
 
-    /// The writes of the two heartbeats that leave registers.
+    fn last_elapsed_ms(self) -> u64 {
+        LAST_ELAPSED_MS - self.noise("length", LAST_ELAPSED_MS / 2)
+    }
+
+    /// The dot with which a node last wrote a slot.
+    fn dot(self, slot: Slot) -> Dot {
+        let (heartbeat, elapsed_ms) = if slot == slot::start(self.session()) {
+            ("first", self.start_elapsed_ms())
+        } else {
+            ("last", self.last_elapsed_ms())
+        };
+        let arrival = self.opened_at().plus_ms(elapsed_ms + self.noise(heartbeat, DELAY_MS_MAX));
+        // A heartbeat writes its position last.
+        let counter = if slot::is_position(slot) { 10 } else { slot.kind.into() };
+        Dot {
+            origin: origin(self.noise(heartbeat, self.shape.nodes)),
+            version: Version::new(arrival, counter),
+        }
+    }
+
+    /// The writes of the heartbeats that leave registers.
     fn writes(self, profile: &ProfileId) -> Result<Vec<Write>> {
         let title = self.history.title(self.index);
         let id = TitleId { profile: profile.clone(), content: ContentId::parse(&title.content)? };
@@ -181,19 +264,26 @@ impl Viewing {
         let mut claims =
             Claims::open(id, self.session(), device, Rights::ALL, &state, self.opened_at(), &policy);
         claims.series = title.series.as_deref().map(Series::parse).transpose()?;
-        let duration_ms = title.duration_ms();
+        let duration_ms =
+            title.duration_ms() + Self { is_interrupted: false, ..self }.noise("duration", 600_000);
         let next = title.next.map(|next| format!(r#","next":"{next}""#)).unwrap_or_default();
         // Real positions differ in their last digits.
         let noise_ms = u64::from(self.session().as_bytes()[1]);
-        let last = if History::is_finished(self.index) {
-            ("ended", duration_ms)
+        let mut heartbeats = Vec::new();
+        if !self.is_resumed() {
+            heartbeats.push((self.start_elapsed_ms(), "playing", self.start_elapsed_ms()));
+        }
+        if History::is_finished(self.index) && !self.is_interrupted {
+            heartbeats.push((self.last_elapsed_ms(), "ended", duration_ms));
         } else {
-            ("stopped", duration_ms / 2)
-        };
+            heartbeats.push((
+                self.last_elapsed_ms(),
+                "stopped",
+                duration_ms / 2 - self.noise("stop", duration_ms / 4),
+            ));
+        }
         let mut writes = Vec::new();
-        for (elapsed_ms, (event, position_ms)) in
-            [(START_ELAPSED_MS, ("playing", START_ELAPSED_MS)), (LAST_ELAPSED_MS, last)]
-        {
+        for (elapsed_ms, event, position_ms) in heartbeats {
             let seq = elapsed_ms / 1_000;
             let position_ms = position_ms - noise_ms;
             let json = format!(
