@@ -31,6 +31,7 @@ use load::{
     Audience, Balancer, Choice, Endpoint, Habits, Interval, Kind, Meter, Player, Viewer, uuid_profile,
     wait_until_readable,
 };
+use serde_json::json;
 use tokio::{
     process::{Child, Command},
     time::sleep,
@@ -41,7 +42,7 @@ use tokio::{
 struct Flags {
     /// Measures only the cases whose names contain one of these words.
     words: Vec<String>,
-    /// Makes another build the reference, with its default window. An absolute path.
+    /// Makes another build the reference, with a full window too. An absolute path.
     #[arg(long, value_name = "BINARY")]
     against: Option<PathBuf>,
     /// Pairs of runs for each case.
@@ -77,6 +78,10 @@ struct Case {
     player: Player,
     /// Maximum number of heartbeats in a request of a gateway.
     batch: Option<usize>,
+    /// How often each viewer has finished the first title before.
+    earlier_viewings: u64,
+    /// Further lines of the configuration.
+    settings: &'static str,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -94,12 +99,14 @@ const ONE_NODE: Case = Case {
     interval_s: 1,
     player: Player::SDK,
     batch: None,
+    earlier_viewings: 0,
+    settings: "",
 };
 
 const SIX_NODES: Case = Case { name: "six nodes, 1 s", layout: Layout::SixNodes, viewers: 3_000, ..ONE_NODE };
 
 /// Each leaves some time of two cores unused.
-const CASES: [Case; 10] = [
+const CASES: [Case; 12] = [
     ONE_NODE,
     Case { name: "one node, 10 s, light", viewers: 20_000, interval_s: 10, ..ONE_NODE },
     Case { name: "one node, 10 s", viewers: 50_000, interval_s: 10, ..ONE_NODE },
@@ -109,6 +116,8 @@ const CASES: [Case; 10] = [
     SIX_NODES,
     Case { name: "six nodes, 10 s", viewers: 30_000, interval_s: 10, ..SIX_NODES },
     Case { name: "six nodes, batches", viewers: 10_000, batch: Some(128), ..SIX_NODES },
+    Case { name: "six nodes, rewatched", earlier_viewings: 30, ..SIX_NODES },
+    Case { name: "six nodes, small cache", settings: "title_cache_mb = 1\n", ..SIX_NODES },
     // With batches and 10 s, two cores suffice for the writes of this many viewers.
     Case { name: "six nodes, high rate", viewers: 60_000, interval_s: 10, batch: Some(128), ..SIX_NODES },
 ];
@@ -121,7 +130,7 @@ async fn main() -> Result<()> {
     let flags = Flags::parse();
     let with_full_window = |serve: ServeCommand| serve.with_deferral_window_s(10);
     let as_reference = |serve: ServeCommand| match &flags.against {
-        Some(binary) => serve.with_binary(binary.clone()),
+        Some(binary) => with_full_window(serve).with_binary(binary.clone()),
         None => serve.with_deferral_window_s(0),
     };
     println!("| case | viewers | figure | reference | full window | ratio |\n|---|---|---|---|---|---|");
@@ -158,8 +167,9 @@ fn print_rows(Case { name, viewers, .. }: Case, pairs: &[[Figures; 2]]) {
 
 /// Starts new nodes, plays the viewers, and checks their positions.
 async fn run(case: Case, flags: &Flags, configure: &dyn Fn(ServeCommand) -> ServeCommand) -> Result<Figures> {
-    let mut servers = Servers::start(case.layout, configure).await?;
+    let mut servers = Servers::start(case, configure).await?;
     let mut audiences = create_audiences(case, &servers);
+    import_viewings(case, &servers, &audiences).await?;
     let opened = Meter::default();
     try_join_all(audiences.iter_mut().map(|audience| audience.open(&opened))).await?;
 
@@ -191,6 +201,28 @@ fn create_audiences(case: Case, servers: &Servers) -> Vec<Audience> {
         audiences[number % regions].viewers.push(Viewer::new(&uuid_profile(number), 80));
     }
     audiences
+}
+
+/// Stores earlier viewings of each viewer's title, at all nodes in turn.
+async fn import_viewings(case: Case, servers: &Servers, audiences: &[Audience]) -> Result<()> {
+    for (day, node) in (0..case.earlier_viewings).zip(servers.nodes.iter().cycle()) {
+        let mut rows = Vec::new();
+        for viewer in audiences.iter().flat_map(|audience| &audience.viewers) {
+            let (profile, title) = viewer.profile_and_title();
+            let row = json!({
+                "profile": profile, "content": title.content, "time_ms": 1_700_000_000_000 + day * 86_400_000,
+                "position_ms": title.duration_ms(), "duration_ms": title.duration_ms(),
+            });
+            rows.push(row.to_string());
+        }
+        for rows in rows.chunks(250) {
+            node.post("/v1/import", "application/x-ndjson", rows.join("\n")).await.error_for_status()?;
+        }
+    }
+    for node in &servers.nodes {
+        wait_until(async || node.status().await["digest"] == servers.nodes[0].status().await["digest"]).await;
+    }
+    Ok(())
 }
 
 /// Plays without a break, and divides what the servers use after the warm-up by the heartbeats of that time.
@@ -270,7 +302,10 @@ struct Usage {
 }
 
 impl Servers {
-    async fn start(layout: Layout, configure: &dyn Fn(ServeCommand) -> ServeCommand) -> Result<Self> {
+    async fn start(
+        Case { layout, settings, .. }: Case,
+        configure: &dyn Fn(ServeCommand) -> ServeCommand,
+    ) -> Result<Self> {
         let authority = Authority::create().await;
         let mut commands = Vec::new();
         if layout == Layout::SixNodes {
@@ -280,7 +315,9 @@ impl Servers {
         } else {
             commands.push(ServeCommand::new(authority.dir()));
         }
-        let mut commands = commands.into_iter().map(|serve| configure(serve.with_lines(CONFIGURATION)));
+        let mut commands = commands
+            .into_iter()
+            .map(|serve| configure(serve.with_lines(&format!("{CONFIGURATION}{settings}"))));
         let first = commands.next().expect("each layout has a node");
         let mut nodes = vec![first.start_for_players().await];
         for serve in commands {

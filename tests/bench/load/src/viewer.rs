@@ -107,6 +107,11 @@ impl Viewer {
         Self::at_shelf(profile, random, shelf, start_max_ms)
     }
 
+    /// The viewer's profile, and the title that is playing.
+    pub fn profile_and_title(&self) -> (&str, &Title) {
+        (&self.profile, &self.session.title)
+    }
+
     /// A viewer in the middle of this title of a history. All later titles are new to the profile.
     pub fn with_history(history: History, index: u32) -> Self {
         let random = SmallRng::seed_from_u64(history.0.into());
