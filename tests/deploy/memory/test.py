@@ -16,11 +16,14 @@ from concurrent.futures import ThreadPoolExecutor
 BINARY, CGROUP, LARGE_TITLES = sys.argv[1], sys.argv[2], int(sys.argv[3])
 # Titles with three sessions, each with the longest state.
 MEDIUM_TITLES = 60_000
+# Titles with eight of them, whose recovery after a crash must stay below this size.
+CROWDED_TITLES = 30_000
+RECOVERY_MB_MAX = 150
 # The longest ids.
 LARGE_PROFILE = "p" * 128
 BODY_BYTES_MAX = 64 * 1024
 
-# With a viewer's write limit, the large profile would take a quarter of an hour longer to fill.
+# With a viewer's write limit, the large profile would take days to fill.
 os.environ["PLAYMARK_LIMITS__SUBJECT_REQUESTS_PER_S"] = "0"
 
 
@@ -128,6 +131,31 @@ def chunks(count, size):
     return [range(first, min(first + size, count)) for first in range(0, count, size)]
 
 
+def recover_crowded(node):
+    """The journal has 30,000 small changes, but replaying them rewrites 250 MB of titles."""
+
+    def crowded(number, session, position_ms):
+        return {**medium(number, session, position_ms), "content": "crowded film"}
+
+    def store(numbers):
+        node.report({**crowded(n, session, 99_000), "state": text(1024)} for n in numbers for session in range(8))
+
+    def pause(numbers):
+        node.report({**crowded(n, 0, 120_000), "event": "paused"} for n in numbers)
+
+    for work in [store, pause]:
+        in_parallel(work, chunks(CROWDED_TITLES, 500))
+        node.stop()
+        node.start()
+    # The sampling thread learns of the process only after its recovery.
+    peak_mb = int(pathlib.Path(f"/proc/{node.pid}/status").read_text().split("VmHWM:")[1].split()[0]) // 1024
+    print(f"{peak_mb:4} MB during the recovery")
+    assert peak_mb < RECOVERY_MB_MAX
+    for number in [0, CROWDED_TITLES - 1]:
+        point = json.loads(node.request("GET", f"/v1/profiles/viewer%20{number}/resume-points/crowded%20film"))
+        assert point["position_ms"] == 120_000, point
+
+
 def store_medium(node):
     def store(numbers):
         node.report({**medium(n, session, 99_000), "state": text(1024)} for n in numbers for session in range(3))
@@ -198,6 +226,7 @@ def close_large(node):
 
 
 STEPS = [
+    (f"store and pause {CROWDED_TITLES} titles with eight states, and kill the node", recover_crowded),
     (f"store {MEDIUM_TITLES} titles with three states", store_medium),
     ("send a heartbeat for each", play_medium),
     (f"store {LARGE_TITLES} of the largest titles in one profile", store_large),
