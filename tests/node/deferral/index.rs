@@ -27,9 +27,9 @@ async fn heartbeats_that_alternate_between_nodes_leave_no_entries() {
         }
         for node in &nodes {
             node.wait_until_position("episode", player.position_ms).await;
-            // The position and the next title, from both nodes. The entries of the last commit wait for the next.
+            // One from each writing node.
             let entries = count_entries(node).await;
-            assert!((4..=8).contains(&entries), "{entries} entries with a window of {window_s} s");
+            assert_eq!(entries, 2, "with a window of {window_s} s");
         }
     }
 }
