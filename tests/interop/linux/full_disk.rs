@@ -90,7 +90,11 @@ async fn operator_recovers_the_space_that_an_account_has_filled() {
         tables.map(|file| file.metadata().map_or(0, |metadata| metadata.len())).sum()
     };
     let filled_bytes = table_bytes();
-    fs::write(mounted.join("ballast"), vec![0; BALLAST_BYTES]).expect("there is room for it");
+    // This leaves room for a new write-ahead log, but less than the reserve.
+    let disk = rustix::fs::statvfs(&mounted).expect("it is mounted");
+    let ballast_bytes =
+        usize::try_from(disk.f_bavail * disk.f_frsize - ((RESERVE_MB - 4) << 20)).expect("the disk is small");
+    fs::write(mounted.join("ballast"), vec![0; ballast_bytes]).expect("there is room for it");
     wait_until(async || node.status().await["disk_full"] == true).await;
 
     assert!(node.get_text("/v1/changes?limit=10").await.contains("eve"));
