@@ -18,13 +18,13 @@ pub struct EntryKey {
 /// Which registers of a title a feed sends for an index entry.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum EntryKind {
-    /// Those that the receiver's vector does not cover. Nearly all writes log this kind.
+    /// The registers that the receiver's vector does not cover. Nearly all writes log this kind.
     #[serde(rename = "1")]
     Title,
-    /// All of them. Reissues log this kind, because a receiver may cover their dots and still lack them.
+    /// All registers. Reissues log this kind, because a receiver may cover their dots and still lack them.
     #[serde(rename = "2")]
     WholeTitle,
-    /// Exactly one: a tombstone, a register of the profile itself, or one that anti-entropy repairs.
+    /// One register: a tombstone, a register of the profile itself, or one that anti-entropy repairs.
     #[serde(rename = "3")]
     Register(Slot),
 }
