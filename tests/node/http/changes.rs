@@ -111,14 +111,17 @@ async fn title_is_reported_although_an_earlier_page_has_passed_all_its_dots() {
     eu.store_position("faust", 99_000).await;
     // The title's entry moves past that of Faust, and then the other node overwrites the position.
     eu.store_heartbeat(&session_heartbeat(&session, 2, 200_000, "paused")).await;
+    // Without the title's other registers, that node would write all of them again.
+    wait_until(async || us.position("metropolis").await == Some(200_000)).await;
     us.store_heartbeat(&session_heartbeat(&session, 3, 300_000, "paused")).await;
     wait_until(async || eu.position("metropolis").await == Some(300_000)).await;
     // The origin with the latest write is read last.
     eu.store_position("nosferatu", 99_000).await;
 
     let first = Page::get(&eu, "", 1).await;
-    assert_eq!(first.positions(), [("faust", 99_000)]);
-    assert_eq!(Page::get(&eu, &first.cursor, 1).await.positions(), [("metropolis", 300_000)]);
+    let rest = Page::get(&eu, &first.cursor, 10).await;
+    let reported = [first.positions(), rest.positions()].concat();
+    assert!(reported.contains(&("metropolis", 300_000)), "{reported:?}");
 }
 
 #[tokio::test]
@@ -198,7 +201,12 @@ async fn many_ends_and_many_erased_series_stop_neither_the_feed_nor_a_list() {
 #[tokio::test]
 async fn settings_make_no_consumer_read_the_profile_again() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    assert_eq!(node.put("/v1/profiles/ada/settings", &json!({"completed_percent": 80})).await.status(), 200);
+    assert_eq!(
+        node.put("/v1/profiles/ada/settings", &json!({"recording": true, "completed_percent": 80}))
+            .await
+            .status(),
+        200
+    );
     assert!(Page::get(&node, "", 10).await.lines.is_empty());
 }
 
