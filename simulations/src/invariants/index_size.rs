@@ -1,11 +1,14 @@
 //! At rest, the size of the change index follows its keys and origins, and not the number of writes.
 //!
 //! A leak changes no answer, so no other invariant sees it.
+//!
+//! A machine that was rolled back with its memory may have sent half of a span, and never sends the rest. While
+//! it keeps its origin (`running_fork`), those entries wait above the vector and are not counted.
 
 use std::collections::BTreeMap;
 
 use playmark_core::{
-    crdt::{EntryKey, EntryKind, WallTime},
+    crdt::{EntryKey, EntryKind, Origin, WallTime},
     playback::slot::TOMBSTONE,
     store::Read,
 };
@@ -18,35 +21,42 @@ use crate::{model, node::Node};
 /// A replica forgets displaced entries if it restarts, if a span never ends, and if a register expires.
 /// A new replica copies them. Only a
 /// purge merges the entries of tombstones and of whole titles.
-pub(crate) fn check(node: &Node, interruptions: u64) -> Result<(), Violation> {
-    check_counts(node, 1 + interruptions, |key| {
+pub(crate) fn check(node: &Node, running_fork: Option<Origin>, interruptions: u64) -> Result<(), Violation> {
+    check_counts(node, running_fork, 1 + interruptions, |key| {
         ![EntryKind::Register(TOMBSTONE), EntryKind::WholeTitle].contains(&key.kind)
     })
 }
 
 /// Checks after a purge with enough memory that an origin has one entry for each title or register.
-pub(crate) fn check_merged(node: &Node) -> Result<(), Violation> {
-    check_counts(node, 1, |key| key.register().is_none_or(|key| node.disk.image().register(&key).is_some()))
+pub(crate) fn check_merged(node: &Node, running_fork: Option<Origin>) -> Result<(), Violation> {
+    check_counts(node, running_fork, 1, |key| {
+        key.register().is_none_or(|key| node.disk.image().register(&key).is_some())
+    })
 }
 
 fn check_counts(
     node: &Node,
+    running_fork: Option<Origin>,
     count_max: u64,
     is_checked: impl Fn(&EntryKey) -> bool,
 ) -> Result<(), Violation> {
     let image = node.disk.image();
-    let mut counts = BTreeMap::<_, u64>::new();
-    for (origin, _, key) in image.store().entries() {
-        if is_checked(key) {
-            *counts.entry((origin, key)).or_default() += 1;
+    let vector = image.vector();
+    let mut entries = BTreeMap::<_, Vec<_>>::new();
+    for (origin, version, key) in image.store().entries() {
+        let is_waiting = Some(origin) == running_fork && version > vector.get(origin);
+        if is_checked(key) && !is_waiting {
+            entries.entry((origin, key)).or_default().push(version);
         }
     }
-    let Some(((origin, key), count)) = counts.into_iter().find(|&(_, count)| count > count_max) else {
-        return Ok(());
-    };
-    let key = model::describe_entry(key);
-    let details =
-        format!("n{} has {count} entries of {origin:?} for {key}, more than {count_max}", node.index);
+    let excess = entries.into_iter().find(|(_, versions)| versions.len() as u64 > count_max);
+    let Some(((origin, key), versions)) = excess else { return Ok(()) };
+    let details = format!(
+        "n{} has more than {count_max} entries of {origin:?} for {}: {versions:?}. Its vector is at {:?}",
+        node.index,
+        model::describe_entry(key),
+        vector.get(origin),
+    );
     Err(Violation::new("index_size", details))
 }
 

@@ -51,9 +51,12 @@ impl Simulation {
         // A new origin reissues earlier writes, and can log a key that it has just written itself.
         let reissues = u64::from(self.nodes.iter().any(Node::has_changed_origin));
         let interruptions = self.stats.crashes + self.connection_count + expiries + reissues;
+        let incarnations = self.nodes.iter().filter_map(|node| node.incarnation.as_ref());
+        let mut origins = incarnations.map(|incarnation| incarnation.replica().origin());
+        let running_fork = self.ledger.fork().and_then(|fork| origins.find(|&origin| origin == fork.origin));
         for index in 0..self.nodes.len() {
             if has_enough_memory {
-                index_size::check(&self.nodes[index], interruptions)?;
+                index_size::check(&self.nodes[index], running_fork, interruptions)?;
             }
             let Some(incarnation) = &mut self.nodes[index].incarnation else { continue };
             incarnation.purge = None;
@@ -62,7 +65,7 @@ impl Simulation {
             }
             index_size::check_purged(&self.nodes[index])?;
             if has_enough_memory {
-                index_size::check_merged(&self.nodes[index])?;
+                index_size::check_merged(&self.nodes[index], running_fork)?;
             }
         }
         Ok(())
