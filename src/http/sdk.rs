@@ -178,7 +178,7 @@ mod tests {
         ];
         assert_eq!(members(ENTRY, "Playmark"), members_of_playmark.into());
         assert_eq!(members(ENTRY, "Playmark"), members(TYPES, "Playmark"));
-        assert_eq!(members(TYPES, "Session"), BTreeSet::from(["detach", "seekTo", "id", "state"]));
+        assert_eq!(members(TYPES, "Session"), BTreeSet::from(["detach", "seekTo", "id", "state", "update"]));
         assert!(members(SESSION, "Session").is_superset(&members(TYPES, "Session")));
     }
 

@@ -25,7 +25,7 @@ export function Row({ playmark, marks, onPlay }: Props) {
           if (!episode) return null; // it has left the catalogue
           return (
             <li key={item.content} data-episode={item.content}>
-              <button className="card" onClick={() => onPlay({ episode })}>
+              <button className="card" onClick={() => onPlay({ episode, state: item.state })}>
                 <Picture episode={episode} progress={item} badge={item.follows && "Next episode"} />
                 <strong>{episode.show.name}</strong>
                 <span>

@@ -23,6 +23,7 @@ export function ShowPage({ playmark, show, marks, onMark, onPlay }: Props) {
   const upNext = findEpisode(progress?.up_next?.content);
   const suggested = upNext ?? all[0]!;
   const isBegun = Boolean(progress?.up_next?.resume_position_ms);
+  const state = progress?.up_next?.state;
   const season = chosenSeason ?? suggested.season;
 
   function mark(episode: Episode, watched: boolean) {
@@ -34,10 +35,12 @@ export function ShowPage({ playmark, show, marks, onMark, onPlay }: Props) {
   return (
     <section id="show">
       <div className="bar">
-        <button className="primary" onClick={() => onPlay({ episode: suggested })}>
+        <button className="primary" onClick={() => onPlay({ episode: suggested, state })}>
           {isBegun ? "Resume" : "Play"} {label(suggested)}
         </button>
-        {isBegun && <button onClick={() => onPlay({ episode: suggested, start_ms: 0 })}>From the beginning</button>}
+        {isBegun && (
+          <button onClick={() => onPlay({ episode: suggested, start_ms: 0, state })}>From the beginning</button>
+        )}
         {!progress && <p>Your progress cannot be loaded at the moment.</p>}
         <nav aria-label="Seasons">
           {show.seasons.map((_, index) => (
@@ -55,7 +58,7 @@ export function ShowPage({ playmark, show, marks, onMark, onPlay }: Props) {
             const watched = title?.watched ?? false;
             return (
               <li key={episode.id} data-episode={episode.id}>
-                <button className="card" onClick={() => onPlay({ episode })}>
+                <button className="card" onClick={() => onPlay({ episode, state: title?.state ?? state })}>
                   <Picture episode={episode} progress={title} />
                   <strong>{episode.name}</strong>
                   <span>{label(episode)}</span>

@@ -54,3 +54,10 @@ export const label = (episode: Episode) => `S${episode.season} E${episode.number
 
 /** All episodes of this example are the same film. */
 export const filmUrl = (episode: Episode) => `episode.webm?${episode.id}`;
+
+/** The subtitles by language code. An empty `state` clears the stored one. */
+export const languages: Record<string, string> = { "": "No subtitles", en: "English", es: "Español" };
+
+/** The example's subtitles only name their language. */
+export const subtitlesUrl = (code: string) =>
+  `data:text/vtt,${encodeURIComponent(`WEBVTT\n\n00:00.000 --> 59:00.000\n${languages[code]}`)}`;

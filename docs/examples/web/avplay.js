@@ -49,9 +49,9 @@ class AvplayMedia {
   }
 }
 
-export function play(playmark, url, content) {
+export function play(playmark, url, content, options) {
   const media = new AvplayMedia();
-  playmark.attach(media, content);
+  playmark.attach(media, content, options);
   avplay.open(url);
   avplay.setDisplayRect(0, 0, 1920, 1080);
   avplay.setListener({

@@ -2,12 +2,12 @@
 
 import shaka from "shaka-player";
 
-export async function play(playmark, video, url, content) {
-  playmark.attach(video, content);
+export async function play(playmark, video, url, content, options) {
+  const session = playmark.attach(video, content, options);
   const player = new shaka.Player();
   await player.attach(video);
   await player.load(url);
   // Otherwise the SDK needs 20 s to tell a film from a stream that grows.
-  if (!player.isDynamic()) playmark.attach(video, content, { live: false });
+  if (!player.isDynamic()) session.update({ live: false });
   return player;
 }

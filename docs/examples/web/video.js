@@ -2,11 +2,11 @@
 
 import videojs from "video.js";
 
-export function play(playmark, video, url, content) {
-  playmark.attach(video, content);
+export function play(playmark, video, url, content, options) {
+  const session = playmark.attach(video, content, options);
   const player = videojs(video);
   // Otherwise the SDK needs 20 s to tell a film from a stream that grows.
-  player.on("durationchange", () => playmark.attach(video, content, { live: player.duration() === Infinity }));
+  player.on("durationchange", () => session.update({ live: player.duration() === Infinity }));
   player.src({ src: url, type: "application/vnd.apple.mpegurl" });
   return player;
 }

@@ -1,4 +1,4 @@
-/** What the player observed. */
+/** What the player observed. Later releases may add events. */
 export type PlayerEvent = "playing" | "paused" | "seeked" | "stopped" | "ended" | "failed" | "restarted";
 
 /** When the viewer acted. */
@@ -149,13 +149,18 @@ export interface Media {
   removeEventListener(type: string, listener: (event: Event) => void): void;
 }
 
-export interface AttachOptions {
+export interface AttachOptions extends SessionOptions {
+  /** Records nothing. Default: `false`, unless the player is still attached to this title incognito. */
+  incognito?: boolean;
+}
+
+/** The options that can change during a session. */
+export interface SessionOptions {
   series?: string;
   /** The title that follows, such as the next episode. */
   next?: string;
   /** Where the credits begin. */
   credits_ms?: number;
-  incognito?: boolean;
   /** Where the viewer has chosen to start, instead of the resume point. 0 plays from the beginning. */
   start_ms?: number;
   /** Whether to seek to the resume point. Default: `true`. */
@@ -164,7 +169,7 @@ export interface AttachOptions {
   live?: boolean;
   /** `false` keeps the title out of *continue watching*. */
   row?: boolean;
-  /** Initial value of the session's `state`. */
+  /** Sets the session's `state`, for example to that of a card or of the previous episode. */
   state?: string;
   /** The date at the playhead. Makes positions in a live window dates, in ms since 1970. */
   playingDate?: () => Date | null;
@@ -223,9 +228,8 @@ export class Playmark extends EventTarget {
   /** The base URL of the preferred node. */
   readonly server: string;
   /**
-   * Follows a player until another title is attached to it. For the same title, returns the same
-   * session and only changes the options, unless the title's source has been unloaded. A player has
-   * one session, whichever `Playmark` attached it.
+   * Opens a title: starts a new session, at the resume point or at `start_ms`. Ends the player's previous
+   * session, whichever `Playmark` attached it. To change options, call the session's `update`.
    */
   attach(media: Media, content: string, options?: AttachOptions): Session;
   /** The resume point of a title: `null` if there is none, `undefined` if no node has answered. */
@@ -275,6 +279,8 @@ export interface Session extends EventTarget {
    * the title's stored text, from the event `opened` on. An empty text clears that.
    */
   state: string | undefined;
+  /** Changes the given options, and keeps the others. `start_ms` seeks each time it is given. */
+  update(options: SessionOptions): void;
   /** Seeks without counting it as the viewer's action. */
   seekTo(position_ms: number): void;
   /** Ends the session, and reports its last position. Call it when the viewer leaves the player. */

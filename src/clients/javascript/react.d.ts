@@ -1,10 +1,11 @@
-import type { AttachOptions, Playmark } from "./playmark.js";
+import type { AttachOptions, Media, Playmark, Session } from "./playmark.js";
 
 /**
- * Follows a media element, and returns its `ref`. Waits while there is no element, `Playmark` or title.
+ * Follows a media element. Pass `ref` to the element. `session` is `null` while there is no element,
+ * `Playmark` or title. Options take effect when their values change.
  *
  * ```tsx
- * const ref = usePlaymark(playmark, "metropolis", { series: "silent films" });
+ * const { ref, session } = usePlaymark(playmark, "metropolis", { series: "silent films" });
  * return <video ref={ref} src="/metropolis.mp4" controls />;
  * ```
  */
@@ -12,4 +13,4 @@ export function usePlaymark(
   playmark: Playmark | null | undefined,
   content: string | null | undefined,
   options?: AttachOptions,
-): (media: HTMLMediaElement | null) => void;
+): { ref: (media: Media | null) => void; session: Session | null };

@@ -1,25 +1,58 @@
 // A React hook that follows a media element. The package exports this file as it is, as `playmark/react`.
+//
+// A *viewing* lasts while the component is mounted with the same `Playmark` and title. It takes a new
+// session if React replaces the element or reruns the effects, or if `incognito` changes.
 
-import { useEffect, useRef, useState } from "react";
+import { useEffect, useLayoutEffect, useRef, useState } from "react";
+
+// After a layout effect, React renders again synchronously, so the component gets its session before any
+// of the session's events. React 18 warns about layout effects on a server.
+const useCommitEffect = typeof document === "undefined" ? useEffect : useLayoutEffect;
 
 export function usePlaymark(playmark, content, options) {
   // State and not a ref, because the element may appear or change without this component rendering.
   const [media, setMedia] = useState(null);
-  const session = useRef(null);
+  const [attached, setAttached] = useState(null);
+  const viewing = useRef(null);
+  const wanted = Object.assign({}, options);
 
-  useEffect(() => {
+  useCommitEffect(() => {
+    if (!isOfTitle(viewing.current, playmark, content)) viewing.current = { playmark, content, applied: {} };
     if (!playmark || !media || !content) return undefined;
-    session.current = playmark.attach(media, content, options);
+    const { current } = viewing;
+    // The handover keeps a new session from going back to `start_ms`, or to an older `state`.
+    const merged = Object.assign({}, wanted, current.handover, takeChanges(current, wanted));
+    const session = playmark.attach(media, content, merged);
+    current.session = session;
+    setAttached({ playmark, content, session });
     return () => {
-      session.current.detach();
-      session.current = null;
+      session.detach();
+      current.handover = session.handover;
+      current.session = null;
+      setAttached(null);
     };
-  }, [playmark, media, content, Boolean(options && options.incognito)]);
+  }, [playmark, media, content, wanted.incognito]);
 
-  // After each rendering. `attach` would take a reload after an error for a new viewing, and apply `start_ms` again.
-  useEffect(() => {
-    if (session.current) session.current.update(options || {});
+  useCommitEffect(() => {
+    const { current } = viewing;
+    if (current.session) current.session.update(takeChanges(current, wanted));
   });
 
-  return setMedia;
+  return { ref: setMedia, session: isOfTitle(attached, playmark, content) ? attached.session : null };
+}
+
+function isOfTitle(record, playmark, content) {
+  return record !== null && record.playmark === playmark && record.content === content;
+}
+
+/** Returns the options that have changed since the last call. A removed option is `undefined`. */
+function takeChanges(viewing, wanted) {
+  const changes = {};
+  for (const name of Object.keys(viewing.applied).concat(Object.keys(wanted))) {
+    if (wanted[name] !== viewing.applied[name]) changes[name] = wanted[name];
+  }
+  // Only an explicit `false` may end a private viewing.
+  if (changes.incognito === undefined || changes.incognito === null) delete changes.incognito;
+  viewing.applied = wanted;
+  return changes;
 }

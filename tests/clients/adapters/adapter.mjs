@@ -35,7 +35,7 @@ const commands = {
   },
   length(duration_ms, live) {
     video.duration = duration_ms / 1_000;
-    if (live) playmark.attach(video, title, { live: true });
+    if (live) session.update({ live: true });
   },
   skip: () => playmark.markWatched(title),
   state: (text = "") => void (session.state = text),

@@ -24,7 +24,7 @@ const attach = playmark.attach.bind(playmark);
 playmark.attach = (player, ...args) => {
   const session = attach(player, ...args);
   attached.push(args[0]);
-  if (sessions.get(player) !== session) session.addEventListener("opened", () => opened.add(session));
+  session.addEventListener("opened", () => opened.add(session));
   sessions.set(player, session);
   return session;
 };
@@ -45,7 +45,7 @@ playWithVideoJs(playmark, addVideo(), "/media/film/master.m3u8", "video.js");
 function Film() {
   const [count, setCount] = useState(0);
   const content = reported.react?.length > 3 ? "react-next" : "react";
-  const ref = usePlaymark(playmark, content, { series: "silent films" });
+  const { ref } = usePlaymark(playmark, content, { series: "silent films" });
   useEffect(() => {
     const timer = setTimeout(() => setCount(count + 1), 500);
     return () => clearTimeout(timer);

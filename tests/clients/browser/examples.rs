@@ -31,7 +31,6 @@ async fn every_example_resumes() {
         // All films play on while the test waits for the earlier examples.
         check_positions(&positions, 60.0, 60.0 + opened.elapsed().as_secs_f64());
     }
-    // After a reload, another call would start the title over at its `start_ms`.
-    let calls = browser.evaluate("attached.filter((content) => content === 'react-next').length").await;
-    assert_eq!(calls, 1, "rendering again does not attach again");
+    let calls = browser.evaluate("attached.length").await;
+    assert_eq!(calls, EXAMPLES.len(), "each example opens its title once");
 }

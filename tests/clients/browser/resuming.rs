@@ -179,7 +179,7 @@ async fn state_and_row_are_stored_with_the_position() {
     browser.seek(60).await; // a position near the start is not listed
     player.wait_for_resume_point(|point| point["position_ms"].as_u64() >= Some(60_000)).await;
     assert_eq!(node.get_profile_path("continue-watching").await["titles"][0]["content"], "film");
-    assert_eq!(browser.evaluate("playmark.attach(video, 'film', { row: false }) === session").await, true);
+    browser.evaluate("session.update({ row: false })").await;
     browser.play_until(65_000).await;
     wait_until(async || node.get_profile_path("continue-watching").await["titles"] == json!([])).await;
 }
@@ -188,7 +188,7 @@ async fn state_and_row_are_stored_with_the_position() {
 async fn next_title_is_offered_from_the_credits_on() {
     let player = TestPlayer::start_engaged().await;
     let TestPlayer { browser, node, .. } = &player;
-    browser.evaluate("void playmark.attach(video, 'film', { next: 'sequel', credits_ms: 60_000 })").await;
+    browser.evaluate("session.update({ next: 'sequel', credits_ms: 60_000 })").await;
     browser.seek(70).await;
     // The row is empty until the first heartbeat arrives, and then may have the film for a moment.
     wait_until(async || node.get_profile_path("continue-watching").await["titles"][0]["content"] == "sequel")

@@ -44,7 +44,7 @@ const scenarios = {
     await page.open(undefined, { live: true });
     await page.seek(117);
     await page.expect({ position_ms: 117_000, watched: false });
-    page.attach({ live: false });
+    page.session.update({ live: false });
     await page.seek(119);
     await page.expect({ position_ms: 119_000, watched: true });
   },
@@ -85,7 +85,7 @@ const scenarios = {
     await page.expect({ event: "ended", watched: false, resume_position_ms: 120_000, duration_ms: 5_400_000 });
 
     // The catalogue says that the video has been replaced.
-    page.attach({ credits_ms: 118_000 });
+    page.session.update({ credits_ms: 118_000 });
     await page.seek(119);
     await page.expect({ watched: true, duration_ms: 120_000 });
   },
@@ -108,7 +108,7 @@ const scenarios = {
     await page.seek(100);
     await page.playUntilSample(({ live }) => live);
     delete page.video.duration;
-    page.attach({ live: false });
+    page.session.update({ live: false });
     await page.seek(119);
     await page.expect({ watched: true, duration_ms: 120_000 });
   },
@@ -159,7 +159,7 @@ const scenarios = {
     await page.seek(20);
     // The server sends the last 6 s of the film as a new stream.
     page.video.src = "/media/ad.mp4";
-    page.attach({ isTitle: true, toTitleTime: (time) => time + 114, toStreamTime: (time) => time - 114 });
+    page.session.update({ isTitle: true, toTitleTime: (time) => time + 114, toStreamTime: (time) => time - 114 });
     await page.loaded();
     await page.seek(3);
     await page.expect((point) => point.position_ms === 117_000 && Math.abs(point.duration_ms - 120_000) < 500);
@@ -189,17 +189,17 @@ const scenarios = {
     check(first.deliberate && first.position_ms < 90_000, first);
     await page.expect((point) => point.position_ms < 90_000);
 
-    // A link with a time. Rendering again does not seek again.
+    // A link with a time. Updating another option does not seek again.
     page.replaceVideo();
     await page.open(FILM, { start_ms: 30_000 });
     await page.arriveAt(30);
     await page.seek(50);
-    page.attach({ start_ms: 30_000 });
+    page.session.update({ live: false });
     check(page.video.currentTime === 50, page.video.currentTime);
 
     // "From the beginning" of a watched film, in a player that is open.
     page.playmark.markWatched(page.content);
-    page.attach({ start_ms: 0 });
+    page.session.update({ start_ms: 0 });
     await page.arriveAt(0);
     await page.playUntilSample(({ event }) => event === "restarted");
   },
@@ -274,14 +274,13 @@ const scenarios = {
     }
     await player.destroy();
 
-    // The element has not fired `emptied` yet. A second call changes nothing.
+    // The element has not fired `emptied` yet.
     page.replaceVideo();
     await page.open(FILM, { start_ms: 30_000 });
     await page.seek(100);
     page.video.src = FILM;
-    const session = page.attach({ start_ms: 30_000 });
+    page.attach({ start_ms: 30_000 });
     await page.arriveAt(30);
-    check(page.attach({ start_ms: 30_000 }) === session, "it is the same session");
 
     // A reload without `attach`.
     await page.playUntilSample(({ event }) => event === "seeked");
@@ -367,6 +366,119 @@ const scenarios = {
       page.session.detach();
       await page.expect((point) => point.position_ms >= 100_000);
     }
+  },
+
+  // Opening a title, and changing its options
+
+  async attachResumesAPlayerThatWasStoppedByRewinding(page) {
+    await page.open(FILM);
+    await page.seek(100);
+    await page.seek(0);
+    page.attach();
+    const sample = await page.playUntilSample(({ event }) => event === "playing" || event === "seeked");
+    check(!sample.deliberate, sample);
+    await page.playUntilSample(({ position_ms }) => position_ms >= 100_000);
+    await page.expect((point) => point.position_ms >= 100_000);
+  },
+
+  async onlyAnExplicitOptionEndsIncognito(page) {
+    await page.open(FILM, { incognito: true });
+    page.session.update({ live: false, incognito: undefined });
+    await page.seek(20);
+    await page.open(undefined, { live: false });
+    await page.seek(30);
+    await page.expectNothingStored();
+
+    await page.open(undefined, { incognito: false });
+    await page.seek(40);
+    page.session.update({ incognito: true });
+    await page.seek(50);
+    await page.expect({ position_ms: 40_000, event: "stopped" });
+    check(page.problems.join() === "not-updated", page.problems);
+  },
+
+  async updatesReachTheNode(page) {
+    await page.open(FILM, { state: "en" });
+    await page.seek(20);
+    page.session.update({ series: "show", next: "second", state: "es" });
+    await page.expect({ position_ms: 20_000, series: "show", next: "second", state: "es" });
+    page.session.detach();
+    page.session.update({ start_ms: 0 });
+    check(page.video.currentTime === 20, "a session that has ended moves nothing");
+  },
+
+  async exampleKeepsAPrivateViewingPrivate(page) {
+    const hls = await page.openWithExample({ incognito: true });
+    await page.seek(100);
+    await page.playUntilSample(({ event }) => event === "playing");
+    await page.expectNothingStored();
+    hls.destroy();
+  },
+
+  async exampleKeepsItsOptionsThroughAReload(page) {
+    const hls = await page.openWithExample({ series: "show", next: "second", credits_ms: 100_000 });
+    await page.seek(40);
+    hls.loadSource("/media/film/master.m3u8?signature=new");
+    await page.dispatchEvents();
+    await page.playUntilSample(({ event, position_ms }) => event === "playing" && position_ms > 40_000);
+    await page.seek(102);
+    await page.expect({ position_ms: 102_000, completed: true, series: "show" });
+    await page.expectRow(["second"]);
+    hls.destroy();
+  },
+
+  // The React hook
+
+  async hookGivesAccessToItsSession(page) {
+    await page.store(40_000);
+    await page.render({ state: "en", credits_ms: 60_000 });
+    await page.arriveAt(40);
+    check(page.resumes.length === 1, page.resumes);
+    const { session } = page;
+    await page.render({ state: "es" });
+    await page.seek(70);
+    await page.expect({ position_ms: 70_000, state: "es", watched: false });
+
+    session.state = "de";
+    await page.render({ state: "es" });
+    check(page.session === session && session.state === "de", "rendering again changes nothing");
+    page.unmount();
+    await page.expect({ event: "stopped", state: "de" });
+  },
+
+  async hookContinuesInAReplacedElement(page) {
+    await page.store(100_000);
+    const options = { start_ms: 30_000, state: "en" };
+    await page.render(options);
+    await page.render(options, "replaced before playing");
+    await page.arriveAt(30);
+    await page.seek(60);
+    page.session.state = "es";
+    await page.render(options, "replaced after a seek");
+    await page.arriveAt(60);
+    check(page.session.state === "es", page.session.state);
+
+    // A remounted component opens the title again.
+    page.unmount();
+    await page.render({});
+    await page.arriveAt(60);
+    page.unmount();
+    await page.render(options);
+    await page.arriveAt(30);
+    page.unmount();
+  },
+
+  async hookKeepsAPrivateViewingPrivate(page) {
+    await page.render({ incognito: true });
+    await page.seek(40);
+    await page.render({}, "replaced");
+    await page.arriveAt(40);
+    await page.seek(50);
+    await page.expectNothingStored();
+    await page.render({ incognito: false }, "replaced");
+    await page.seek(70);
+    await page.expect({ position_ms: 70_000 });
+    page.unmount();
   },
 
   // Seeks of the SDK
@@ -755,6 +867,7 @@ class Page {
   problems = [];
   resumes = [];
   #hls = null;
+  #component = null;
 
   constructor(profile) {
     this.profile = profile;
@@ -804,6 +917,30 @@ class Page {
     this.video.src = url;
     await this.loaded();
     await this.open();
+  }
+
+  /** Like `open`, through the example for hls.js. Returns the player. */
+  async openWithExample(options) {
+    const { playWithHls } = await import("/bundles/integrations.js");
+    const playmark = { attach: (_video, _content, given) => this.attach(given) };
+    const hls = playWithHls(playmark, this.video, "/media/film/master.m3u8", this.content, options);
+    await this.loaded();
+    await until("the session opens", () => this.session.id);
+    return hls;
+  }
+
+  /** Like `open`, through the React hook. A new `key` replaces the element. */
+  async render(options, key) {
+    const { mountPlayer } = await import("/bundles/integrations.js");
+    this.#component ??= mountPlayer(this);
+    this.video = this.#component.render(options, { key, src: FILM });
+    await until("the session opens", () => this.session?.id);
+    await this.loaded();
+  }
+
+  unmount() {
+    this.#component.unmount();
+    this.#component = null;
   }
 
   /** Lets `television(seek, target_s)` decide what a change of `currentTime` does. */
@@ -878,6 +1015,12 @@ class Page {
         return isWanted(point);
       },
     );
+  }
+
+  async expectNothingStored() {
+    await this.sendAll();
+    const point = await this.resumePoint();
+    check(point.position_ms === null, point);
   }
 
   async expectRow(contents, parameters) {

@@ -70,6 +70,28 @@ async fn only_the_viewer_starts_a_title_over() {
 }
 
 #[tokio::test]
+async fn attach_opens_a_title_and_update_changes_its_options() {
+    tell(&[
+        "attachResumesAPlayerThatWasStoppedByRewinding",
+        "onlyAnExplicitOptionEndsIncognito",
+        "updatesReachTheNode",
+        "exampleKeepsAPrivateViewingPrivate",
+        "exampleKeepsItsOptionsThroughAReload",
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn hook_follows_its_options_and_its_element() {
+    tell(&[
+        "hookGivesAccessToItsSession",
+        "hookContinuesInAReplacedElement",
+        "hookKeepsAPrivateViewingPrivate",
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn seeks_of_the_sdk_are_never_the_viewers() {
     tell(&[
         "seekThatCannotSucceedIsAProblemAndKeepsHerPlace",

@@ -20,6 +20,7 @@ const ROW: &str = "document.querySelector('#row h2') && \
 /// The ids of the season's episodes with a check mark.
 const CHECKED: &str = "[...document.querySelectorAll('#show .check[aria-pressed=true]')]\
     .map((check) => check.parentNode.dataset.episode)";
+const SUBTITLES: &str = "document.querySelector('track')?.srclang";
 const VIDEO: &str = "document.querySelector('video')";
 
 /// Keeps the film still, so that each position is exact however long a step takes. Also notes the element's
@@ -51,6 +52,7 @@ async fn viewer_clicks_through_the_app() {
     // The player resumes, and the row follows it.
     click(browser, "Resume S1 E2").await;
     wait_for_film(browser, "north/s1e2", 30).await;
+    click(browser, "Español").await;
     seek(browser, 60).await;
     click(browser, "Back").await;
     expect(browser, "document.querySelector('#row progress')?.position", json!(0.5)).await;
@@ -60,9 +62,16 @@ async fn viewer_clicks_through_the_app() {
     wait_for_film(browser, "north/s1e2", 60).await;
     click(browser, "Next episode").await;
     wait_for_film(browser, "north/s1e3", 0).await;
+    expect(browser, SUBTITLES, json!("es")).await;
     click(browser, "Back").await;
     expect(browser, ROW, json!(["north/s1e3"])).await;
     expect(browser, CHECKED, json!(["north/s1e1", "north/s1e2"])).await;
+
+    // The episode has no state of its own yet, so the subtitles come from its card.
+    click(browser, "Play S1 E3").await;
+    wait_for_film(browser, "north/s1e3", 0).await;
+    expect(browser, SUBTITLES, json!("es")).await;
+    click(browser, "Back").await;
 
     // A check mark on the finale leads into the next season.
     click(browser, "Polar Night is watched").await;

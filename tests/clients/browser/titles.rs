@@ -28,7 +28,7 @@ const ORDERS: [&str; 2] = ["attach-first", "load-first"];
 const MEDIA: [(&str, u32); 3] = [("ad", 6), ("film", 120), ("next", 120)];
 
 const EXAMPLES_PAGE: &str =
-    r#"<!doctype html><title>Examples</title><script type="module" src="/examples.js"></script>"#;
+    r#"<!doctype html><title>Examples</title><script type="module" src="/bundles/examples.js"></script>"#;
 
 /// A part of Vidstack that it loads from another site.
 const VIDSTACK_ICONS: &str = "https://cdn.jsdelivr.net/npm/media-icons@1.1.5/dist/cdn.js/+esm";
@@ -75,7 +75,7 @@ async fn advertisement_is_announced_and_not_reported() {
     let samples = "received.filter(([name]) => name === 'sent').length";
 
     // Inside the source of the film, only the page knows.
-    browser.evaluate("void playmark.attach(video, 'film', { isAd: () => window.isAd })").await;
+    browser.evaluate("session.update({ isAd: () => window.isAd })").await;
     browser.evaluate("void (window.isAd = true)").await;
     player.wait_until_acknowledged().await;
     let count = browser.evaluate(samples).await;
@@ -84,7 +84,7 @@ async fn advertisement_is_announced_and_not_reported() {
     browser.evaluate("void (window.isAd = false)").await;
     browser.wait_until(&format!("{samples} > {count}")).await;
 
-    browser.evaluate("void playmark.attach(video, 'film', { isAd: undefined })").await;
+    browser.evaluate("session.update({ isAd: undefined })").await;
     // In a loop, because a busy machine may count less than 5 s of the advertisement's 6 s.
     browser.evaluate("void ((video.src = '/media/ad.mp4'), (video.loop = true), video.play())").await;
     browser.wait_until("received.some(([, { kind }]) => kind === 'other-source')").await;
@@ -97,7 +97,7 @@ pub(super) fn router() -> Router {
     Router::new()
         .route("/titles", get(async || Html(include_str!("titles.html"))))
         .route("/examples", get(async || Html(EXAMPLES_PAGE)))
-        .route("/examples.js", get(serve_examples))
+        .route("/bundles/{name}", get(serve_bundle))
         .route("/packages/{*path}", get(serve_package))
         .route("/media/{*path}", get(serve_media))
 }
@@ -110,9 +110,9 @@ async fn serve_package(Path(path): Path<String>) -> Response {
     ([(header::CONTENT_TYPE, "text/javascript")], script).into_response()
 }
 
-/// The bundle of `examples.js`.
-async fn serve_examples() -> Response {
-    let script = std::fs::read(players_folder().join("examples.js")).expect("`tests/run browser` builds it");
+/// The bundle of `examples.js` or `integrations.js`.
+async fn serve_bundle(Path(name): Path<String>) -> Response {
+    let script = std::fs::read(players_folder().join(name)).expect("`tests/run browser` builds it");
     ([(header::CONTENT_TYPE, "text/javascript")], script).into_response()
 }
 

@@ -80,8 +80,7 @@ export class Playhead {
   #unansweredRequests = 0; // changes that have caused no `seeking` yet. Televisions delay or ignore some
   #isRequested = false; // whether the latest `seeking` may answer one of them
   #place_s = null; // the latest target, or else the latest position since the title is settled
-  #isReloadExpected = false; // whether the page has attached the title again since it last played
-  #unload_ms = -Infinity; // `played_ms` when the title's source was last unloaded
+  #isReloadExpected = false; // whether the page has updated the session since the title last played
   #pause_start_ms = null;
   played_ms = 0; // playing time of the title
   deliberate = false; // whether the viewer has chosen a position, and the player has not fallen back since
@@ -161,13 +160,6 @@ export class Playhead {
   /** Whether a seek is under way. A seek to 0 during a pause lasts until the title plays. */
   get isSeeking() {
     return this.#media.seeking || this.#seek_start_s !== null;
-  }
-
-  /** Whether the title's source was unloaded, and the viewer has hardly watched it since. */
-  get wasUnloaded() {
-    // The event `emptied` comes a moment after the page has replaced the source.
-    const isEmpty = this.#hasStarted && this.#media.readyState === HAVE_NOTHING;
-    return isEmpty || this.played_ms < this.#unload_ms + ENGAGED_MS;
   }
 
   /** Whether the element shows the title. Otherwise the position has no meaning. */
@@ -320,7 +312,7 @@ export class Playhead {
     this.#isOfEarlierTitle = false;
   }
 
-  /** The page has attached the title again, so a new source of the same length is not the next episode. */
+  /** The page still describes this title, so a new source of the same length is not the next episode. */
   expectReload() {
     this.#isReloadExpected = true;
   }
@@ -440,7 +432,6 @@ export class Playhead {
     if (this.#hasStarted) {
       const isRewound = this.#seek_start_s !== null && this.#last_s < SKIP_MAX_S;
       this.#stop_s = isRewound ? this.#seek_start_s : this.#last_s;
-      this.#unload_ms = this.played_ms;
       this.#other_s = 0;
     } else {
       this.#other_s += this.#last_s ?? 0;

@@ -90,23 +90,19 @@ export class Playmark extends Emitter {
   }
 
   /**
-   * Follows a media element until `detach` is called or another title is attached to the element. For
-   * the same title, it returns the same session and only changes the options, unless the title's
-   * source has been unloaded.
+   * Opens a title: starts a new session, which follows the media element until `detach` is called or the
+   * element is attached again.
    */
   attach(media, content, options) {
-    options ??= {};
     try {
       if (this.#isClosed) throw new Error("this Playmark is closed");
       if (!media?.addEventListener) throw new Error("the first argument is no media element");
       const current = latestSessions.get(media);
-      if (current?.isFor(this.#context, content, options)) {
-        current.update(options);
-        return current;
-      }
+      // Only an explicit `false` may end a private viewing.
+      const incognito = options?.incognito ?? current?.incognitoFor(content);
       current?.detach();
       if (!content) throw new Error("the title has no id");
-      const session = new Session(this.#context, this.#outbox, media, content, options);
+      const session = new Session(this.#context, this.#outbox, media, content, { ...options, incognito });
       this.#context.sessions.add(session);
       latestSessions.set(media, session);
       return session;

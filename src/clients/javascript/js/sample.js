@@ -3,7 +3,7 @@
 // A *sample* is what the player observed at one moment. A *heartbeat* is the message that carries it
 // to a node. A sample is a plain object, so that IndexedDB can store it, with these fields:
 //
-//   title     profile, content, device, series, incognito, row, next
+//   title     profile, content, device, series, updatedSeries, incognito, row, next
 //   timeline  session, token, monotonic_start_ms, wall_start_ms, last_server_time_ms
 //   moment    seq, elapsed_ms (since the timeline started), taken_at_ms (by the wall clock)
 //   player    position_ms, duration_ms, credits_ms, live, rate, event, played_ms, deliberate, state
@@ -89,6 +89,7 @@ export function toHeartbeat(sample) {
     played_ms: sample.played_ms,
     deliberate: sample.deliberate,
     credits_ms: sample.credits_ms,
+    series: sample.updatedSeries,
     row: sample.row,
     state: sample.state,
     next: sample.next,

@@ -23,7 +23,8 @@ export class Session extends Emitter {
   #context;
   #outbox;
   #request; // body of the request for a session
-  #options; // of `attach`
+  #options; // of `attach` and `update`
+  #updatedSeries; // from `update`. The token may name another, so heartbeats carry it
   #state; // the page's text
   #storedState; // the title's text in the latest answer
   #isStateSent = false;
@@ -50,7 +51,7 @@ export class Session extends Emitter {
     const { series, incognito, row, state } = options;
     this.#context = context;
     this.#outbox = outbox;
-    this.#options = { ...options }; // a copy, because `update` changes it
+    this.#options = options;
     this.#state = state;
     this.#request = { profile, content, device, series, incognito, row };
     const handleEvent = (event) => this.#handleEvent(event);
@@ -73,31 +74,42 @@ export class Session extends Emitter {
   }
 
   set state(text) {
-    if (text === this.#state) return;
+    if (text === this.#state || this.#isDetached) return;
     this.#state = text;
     this.#isStateSent = false;
     if (this.#playhead.isPaused) this.#repeat(this.#lastSample?.event); // else the next sample has it
   }
 
-  /** Whether a call of `attach` only changes the options of this session, and does not start another. */
-  isFor(context, content, { incognito, isTitle, start_ms }) {
-    // The viewer has left the player and opens the title again, unless the page only describes its new source.
-    const isAboutSource = isTitle !== undefined && !Number.isFinite(start_ms);
-    if (this.#playhead.wasUnloaded && !isAboutSource) return false;
-    const isSameTitle = this.#context === context && this.#request.content === content;
-    return isSameTitle && !this.#isDetached && Boolean(this.#request.incognito) === Boolean(incognito);
+  /** The option `incognito`, if this session still follows that title. */
+  incognitoFor(content) {
+    return !this.#isDetached && content === this.#request.content ? this.#request.incognito : undefined;
   }
 
-  /** Changes options. `state` is only an initial value. */
-  update({ state, ...options }) {
-    const before = { ...this.#options };
-    Object.assign(this.#options, options); // in place, because the playhead reads the same object
-    const { series, row } = this.#options;
+  /** The options with which the React hook continues this viewing in another session. */
+  get handover() {
+    const { incognito } = this.#request;
+    let start_ms; // by default, the resume point is where this session stops
+    if (this.#startEvent) start_ms = this.#playhead.place_ms;
+    else if (incognito) start_ms = this.#lastSample?.position_ms;
+    return { incognito, start_ms, state: this.#state };
+  }
+
+  /** Changes the given options, and keeps the others. */
+  update(changes) {
+    if (this.#isDetached) return;
+    const { incognito, state, start_ms, isTitle } = changes ?? {};
+    if (incognito !== undefined && Boolean(incognito) !== Boolean(this.#request.incognito)) {
+      this.#emitProblem("not-updated", "only `attach` can change `incognito`");
+      if (incognito) return this.detach(); // the viewer must not be recorded any further
+    }
+    // In place, because the playhead reads the same object.
+    const { series, row } = Object.assign(this.#options, changes);
+    if (series !== this.#request.series) this.#updatedSeries = series;
     Object.assign(this.#request, { series, row });
     this.#playhead.expectReload();
-    // Only changes count, because a component repeats its options each time it renders.
-    if (options.isTitle && !before.isTitle) this.#playhead.claimSource();
-    if (options.start_ms !== before.start_ms) this.#startAt(options.start_ms);
+    if (isTitle) this.#playhead.claimSource();
+    this.#startAt(start_ms);
+    if (state !== undefined) this.state = state;
   }
 
   /** Seeks to the start that the viewer has chosen, if any. */
@@ -402,7 +414,7 @@ export class Session extends Emitter {
     const times = { ...this.#timeline, elapsed_ms: this.#elapsed_ms };
     if (event === "playing") event = this.#startEvent ?? event;
     this.#startEvent = null;
-    this.#add({ ...this.#request, ...times, ...this.#playhead.sample, next: this.#options.next, event });
+    this.#add({ ...this.#request, ...times, ...this.#playhead.sample, event });
   }
 
   /**
@@ -423,6 +435,10 @@ export class Session extends Emitter {
     this.#seq += 1;
     this.#lastSample = {
       ...sample,
+      // A repeated sample may predate an `update`.
+      next: this.#options.next,
+      row: this.#options.row,
+      updatedSeries: this.#updatedSeries,
       seq: this.#seq,
       played_ms: Math.round(played_ms),
       deliberate,
