@@ -295,7 +295,8 @@ async fn unauthenticated_node_accepts_only_local_and_allowed_hosts() {
         assert_eq!((status, parse_problem(&body)), (403, (403, "forbidden")), "{host}");
         assert_eq!(get_with_host(&node, host, "/healthz").await.0, 200, "{host}");
     }
-    let (_home, node) = Node::start_with_config("http.allowed_hosts = ['tv.example']").await;
+    let (_home, node) = Node::start_with_config("http.allowed_hosts = ['tv.example', '10.0.2.2']").await;
+    assert_eq!(get_with_host(&node, "Host: 10.0.2.2:7080\r\n", path).await.0, 200, "an Android emulator");
     let mut line = RawConnection::connect(&node).await;
     line.send(format!("GET {path} HTTP/1.1\r\nHost: tv.example\r\nConnection: close\r\n\r\n")).await;
     assert_eq!(split_response(&line.read_to_end().await).0, 200);
