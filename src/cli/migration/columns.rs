@@ -44,8 +44,12 @@ pub(super) struct Mapping {
     column: String,
 }
 
-/// The meanings of columns, by their names in lower case.
-pub(super) struct Columns(BTreeMap<String, Meaning>);
+/// The meanings of columns. All names are in lower case.
+pub(super) struct Columns {
+    meanings: BTreeMap<String, Meaning>,
+    /// The columns that `--column` names.
+    pub(super) mapped: BTreeMap<String, Field>,
+}
 
 /// The keys in which DynamoDB and MongoDB wrap a value, to name its type.
 const TYPE_KEYS: [&str; 10] =
@@ -100,28 +104,24 @@ impl Columns {
     pub(super) fn new(mappings: &[Mapping]) -> anyhow::Result<Self> {
         let mut columns = standard_names();
         columns.retain(|_, meaning| mappings.iter().all(|mapping| mapping.meaning.field != meaning.field));
+        let mut mapped = BTreeMap::new();
         for Mapping { meaning, column } in mappings.iter().filter(|mapping| !mapping.column.is_empty()) {
-            let uses = mappings.iter().filter(|other| other.column == *column).count();
-            ensure!(uses == 1, "`--column` gives `{column}` two meanings");
+            let earlier = mapped.insert(column.clone(), meaning.field);
+            ensure!(earlier.is_none(), "`--column` gives `{column}` two meanings");
             columns.insert(column.clone(), *meaning);
         }
-        Ok(Self(columns))
+        Ok(Self { meanings: columns, mapped })
     }
 
     pub(super) fn meaning(&self, column: &str) -> Option<Meaning> {
-        self.0.get(column).copied()
+        self.meanings.get(column).copied()
     }
 
     /// Checks that a header has the required fields, and each column that `--column` names.
-    pub(super) fn check_header(
-        &self,
-        header: &[String],
-        required: &[Field],
-        mappings: &[Mapping],
-    ) -> anyhow::Result<()> {
+    pub(super) fn check_header(&self, header: &[String], required: &[Field]) -> anyhow::Result<()> {
         let all = header.join(", ");
-        for Mapping { column, .. } in mappings {
-            ensure!(column.is_empty() || header.contains(column), "no column `{column}`, only: {all}");
+        for column in self.mapped.keys() {
+            ensure!(header.contains(column), "no column `{column}`, only: {all}");
         }
         for field in required {
             let name = field.name();
@@ -150,13 +150,20 @@ impl Columns {
         for (name, value) in object {
             let name = prefix.to_owned() + &name.to_lowercase();
             let value = without_type(value);
-            let is_state = self.meaning(&name).is_some_and(|meaning| meaning.field == Field::State);
-            if value.is_object() && is_state {
-                columns.insert(name, value.to_string().into());
-            } else if let Value::Object(nested) = value {
-                self.add_fields(&format!("{name}."), nested, columns);
-            } else {
+            let Value::Object(nested) = value else {
                 columns.insert(name, value);
+                continue;
+            };
+            let prefix = format!("{name}.");
+            let has_mapped_field = self.mapped.keys().any(|column| column.starts_with(&prefix));
+            // `--column duration_ms=state.length` overrides the default meaning of `state`.
+            let is_state = self.meaning(&name).is_some_and(|meaning| meaning.field == Field::State)
+                && (self.mapped.contains_key(&name) || !has_mapped_field);
+            if is_state {
+                columns.insert(name, Value::Object(nested.clone()).to_string().into());
+            }
+            if has_mapped_field || !is_state {
+                self.add_fields(&prefix, nested, columns);
             }
         }
     }

@@ -57,6 +57,7 @@ pub(super) fn run(file: &Path, mut rows: Rows, options: &RowOptions) -> anyhow::
     print_line("")?;
     totals.print()?;
     rows.survey.print_warnings();
+    rows.check_mappings()?;
     let Examples { count, first } = totals.invalid;
     if count > 0 {
         bail!("{count} of {} rows are invalid, the first in {first}", count + totals.valid);

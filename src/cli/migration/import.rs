@@ -87,9 +87,13 @@ pub(crate) fn run(flags: &ImportFlags) -> Result<(), Failure> {
     if flags.dry_run {
         return Ok(dry_run::run(file, rows, &flags.options)?);
     }
+    if !is_stream(file) {
+        rows.find_mapped_columns().context("nothing was imported")?;
+        rows = Rows::open(file, &flags.options)?;
+    }
     let node = flags.node.connect()?;
     let mut import = Import::start(flags, &node).map_err(Failure::Usage)?;
-    let result = import.send_all(&node, &mut rows);
+    let result = import.send_all(&node, file, &mut rows);
     rows.survey.print_warnings();
     if let Err(error) = result {
         let hint = "the import is incomplete; run the same command again to continue";
@@ -133,11 +137,15 @@ impl Import {
         Ok(Self { checkpoint, checkpoint_path, rejected: RejectedList::new(rejected_path) })
     }
 
-    fn send_all(&mut self, node: &Client, rows: &mut Rows) -> anyhow::Result<()> {
+    fn send_all(&mut self, node: &Client, file: &Path, rows: &mut Rows) -> anyhow::Result<()> {
         for row in rows.take(self.checkpoint.rows) {
             row?;
         }
         let mut batches = read_batches(rows)?;
+        if is_stream(file) {
+            rows.check_mappings()
+                .context("nothing was imported; if a column first appears late, import from a file")?;
+        }
         if self.checkpoint.rows == 0 {
             check_start(&batches, rows)?;
         }

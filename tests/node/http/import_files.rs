@@ -31,6 +31,28 @@ async fn streams_and_compressed_files_need_no_progress_file() {
 }
 
 #[tokio::test]
+async fn column_option_takes_effect_or_fails() {
+    let (home, node) = Node::start_in_temp_dir().await;
+    let row = r#"{"profile":"ada","time":1400000000,"position_ms":900000,"content":"#;
+    // Only the last row has the column, long after the first requests.
+    let others = format!("{row}\"faust\"}}\n").repeat(5_000);
+    write(&home, "old.jsonl", &format!(r#"{others}{row}"film","state":{{"seen":true}}}}"#));
+    for command in
+        ["import old.jsonl", "import - <old.jsonl", "import old.jsonl --dry-run", "compare old.jsonl"]
+    {
+        let script = format!("playmark {command} --column watched=state.sen");
+        let [_, errors] = node.run_script(home.path(), &script).await.expect_code(1);
+        assert!(errors.contains("`--column watched=state.sen` has no effect"), "{script}: {errors}");
+    }
+    node.assert_no_writes("the failed imports").await;
+
+    let script = "playmark import old.jsonl --column watched=state.seen";
+    node.run_script(home.path(), script).await.expect_code(0);
+    let point = node.resume_point("film").await;
+    assert!(point["watched"] == true && point["state"].is_null(), "{point}");
+}
+
+#[tokio::test]
 async fn rejected_rows_are_printed_if_no_file_can_take_them() {
     let (home, node) = Node::start_in_temp_dir().await;
     write(&home, "old.csv", &format!("{HEADER}ada,faust,900,1400000000\nada,greed,far,1400000000\n"));

@@ -81,6 +81,7 @@ pub(crate) fn run(flags: &CompareFlags) -> Result<(), Failure> {
         }
     }
     rows.survey.print_warnings();
+    rows.check_mappings()?;
     let mut failures = Vec::new();
     if invalid.count > 0 {
         failures.push(format!(

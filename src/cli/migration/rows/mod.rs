@@ -117,6 +117,11 @@ impl Rows {
     fn new(input: Input, options: &RowOptions) -> anyhow::Result<Self> {
         let table = Table::open(input)?;
         let columns = Columns::new(&options.mappings)?;
+        for (field, new_id) in [(Field::Profile, &options.profile), (Field::Content, &options.content)] {
+            let is_overridden = new_id.is_some() && columns.mapped.values().any(|mapped| *mapped == field);
+            let name = field.name();
+            ensure!(!is_overridden, "`--column {name}=…` has no effect with `--{name}`: remove one of them");
+        }
         if let Some(header) = table.header() {
             let mut required = Vec::new();
             if options.profile.is_none() {
@@ -126,7 +131,7 @@ impl Rows {
                 required.push(Field::Content);
             }
             required.push(Field::Time);
-            columns.check_header(header, &required, &options.mappings)?;
+            columns.check_header(header, &required)?;
         }
         Ok(Self {
             table,
@@ -141,6 +146,24 @@ impl Rows {
     /// Describes the format of the file.
     pub(super) fn format(&self) -> String {
         self.table.format()
+    }
+
+    /// Fails if no row so far has a column that `--column` names. A header is checked on opening instead.
+    pub(super) fn check_mappings(&self) -> anyhow::Result<()> {
+        for (column, field) in &self.columns.mapped {
+            ensure!(
+                self.table.header().is_some() || self.survey.columns.contains_key(column),
+                "`--column {}={column}` has no effect: no row has a value named `{column}`",
+                field.name()
+            );
+        }
+        Ok(())
+    }
+
+    /// Reads until each column that `--column` names has appeared, which is usually in the first row.
+    pub(super) fn find_mapped_columns(mut self) -> anyhow::Result<()> {
+        while self.check_mappings().is_err() && self.read()?.is_some() {}
+        self.check_mappings()
     }
 
     fn read(&mut self) -> io::Result<Option<Row>> {
