@@ -64,7 +64,6 @@ fn routes() -> Vec<Route> {
         Route::read(routes!(lists::list_plays), Profile(&[Read]), ByPath),
         Route::write(routes!(commands::mark_watched), Profile(&[Write]), ByPath),
         Route::write(routes!(commands::dismiss), Profile(&[Write]), ByPath),
-        Route::write(routes!(commands::undo_dismissal), Profile(&[Write]), ByPath),
         Route::write(routes!(erasures::erase_title), Profile(&[Write]), ByPath),
         Route::read(routes!(settings::get_settings), Profile(&[Read]), ByPath),
         Route::write(routes!(settings::update_settings), Profile(&[Write]), ByPath),

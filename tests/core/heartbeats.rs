@@ -36,7 +36,7 @@ fn all_heartbeat_fields_are_parsed() {
         played_ms: Some(60_000),
         deliberate: Some(true),
         series: Series::parse("metropolis trilogy").ok(),
-        live: true,
+        live: Some(true),
         row: Some(false),
         state: Some("subtitles=de".into()),
         next: ContentId::parse("film 2").ok(),
@@ -178,7 +178,8 @@ fn position(json: &str) -> Result<u64, InvalidRequest> {
 
 fn duration(json: &str) -> Option<u64> {
     let heartbeat = parse(&format!(r#"{{"position_ms":100000,"duration_ms":{json}}}"#)).expect(json);
-    assert_eq!(heartbeat.ignored, [], "it means something: {json}");
+    let is_too_short = json.parse().is_ok_and(|length_ms: u64| (1..95_000).contains(&length_ms));
+    assert_eq!(heartbeat.ignored.len(), usize::from(is_too_short), "{json}");
     heartbeat.duration_ms
 }
 

@@ -137,7 +137,7 @@ pub(super) async fn explain(cluster: &LocalCluster, titles: &BTreeSet<Title>) ->
     let mut lines = String::new();
     for Title { profile, content } in titles {
         for (node, _) in cluster.nodes() {
-            let path = resume_point_url("", profile, content) + "?explain=1";
+            let path = resume_point_url("", profile, content) + "?explain=true";
             let response = cluster.api().file(&cluster.node_url(&node), &path).await;
             let body = match response.as_ref().map_err(ApiError::to_string) {
                 Ok(response) => String::from_utf8_lossy(response.body()).into_owned(),

@@ -375,7 +375,7 @@ impl Screen {
             rate_thousandths: 1_000,
             played_ms: Some(sample.played_ms),
             deliberate: Some(sample.deliberate),
-            live: false,
+            live: None,
             row: None,
             state: Some(sample.position_ms.to_string().into()),
             next: self.programme.next.clone(),

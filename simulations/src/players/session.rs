@@ -264,7 +264,7 @@ impl PlayerSession {
             played_ms: Some(sample.played_ms),
             deliberate: Some(sample.deliberate),
             series: None,
-            live: false,
+            live: None,
             row: None,
             state: None,
             next: None,

@@ -15,6 +15,7 @@ use utoipa::{
     openapi::{KnownFormat, ObjectBuilder, RefOr, Schema, SchemaFormat, schema::Type},
 };
 
+use super::json::Ignored;
 use crate::{
     crdt::{CONTENT_BYTES_MAX, ContentId, IdError, PROFILE_BYTES_MAX, ProfileId},
     playback::{
@@ -105,9 +106,16 @@ const LENGTH_PERCENT_MIN: u64 = 95;
 
 impl Length {
     /// Returns the length of a title, if it is known and fits the position.
-    pub fn of_title(duration: Option<Self>, position_ms: u64) -> Option<u64> {
+    pub fn of_title(duration: Option<&Self>, position_ms: u64) -> Option<u64> {
         let length = duration?.0?;
         if length * 100 >= position_ms * LENGTH_PERCENT_MIN { Some(length) } else { None }
+    }
+
+    /// Reports a known length that [`Self::of_title`] drops.
+    pub fn report_misfit(duration: Option<&Self>, position_ms: u64) -> Option<Ignored> {
+        let is_dropped = duration?.0.is_some() && Self::of_title(duration, position_ms).is_none();
+        let reason = "is less than `position_ms`: send the length of the title in milliseconds";
+        is_dropped.then(|| Ignored::new("duration_ms", reason))
     }
 }
 

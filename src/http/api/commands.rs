@@ -19,7 +19,7 @@ use playmark_node::{DurabilityLevel, identity};
 use crate::{
     api::{
         params::{DurabilityQuery, TitleParams, write_headers},
-        requests::{MarkWatched, SetResumePoint},
+        requests::{Dismiss, MarkWatched, SetResumePoint},
     },
     auth::RequestAuth,
     problems::Problem,
@@ -52,9 +52,11 @@ pub(crate) async fn mark_watched(
     put,
     path = "/v1/profiles/{profile}/dismissed/{*content}",
     tag = "commands",
-    summary = "Remove a title from continue watching",
-    description = "The title returns when it is played again.",
+    summary = "Remove a title from continue watching, or undo that",
+    description = "The title returns when it is played again. With `false`, it returns to its place in the \
+        list, and so does its series.",
     params(TitleParams, DurabilityQuery),
+    request_body = Dismiss,
     responses((status = 204, description = "Done, and synced to disk.", headers(("Playmark-Dot"), ("Playmark-Durability")))),
 )]
 pub(crate) async fn dismiss(
@@ -62,26 +64,10 @@ pub(crate) async fn dismiss(
     auth: RequestAuth,
     title: TitleId,
     durability: DurabilityLevel,
+    JsonBody(Dismiss { dismissed }): JsonBody<Dismiss>,
 ) -> Result<Response, Problem> {
-    execute(&app, &auth, &title, ViewerCommand::Dismiss, durability).await
-}
-
-#[utoipa::path(
-    delete,
-    path = "/v1/profiles/{profile}/dismissed/{*content}",
-    tag = "commands",
-    summary = "Undo the removal from continue watching",
-    description = "The title returns to its place in the list, and so does its series.",
-    params(TitleParams, DurabilityQuery),
-    responses((status = 204, description = "Done, and synced to disk.", headers(("Playmark-Dot"), ("Playmark-Durability")))),
-)]
-pub(crate) async fn undo_dismissal(
-    State(app): State<App>,
-    auth: RequestAuth,
-    title: TitleId,
-    durability: DurabilityLevel,
-) -> Result<Response, Problem> {
-    execute(&app, &auth, &title, ViewerCommand::UndoDismissal, durability).await
+    let command = if dismissed { ViewerCommand::Dismiss } else { ViewerCommand::UndoDismissal };
+    execute(&app, &auth, &title, command, durability).await
 }
 
 #[utoipa::path(

@@ -229,7 +229,7 @@ pub(crate) async fn get_erasure(
     path: PathParameters,
 ) -> Result<Json<ErasureProgress>, Problem> {
     let text = path.get("dot")?;
-    let fix = "must be the id from the response: 32 hexadecimal digits, a colon and a number";
+    let fix = "must be the id from the response, unchanged";
     let dot: Dot = text.parse().map_err(|_| Problem::invalid("erasure", fix))?;
     let node = &app.node;
     let ReplicationStatus { is_stored, is_synced, peers } = node.profiles().replication_status(dot).await?;

@@ -8,6 +8,7 @@ use playmark_core::{
             self, Content, Count, Device, Length, Milliseconds, Percent, Playhead, Profile, Series, Session,
             Timestamp, Token,
         },
+        json::Ignored,
     },
 };
 use serde::Deserialize;
@@ -100,6 +101,10 @@ impl Request for SetResumePoint {
     fn is_lenient(field: &str) -> bool {
         !matches!(field, "position_ms" | "session")
     }
+
+    fn unused_fields(&self) -> Vec<Ignored> {
+        Vec::from_iter(Length::report_misfit(self.duration_ms.as_ref(), self.position_ms.0))
+    }
 }
 
 impl From<SetResumePoint> for Bookmark {
@@ -107,7 +112,7 @@ impl From<SetResumePoint> for Bookmark {
         let position_ms = request.position_ms.0;
         Self {
             position_ms,
-            duration_ms: Length::of_title(request.duration_ms, position_ms),
+            duration_ms: Length::of_title(request.duration_ms.as_ref(), position_ms),
             credits_ms: request.credits_ms.and_then(Into::into),
             device: request.device.map(Into::into),
             series: request.series.map(Into::into),
@@ -129,13 +134,23 @@ pub(crate) struct MarkWatched {
 
 impl Request for MarkWatched {}
 
-/// All settings of a profile. Omitted settings return to the node's defaults.
+/// Whether the viewer has removed a title from continue watching.
+#[derive(Deserialize, ToSchema)]
+#[schema(example = json!({"dismissed": true}))]
+pub(crate) struct Dismiss {
+    pub(super) dismissed: bool,
+}
+
+impl Request for Dismiss {}
+
+// The node's own copy may be stale, so it never fills in a missing field.
+/// The settings of a profile.
 #[derive(Deserialize, ToSchema)]
 #[schema(example = json!({"recording": true, "completed_percent": 90}))]
 pub(crate) struct UpdateSettings {
-    /// If false, nodes acknowledge heartbeats, but store only commands. The default is true.
-    recording: Option<bool>,
-    /// Share of its length from which a title counts as completed.
+    /// If false, nodes acknowledge heartbeats, but store only commands.
+    recording: bool,
+    /// Share of its length from which a title counts as completed. If omitted, the node's applies.
     completed_percent: Option<Percent>,
 }
 
@@ -143,10 +158,7 @@ impl Request for UpdateSettings {}
 
 impl From<UpdateSettings> for playback::Settings {
     fn from(request: UpdateSettings) -> Self {
-        Self {
-            paused: request.recording == Some(false),
-            completed_percent: request.completed_percent.map(Into::into),
-        }
+        Self { paused: !request.recording, completed_percent: request.completed_percent.map(Into::into) }
     }
 }
 
@@ -235,10 +247,26 @@ pub(crate) struct Command {
     pub(super) position_ms: Option<Playhead>,
     /// `true` removes the title from continue watching, and `false` takes that back.
     pub(super) dismissed: Option<bool>,
-    pub(super) position: Option<CommandPosition>,
+    // Parsed separately, so that its unknown fields are reported too.
+    #[schema(value_type = Option<CommandPosition>)]
+    pub(super) position: Option<Box<RawValue>>,
 }
 
-impl Request for Command {}
+impl Request for Command {
+    fn unused_fields(&self) -> Vec<Ignored> {
+        let mut unused = Vec::new();
+        for (name, is_sent) in [
+            ("next", self.next.is_some()),
+            ("series", self.series.is_some()),
+            ("position_ms", self.position_ms.is_some()),
+        ] {
+            if is_sent && self.watched.is_none() {
+                unused.push(Ignored::new(name, "has an effect only with `watched`"));
+            }
+        }
+        unused
+    }
+}
 
 /// A position that the viewer set manually.
 #[derive(Deserialize, ToSchema)]
@@ -248,4 +276,10 @@ pub(crate) struct CommandPosition {
     pub(super) credits_ms: Option<Length>,
     pub(super) device: Option<Device>,
     pub(super) series: Option<Series>,
+}
+
+impl Request for CommandPosition {
+    fn unused_fields(&self) -> Vec<Ignored> {
+        Vec::from_iter(Length::report_misfit(self.duration_ms.as_ref(), self.position_ms.0))
+    }
 }

@@ -46,8 +46,8 @@ pub(crate) struct ResumePointQuery {
     /// A write that the response must include.
     #[param(value_type = Option<schemas::Dot>)]
     after: Option<String>,
-    /// `1` adds the reasons for the response.
-    #[param(value_type = Option<schemas::Flag>)]
+    /// `true` adds the reasons for the response.
+    #[param(value_type = Option<bool>)]
     explain: Option<String>,
 }
 
@@ -70,13 +70,13 @@ pub(crate) async fn get_resume_point(
 ) -> Result<Response, Problem> {
     let Query(ResumePointQuery { after, explain }) = query?;
     let with_explanation = match explain.as_deref() {
-        None | Some("0") => false,
-        Some("1") => true,
-        Some(_) => return Err(Problem::invalid("explain", "must be 1 or 0")),
+        None | Some("false" | "0") => false,
+        Some("true" | "1") => true,
+        Some(_) => return Err(Problem::invalid("explain", "must be true or false")),
     };
     let lacks_write = match after {
         Some(text) => {
-            let fix = "must be the dot of an acknowledgement: 32 hexadecimal digits, a colon and a number";
+            let fix = "must be the dot of an acknowledgement, unchanged";
             let dot = text.parse().map_err(|_| Problem::invalid("after", fix))?;
             !requested_wait::exclude(app.node.profiles().wait_until_covered(dot)).await
         }

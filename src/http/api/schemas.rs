@@ -34,15 +34,13 @@ macro_rules! schemas {
 }
 
 schemas! {
-    Dot: text(53).pattern(Some(DOT)),
-        "Id of a write: the incarnation that accepted it, and its version there.";
+    Dot: ObjectBuilder::new().schema_type(Type::String), "Opaque id of a write.";
     Cursor: text(CURSOR_CHARS_MAX), "Opaque position in the changes. Valid at any node.";
     Durability: one_of(DURABILITY_LEVELS.map(DurabilityLevel::as_str)),
         "What an acknowledged write survives: a process crash, a power failure, or the loss of the node.";
     Limit: page_limit(PAGE_MAX).default(Some(PAGE_DEFAULT.into())), "Maximum number of titles on a page.";
     ChangesLimit: page_limit(CHANGES_MAX).default(Some(CHANGES_MAX.into())), "Maximum number of lines on a page.";
     Seconds: ObjectBuilder::new().schema_type(Type::Integer).minimum(Some(0)), "Whole seconds.";
-    Flag: one_of(["1", "0"]), "`1` for yes, `0` for no.";
 }
 
 /// Creates the schema of a text with one JSON object per line.
@@ -73,9 +71,6 @@ pub(in crate::api) fn lines_of(item: &str) -> ObjectBuilder {
         .content_media_type("application/x-ndjson")
         .content_schema(Some(Ref::from_schema_name(item)))
 }
-
-/// A dot in text form: origin and version.
-const DOT: &str = "^[0-9a-fA-F]{32}:[0-9]{1,20}$";
 
 const DURABILITY_LEVELS: [DurabilityLevel; 3] =
     [DurabilityLevel::Process, DurabilityLevel::Synced, DurabilityLevel::Replicated];

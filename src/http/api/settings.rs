@@ -46,13 +46,12 @@ pub(crate) async fn get_settings(
     Ok(etag::respond_conditionally(&headers, &build_view(&app, &profile)?))
 }
 
-/// Replaces all settings. Those that a request omits are the node's again.
 #[utoipa::path(
     put,
     path = "/v1/profiles/{profile}/settings",
     tag = "profiles",
     summary = "Change the settings of a profile",
-    description = "Replaces all settings. Omitted ones return to the node's. They apply to later reports.",
+    description = "Replaces `recording` and `completed_percent` together. They apply to later reports.",
     params(ProfileParams, DurabilityQuery),
     request_body = UpdateSettings,
     responses((status = 200, description = "The settings.",

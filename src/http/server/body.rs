@@ -85,6 +85,14 @@ pub(crate) async fn read_bytes(app: &App, auth: &RequestAuth, body: Body) -> Res
     Ok(bytes)
 }
 
+/// Refuses the body of a `DELETE`. It may be meant to narrow the erasure, so ignoring it would erase too much.
+pub(crate) async fn check_empty(app: &App, auth: &RequestAuth, body: Body) -> Result<(), Problem> {
+    if read_bytes(app, auth, body).await.is_ok_and(|bytes| matches!(bytes.trim_ascii(), b"" | b"{}")) {
+        return Ok(());
+    }
+    Err(Problem::INVALID.because("a DELETE takes no body; say what to erase in the path and the query"))
+}
+
 /// Reads a step of `playmark reshard`. Only operators send them, so they do not count against the
 /// memory budget.
 pub(crate) async fn read_step(body: Body) -> Result<Bytes, Problem> {

@@ -20,17 +20,21 @@ use crate::{
 };
 
 /// Patterns at which developers try `DELETE`, and what they should send instead.
-const DELETE_HINTS: [(&str, &str); 3] = [
+const DELETE_HINTS: [(&str, &str); 4] = [
     ("/v1/profiles/{profile}/resume-points/{*content}", REMOVE_TITLE),
     ("/v1/profiles/{profile}/continue-watching", REMOVE_TITLE),
     (
         "/v1/profiles/{profile}/watched/{*content}",
         r#"to remove the mark, PUT {"watched":false} to this path"#,
     ),
+    (
+        "/v1/profiles/{profile}/dismissed/{*content}",
+        r#"to undo the dismissal, PUT {"dismissed":false} to this path"#,
+    ),
 ];
 
 const REMOVE_TITLE: &str = "to erase a title, DELETE /v1/profiles/{profile}/titles/{content}; to only remove it \
-    from continue watching, PUT /v1/profiles/{profile}/dismissed/{content}";
+    from continue watching, PUT {\"dismissed\":true} to /v1/profiles/{profile}/dismissed/{content}";
 
 /// The routes of one pattern.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 
 use axum::{
     extract::Request,
-    http::{HeaderMap, HeaderName, HeaderValue, StatusCode},
+    http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode},
     response::Response,
     routing::MethodRouter,
 };
@@ -15,6 +15,7 @@ use crate::{
     problems::Problem,
     server::{
         app::App,
+        body::check_empty,
         endpoint::Entrance,
         exchange::Exchange,
         guard::check_node,
@@ -71,6 +72,9 @@ impl Handler<'_> {
     ) -> Result<Response, Problem> {
         let Self { app, exchange, auth } = self;
         let purpose = exchange.policy.purpose;
+        if request.method() == Method::DELETE {
+            check_empty(app, auth, std::mem::take(request.body_mut())).await?;
+        }
         // Check before reading, because the node may catch up between the read and the response.
         let mut is_stale = purpose == Purpose::Read && app.node.is_behind();
         // Some writes also read: a new session, and a sync.

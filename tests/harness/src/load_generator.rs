@@ -154,9 +154,7 @@ impl Viewer {
         let event = if number.is_multiple_of(PAUSED_ONE_IN) { "paused" } else { "playing" };
         let seq = u32::try_from(number).expect("a small number");
         let Some(session) = &self.session else {
-            let mut heartbeat = anonymous_heartbeat(&self.content, number * STEP_MS, event);
-            heartbeat["seq"] = json!(seq);
-            return heartbeat;
+            return anonymous_heartbeat(&self.content, number * STEP_MS, event);
         };
         let mut heartbeat = session_heartbeat(session, seq, number * STEP_MS, event);
         let elapsed_ms = u64::try_from(self.started_at.elapsed().as_millis()).expect("less than an age");

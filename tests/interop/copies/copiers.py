@@ -53,7 +53,7 @@ def act(node, profiles=PROFILES):
     elif kind < 0.83:
         request(node, "PUT", f"{path}/watched/{title}", {"watched": rng.random() < 0.7})
     elif kind < 0.86:
-        request(node, "PUT", f"{path}/dismissed/{title}")
+        request(node, "PUT", f"{path}/dismissed/{title}", {"dismissed": True})
     elif kind < 0.94:
         request(node, "DELETE", f"{path}/titles/{title}")
     elif kind < 0.95:

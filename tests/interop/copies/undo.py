@@ -53,7 +53,7 @@ for profile in "ada", "bo", "cy", "di":
     watch(profile, "metropolis", 2_467_000)
     watch(profile, "faust", 600_000)
     node.request("PUT", f"/v1/profiles/{profile}/watched/nosferatu", {"watched": True})
-node.request("PUT", "/v1/profiles/ada/settings", {"completed_percent": 90})
+node.request("PUT", "/v1/profiles/ada/settings", {"recording": True, "completed_percent": 90})
 backups_of_cells = {}
 for name, cell in cells.items():
     paste(f"playmark backup --admin {cell.admin_address} --key-file admin.key", {})

@@ -82,7 +82,7 @@ async fn mixed_lines_keep_their_errors_tokens_and_headers() {
     let response =
         node.post("/v1/heartbeats?durability=synced", "application/x-ndjson", lines.join("\n")).await;
     assert_eq!(response.headers()["playmark-durability"], "synced");
-    assert_eq!(response.headers()["playmark-ignored"], "rate");
+    assert_eq!(response.headers()["playmark-ignored"], "rate, token");
     assert!(response.headers().contains_key("playmark-heartbeat-interval-ms"));
     let body: Value = response.json().await.expect("it is JSON");
     let results = body["results"].as_array().expect("a list").iter();

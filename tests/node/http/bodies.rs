@@ -137,6 +137,7 @@ async fn delete_at_the_wrong_path_names_the_right_request() {
         ("resume-points/film", "/titles/{content}"),
         ("resume-points/film", "/dismissed/{content}"),
         ("continue-watching", "/dismissed/{content}"),
+        ("dismissed/film", r#"{"dismissed":false}"#),
         ("watched/film", r#"{"watched":false}"#),
     ] {
         let response = node.delete(&format!("/v1/profiles/ada/{path}")).await;

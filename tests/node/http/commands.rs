@@ -67,7 +67,7 @@ async fn title_stays_dismissed_until_it_is_played_again() {
     let opened = node.open_session(FILM).await;
     node.store_heartbeat(&session_heartbeat(&opened, 1, 61_000, "playing")).await;
     assert_eq!(node.resume_point(FILM).await["dismissed"], false);
-    send_command(&node, "dismissed", &json!({})).await;
+    send_command(&node, "dismissed", &json!({"dismissed": true})).await;
     let point = node.resume_point(FILM).await;
     assert_eq!((&point["dismissed"], &point["position_ms"]), (&json!(true), &json!(61_000)));
     node.store_heartbeat(&session_heartbeat(&opened, 1, 61_000, "playing")).await;
@@ -76,14 +76,6 @@ async fn title_stays_dismissed_until_it_is_played_again() {
     assert_eq!(node.resume_point(FILM).await["dismissed"], true, "the player has only run on");
     node.store_in_new_session(FILM, 91_000, "playing").await;
     assert_eq!(node.resume_point(FILM).await["dismissed"], false);
-}
-
-#[tokio::test]
-async fn dismissal_needs_no_body() {
-    let (_home, node) = Node::start_in_temp_dir().await;
-    let mut connection = harness::RawConnection::connect(&node).await;
-    connection.send(harness::raw_request("PUT /v1/profiles/ada/dismissed/metropolis", "", "")).await;
-    assert_eq!(harness::split_response(&connection.read_to_end().await).0, 204);
 }
 
 #[tokio::test]
@@ -126,6 +118,7 @@ async fn invalid_command_is_rejected_and_writes_nothing() {
     let cases = [
         ("watched", json!({}), "watched"),
         ("watched", json!({ "watched": "yes" }), "watched"),
+        ("dismissed", json!({}), "dismissed"),
         ("resume-points", json!({}), "position_ms"),
         ("resume-points", json!({ "position_ms": "soon" }), "position_ms"),
         ("resume-points", json!({ "position_ms": 1, "session": "" }), "session"),
@@ -136,9 +129,7 @@ async fn invalid_command_is_rejected_and_writes_nothing() {
         expect_invalid(put(&node, command, &body).await, field, &context).await;
     }
     for command in ["watched", "dismissed", "resume-points"] {
-        if command != "dismissed" {
-            expect_problem(put(&node, command, &json!([1])).await, 422, "invalid", command).await;
-        }
+        expect_problem(put(&node, command, &json!([1])).await, 422, "invalid", command).await;
         let path = format!("{}?durability=forever", title_path(command, "ada", FILM));
         let body = json!({ "watched": true, "position_ms": 1 });
         expect_invalid(node.put(&path, &body).await, "durability", command).await;

@@ -172,7 +172,7 @@ async fn commands_send_events() {
     assert_eq!(listener.expect_event("metropolis").await.data["watched"], false);
     node.put("/v1/profiles/ada/watched/metropolis", &json!({ "watched": true })).await;
     assert_eq!(listener.expect_event("metropolis").await.data["watched"], true);
-    node.put("/v1/profiles/ada/dismissed/metropolis", &json!({})).await;
+    node.put("/v1/profiles/ada/dismissed/metropolis", &json!({"dismissed": true})).await;
     assert_eq!(listener.expect_event("metropolis").await.data["dismissed"], true);
     node.delete("/v1/profiles/ada/titles/metropolis").await;
     let expected = json!({

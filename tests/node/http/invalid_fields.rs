@@ -74,7 +74,7 @@ async fn unknown_fields_and_maximum_values_are_accepted() {
     });
     heartbeat.as_object_mut().expect("an object").extend(rest.as_object().expect("an object").clone());
     let response = node.post_heartbeat(&heartbeat).await;
-    assert_eq!(response.headers()["playmark-ignored"], "?, colour, nested, position_s");
+    assert_eq!(response.headers()["playmark-ignored"], "?, colour, nested, position_s, seq");
     let response = node.get(&harness::resume_point_path(&profile, &content)).await;
     let point: Value = response.json().await.expect("it is JSON");
     assert_eq!(point["position_ms"], 31_536_000_000_u64);
@@ -157,6 +157,57 @@ async fn erasure_with_a_misspelt_limit_erases_nothing() {
         expect_invalid(node.delete(&format!("/v1/profiles/ada{path}")).await, name, path).await;
     }
     assert_eq!(node.position("metropolis").await, Some(61_000));
+}
+
+#[tokio::test]
+async fn erasure_with_a_body_erases_nothing() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    node.store_position("metropolis", 61_000).await;
+    for (body, status, position_ms) in [(r#"{"content":"faust"}"#, 422, Some(61_000)), ("{}", 202, None)] {
+        let mut connection = harness::RawConnection::connect(&node).await;
+        connection.send(harness::raw_request("DELETE /v1/profiles/ada", "", body)).await;
+        assert_eq!(harness::split_response(&connection.read_to_end().await).0, status);
+        assert_eq!(node.position("metropolis").await, position_ms);
+    }
+}
+
+#[tokio::test]
+async fn seq_without_a_token_orders_nothing_and_the_response_says_so() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    for (seq, position_ms) in [(2, 900_000), (1, 600_000)] {
+        let mut heartbeat = anonymous_heartbeat("metropolis", position_ms, "playing");
+        heartbeat["seq"] = json!(seq);
+        let body: Value = node.post_heartbeat(&heartbeat).await.json().await.expect("it is JSON");
+        assert!(body["results"][0]["ignored"]["seq"].to_string().contains("without `token`"), "{body}");
+    }
+    assert_eq!(node.position("metropolis").await, Some(600_000));
+}
+
+#[tokio::test]
+async fn length_in_seconds_is_reported() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    let mut body = json!({"position_ms": 600_000, "duration_ms": 5_400});
+    let command = node.put("/v1/profiles/ada/resume-points/faust", &body).await;
+    body["profile"] = json!("ada");
+    body["content"] = json!("faust");
+    let heartbeat = node.post_heartbeat(&body).await;
+    body["time_ms"] = json!(5);
+    let import = node.post("/v1/import", "application/x-ndjson", body.to_string()).await;
+    for response in [command, heartbeat, import] {
+        assert_eq!(response.headers()["playmark-ignored"], "duration_ms", "{}", response.url());
+    }
+}
+
+#[tokio::test]
+async fn unused_parts_of_an_offline_command_are_reported() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    let command = json!({
+        "token": node.open_session("e1").await["token"], "seq": 1, "elapsed_ms": 1, "next": "e2",
+        "position": {"position_ms": 600_000, "state": "es"},
+    });
+    let response = node.post_json("/v1/sync", &json!({"profile": "ada", "commands": [command]})).await;
+    assert_eq!(response.headers()["playmark-ignored"], "next, state");
+    assert_eq!(node.position("e1").await, Some(600_000));
 }
 
 #[track_caller]

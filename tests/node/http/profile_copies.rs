@@ -50,7 +50,7 @@ async fn joined_profile_erases_nothing_and_keeps_the_settings() {
     let (home, node) = Node::start_in_temp_dir().await;
     let heartbeat = json!({"profile": "eve", "content": "faust", "event": "stopped", "position_ms": 600_000});
     node.store_heartbeat(&heartbeat).await;
-    node.put("/v1/profiles/eve/settings", &json!({"completed_percent": 90})).await;
+    node.put("/v1/profiles/eve/settings", &json!({"recording": true, "completed_percent": 90})).await;
     node.delete("/v1/profiles/ada").await;
     node.delete(&title_path("titles", "ada", "faust")).await;
     node.store_position("greed", 900_000).await;

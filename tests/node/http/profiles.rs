@@ -38,14 +38,14 @@ async fn settings_default_to_those_of_the_node() {
         "profile": "ada", "recording": true, "completed_percent": 95, "overrides": [],
     });
     assert_eq!(settings(&node).await, defaults);
-    let response = put_settings(&node, json!({ "completed_percent": 80 })).await;
+    let response = put_settings(&node, json!({ "recording": true, "completed_percent": 80 })).await;
     let expected = json!({
         "profile": "ada", "recording": true, "completed_percent": 80,
         "overrides": ["completed_percent"],
     });
     assert_eq!(response.json::<Value>().await.expect("it is JSON"), expected);
     assert_eq!(settings(&node).await, expected);
-    put_settings(&node, json!({})).await;
+    put_settings(&node, json!({"recording": true})).await;
     assert_eq!(settings(&node).await, defaults, "omitted settings are those of the node again");
 }
 
@@ -54,12 +54,14 @@ async fn changed_threshold_applies_to_later_reports() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let mut heartbeat = anonymous_heartbeat("metropolis", 850_000, "playing");
     heartbeat["duration_ms"] = json!(1_000_000);
-    for (settings, completed) in [(json!({}), false), (json!({ "completed_percent": 80 }), true)] {
+    for (settings, completed) in
+        [(json!({"recording": true}), false), (json!({ "recording": true, "completed_percent": 80 }), true)]
+    {
         put_settings(&node, settings).await;
         node.store_heartbeat(&heartbeat).await;
         assert_eq!(node.resume_point("metropolis").await["completed"], completed);
     }
-    put_settings(&node, json!({})).await;
+    put_settings(&node, json!({"recording": true})).await;
     assert_eq!(node.resume_point("metropolis").await["completed"], true, "stored ends stay");
 }
 
@@ -93,9 +95,10 @@ async fn paused_recording_acknowledges_heartbeats_without_storing_them() {
 async fn out_of_range_settings_are_rejected() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let cases = [
+        (json!({ "completed_percent": 90 }), "recording"),
         (json!({ "recording": "off" }), "recording"),
-        (json!({ "completed_percent": 0 }), "completed_percent"),
-        (json!({ "completed_percent": 101 }), "completed_percent"),
+        (json!({ "recording": true, "completed_percent": 0 }), "completed_percent"),
+        (json!({ "recording": true, "completed_percent": 101 }), "completed_percent"),
     ];
     for (body, field) in cases {
         let refused = node.put(SETTINGS, &body).await;
@@ -110,7 +113,7 @@ async fn erased_profile_keeps_only_its_settings() {
     let opened = node.open_session("metropolis").await;
     node.store_heartbeat(&session_heartbeat(&opened, 1, 61_000, "playing")).await;
     node.put(&title_path("watched", "ada", "nosferatu"), &json!({ "watched": true })).await;
-    put_settings(&node, json!({ "completed_percent": 80 })).await;
+    put_settings(&node, json!({ "recording": true, "completed_percent": 80 })).await;
     // A position one hour ahead of the node's clock, above the profile's tombstone.
     let hour_ms = 3_600_000;
     let base = claims("the golem", Clock::wall());

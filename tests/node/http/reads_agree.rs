@@ -65,7 +65,7 @@ async fn check_history(seed: u64) -> BTreeSet<String> {
         send_any_request(&node, &mut rng).await;
         let reads = Reads::get(&node).await;
         for content in TITLES {
-            let mut point = node.get_profile_path(&format!("resume-points/{content}?explain=1")).await;
+            let mut point = node.get_profile_path(&format!("resume-points/{content}?explain=true")).await;
             let explanation = point["explanation"].clone();
             remove(&mut point, &["token", "anchor_ms", "explanation", "version"]);
             reads.check(content, &point, &explanation);
@@ -96,8 +96,8 @@ pub(super) async fn send_any_request(node: &HttpClient, rng: &mut ChaCha8Rng) {
             let mark = json!({"watched": rng.random_bool(0.5), "next": next, "series": series});
             node.put(&path("watched"), &mark).await
         }
-        3 if rng.random_bool(0.3) => node.delete(&path("dismissed")).await,
-        3 => node.put(&path("dismissed"), &json!({})).await,
+        3 if rng.random_bool(0.3) => node.put(&path("dismissed"), &json!({"dismissed": false})).await,
+        3 => node.put(&path("dismissed"), &json!({"dismissed": true})).await,
         4 => node.put(&path("resume-points"), &json!({"position_ms": position_ms, "series": series})).await,
         5 => node.delete(&path("titles")).await,
         _ => {

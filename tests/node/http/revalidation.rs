@@ -39,11 +39,11 @@ async fn matching_etag_returns_304_until_the_response_changes() {
         );
 
         node.store_position("metropolis", 99_000).await;
-        node.put(SETTINGS, &json!({ "completed_percent": 80 })).await;
+        node.put(SETTINGS, &json!({ "recording": true, "completed_percent": 80 })).await;
         let changed = node.get_with_header(path, "If-None-Match", &before).await;
         assert_eq!(changed.status(), StatusCode::OK, "{path}");
         assert_ne!(changed.headers()[header::ETAG], before.as_str(), "{path}");
-        node.put(SETTINGS, &json!({})).await;
+        node.put(SETTINGS, &json!({"recording": true})).await;
     }
 }
 

@@ -235,9 +235,9 @@ async fn undo_of_a_dismissal_puts_the_card_back_in_its_place() {
     // The card of the show is an episode that the viewer has never played.
     for content in ["e2", "film"] {
         let path = title_path("dismissed", "ada", content);
-        node.put(&path, &json!({})).await;
+        node.put(&path, &json!({"dismissed": true})).await;
         assert_eq!(cards().await.len(), 2, "{content}");
-        assert!(node.delete(&path).await.status().is_success());
+        assert!(node.put(&path, &json!({"dismissed": false})).await.status().is_success());
         assert_eq!(cards().await, before, "{content}");
         assert_eq!(node.resume_point(content).await["dismissed"], false);
     }
@@ -254,7 +254,7 @@ async fn one_request_has_the_page_of_a_show() {
     play(&node, "e3", 10 * MINUTE, json!({"series": "a/b"})).await;
     play(&node, "other", 10 * MINUTE, json!({"series": "c"})).await;
     // The viewer does not want it on the home screen, but its page still has the button.
-    node.put(&title_path("dismissed", "ada", "e3"), &json!({})).await;
+    node.put(&title_path("dismissed", "ada", "e3"), &json!({"dismissed": true})).await;
     let page = node.get_profile_path("series/a%2Fb").await;
     let fields = ["content", "resume_position_ms", "watched", "dismissed", "series"];
     let titles = page["titles"].as_array().expect("a list").iter();

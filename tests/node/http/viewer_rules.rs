@@ -1,6 +1,6 @@
 //! What real players send, and what viewers expect then.
 
-use harness::{HttpClient, Node, title_path};
+use harness::{HttpClient, Node, anonymous_heartbeat, title_path};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
 
@@ -253,4 +253,43 @@ async fn send_state(node: &HttpClient, position_ms: u64, event: &str, state: Opt
 async fn count_listed(node: &HttpClient) -> usize {
     let row = node.get_profile_path("continue-watching").await;
     row["titles"].as_array().expect("a list").len()
+}
+
+#[tokio::test]
+async fn heartbeat_can_say_that_a_live_session_is_no_longer_live() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    let session = json!({"profile": "ada", "content": "match", "live": true});
+    let opened: Value = node.post_json("/v1/sessions", &session).await.json().await.expect("it is JSON");
+    for (seq, live, watched) in [(1, Value::Null, false), (2, json!(false), true)] {
+        let mut heartbeat = harness::session_heartbeat(&opened, seq, 3_600_000, "ended");
+        heartbeat["live"] = live;
+        node.store_heartbeat(&heartbeat).await;
+        assert_eq!(node.resume_point("match").await["watched"], watched);
+    }
+}
+
+#[tokio::test]
+async fn repeated_pause_without_a_token_changes_only_its_texts() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    for texts in [["en", "de"], ["de", "en"]] {
+        let content = texts.concat();
+        let pause = async |device: &str, position_ms: u64, text: &str| {
+            let mut heartbeat = anonymous_heartbeat(&content, position_ms, "paused");
+            heartbeat["device"] = json!(device);
+            heartbeat["state"] = json!(text);
+            heartbeat["next"] = json!(text);
+            assert_eq!(node.post_heartbeat(&heartbeat).await.status(), 204);
+            node.resume_point(&content).await
+        };
+        let [old, new] = texts;
+        let before = pause("TV", 200_000, old).await;
+        let after = pause("TV", 200_000, new).await;
+        assert_eq!([&after["state"], &after["next"]], [new, new]);
+        assert_eq!(after["stamp"], before["stamp"]);
+        assert_eq!(pause("TV", 200_500, new).await["time_ms"], after["time_ms"], "nothing is written");
+
+        pause("phone", 900_000, "es").await;
+        let point = pause("TV", 200_000, old).await;
+        assert_eq!([&point["device"], &point["state"], &point["next"]], ["phone", "es", "es"]);
+    }
 }

@@ -247,7 +247,7 @@ async fn writes_after_an_erased_span_win_over_erased_registers_from_a_clock_that
     let write_all = async |node: &Node| {
         node.put(&title_path("watched", "ada", "marked"), &json!({ "watched": true })).await;
         node.store_position("dismissed", 600_000).await;
-        node.put(&title_path("dismissed", "ada", "dismissed"), &json!({})).await;
+        node.put(&title_path("dismissed", "ada", "dismissed"), &json!({"dismissed": true})).await;
         node.store_position("played", 600_000).await;
     };
     write_all(&us).await;

@@ -139,21 +139,21 @@ fn build_writes(
     let claims = sender.claims();
     let mut sample = build_sample(heartbeat, claims);
     let mut writes = Vec::new();
-    // The node would timestamp this heartbeat on arrival, so a paused TV that is turned off the
-    // next morning would win over the phone.
-    if !heartbeat.has_event_time(sender) && is_unmoved(&sample, session, state) {
-        if claims.is_none() && sample.event == Event::Stopped {
-            writes.extend(leave_after_seek(title, session, state));
-        }
-        return writes;
-    }
-
     if let Some(text) = &heartbeat.state {
         let state = PlayerState { text: Arc::clone(text), position_ms: sample.position_ms };
         writes.push(Write { key: title.key(slot::state(session)), stamp, value: state.encode() });
     }
     if let Some(next) = &heartbeat.next {
         writes.push(Write { key: title.key(slot::NEXT), stamp, value: next.as_str().as_bytes().into() });
+    }
+    // The node would timestamp this heartbeat on arrival, so a paused TV that is turned off the
+    // next morning would win over the phone.
+    if !heartbeat.has_event_time(sender) && is_unmoved(&sample, session, state) {
+        writes.retain(|write| is_changed_text(write, state));
+        if claims.is_none() && sample.event == Event::Stopped {
+            writes.extend(leave_after_seek(title, session, state));
+        }
+        return writes;
     }
     if !heartbeat.has_position() {
         return writes;
@@ -276,7 +276,7 @@ pub(super) fn check_time(time: WallTime) -> Result<(), RejectReason> {
 }
 
 fn is_live(heartbeat: &Heartbeat, claims: Option<&Claims>) -> bool {
-    heartbeat.live || claims.is_some_and(|claims| claims.live)
+    heartbeat.live.unwrap_or_else(|| claims.is_some_and(|claims| claims.live))
 }
 
 fn build_sample(heartbeat: &Heartbeat, claims: Option<&Claims>) -> Sample {
@@ -307,6 +307,16 @@ fn is_unmoved(sample: &Sample, session: SessionId, state: &TitleState) -> bool {
         Event::Ended => is_same_position && current.event == Event::Ended,
         Event::Playing | Event::Seeked | Event::Restarted => false,
     }
+}
+
+/// Whether a write of `state` or `next` is the first one, or changes what its own session has stored.
+fn is_changed_text(write: &Write, state: &TitleState) -> bool {
+    let Some(stored) = state.register(write.key.slot) else { return true };
+    if write.key.slot == slot::NEXT {
+        return stored.stamp.writer == write.stamp.writer && stored.value != write.value;
+    }
+    let text = |value| PlayerState::decode(value).ok().map(|state| state.text);
+    text(&stored.value) != text(&write.value)
 }
 
 /// Gives the sample of a stream that broke off the length that its session had before.

@@ -20,6 +20,18 @@ use crate::{
 /// Maximum heartbeats per request. More than fit the body limit with a token each.
 pub const HEARTBEATS_MAX: usize = 512;
 
+/// Why a token alone does not protect a position from late heartbeats.
+const LACKS_ELAPSED_MS: &str = "gives no event time without `elapsed_ms`, so this heartbeat is timestamped on \
+    arrival, and a late one would win over another device. Send the time since you requested the token";
+
+/// The reverse of [`LACKS_ELAPSED_MS`].
+const LACKS_TOKEN: &str = "gives no event time without `token`, so this heartbeat is timestamped on arrival, \
+    and a late one would win over another device. Open a session, and send its token";
+
+/// Why a sequence number alone does not protect a position either.
+const SEQ_LACKS_TOKEN: &str = "orders nothing without `token`, so a late heartbeat would replace a newer one. \
+    Open a session, and send its token and `elapsed_ms`";
+
 /// A player's report of one sample.
 ///
 /// Only the title, or a token, and the position are required. Other fields of the JSON object are
@@ -59,15 +71,15 @@ pub struct Heartbeat {
     pub deliberate: Option<bool>,
     /// Key of the title's series.
     pub series: Option<playback::Series>,
-    /// Whether the stream is live, so that it has no length or end yet.
-    pub live: bool,
+    /// Whether the stream is live, so that it has no length or end yet. `None` leaves that to the token.
+    pub live: Option<bool>,
     /// Whether the title may appear in the continue-watching row.
     pub row: Option<bool>,
     /// Opaque text to store with the position.
     pub state: Option<Arc<str>>,
     /// The title that follows this one, such as the next episode.
     pub next: Option<ContentId>,
-    /// The fields that were ignored, because their names or values have no meaning.
+    /// The fields that were ignored, because they have no meaning or no effect.
     pub ignored: Vec<json::Ignored>,
 }
 
@@ -76,7 +88,7 @@ pub struct Heartbeat {
 #[derive(Default, Deserialize, ToSchema, Debug)]
 #[schema(as = Heartbeat, example = json!({
     "profile": "ada", "content": "metropolis", "session": "0f8fad5b-d9cb-469f-a165-70867728950e", "device": "TV",
-    "seq": 1, "elapsed_ms": 20, "sent_elapsed_ms": 25, "position_ms": 61_000, "duration_ms": 9_180_000,
+    "position_ms": 61_000, "duration_ms": 9_180_000,
     "credits_ms": 9_000_000, "event": "playing", "rate": 1.0, "played_ms": 60_000, "deliberate": false,
     "series": "silent films",
 }))]
@@ -122,12 +134,31 @@ impl Request for RawHeartbeat {
     fn is_lenient(field: &str) -> bool {
         !matches!(field, "token" | "profile" | "content" | "position_ms")
     }
+
+    fn unused_fields(&self) -> Vec<json::Ignored> {
+        let mut unused = Vec::new();
+        let has_token = self.token.is_some();
+        for (is_unused, name, reason) in [
+            (has_token && self.elapsed_ms.is_none(), "token", LACKS_ELAPSED_MS),
+            (!has_token && self.elapsed_ms.is_some(), "elapsed_ms", LACKS_TOKEN),
+            (!has_token && self.seq.is_some(), "seq", SEQ_LACKS_TOKEN),
+        ] {
+            if is_unused {
+                unused.push(json::Ignored::new(name, reason));
+            }
+        }
+        // The length of a live stream is that of its window.
+        if self.live != Some(true) {
+            unused.extend(Length::report_misfit(self.duration_ms.as_ref(), self.position_ms.0));
+        }
+        unused
+    }
 }
 
 impl From<RawHeartbeat> for Heartbeat {
     fn from(raw: RawHeartbeat) -> Self {
         let mut position_ms = raw.position_ms.0;
-        let duration_ms = Length::of_title(raw.duration_ms, position_ms);
+        let duration_ms = Length::of_title(raw.duration_ms.as_ref(), position_ms);
         let event = raw.event.map_or(Event::Playing, Into::into);
         // Some players reset their playhead before they report the end.
         if event == Event::Ended && position_ms < POSITION_MIN_MS {
@@ -150,7 +181,7 @@ impl From<RawHeartbeat> for Heartbeat {
             played_ms: raw.played_ms.map(Into::into),
             deliberate: raw.deliberate,
             series: raw.series.map(Into::into),
-            live: raw.live.unwrap_or_default(),
+            live: raw.live,
             row: raw.row,
             state: raw.state.map(Into::into),
             next: raw.next.map(Into::into),

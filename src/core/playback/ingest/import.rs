@@ -127,6 +127,11 @@ impl Request for RawRow {
     fn is_lenient(field: &str) -> bool {
         matches!(field, "duration_ms" | "series")
     }
+
+    fn unused_fields(&self) -> Vec<json::Ignored> {
+        let Some(Playhead(position_ms)) = self.position_ms else { return Vec::new() };
+        Vec::from_iter(Length::report_misfit(self.duration_ms.as_ref(), position_ms))
+    }
 }
 
 impl ImportRow {
@@ -190,7 +195,7 @@ impl Progress {
     fn from_raw(raw: RawRow) -> Result<Self, InvalidRequest> {
         let has_position = raw.position_ms.is_some();
         let position_ms = raw.position_ms.unwrap_or_default().0;
-        let duration_ms = Length::of_title(raw.duration_ms, position_ms);
+        let duration_ms = Length::of_title(raw.duration_ms.as_ref(), position_ms);
         let is_midway =
             duration_ms.is_some_and(|duration_ms| position_ms * 100 < duration_ms * FINISHED_PERCENT);
         // A position near the start does not count, so it cannot begin another viewing.

@@ -22,6 +22,11 @@ pub trait Request: DeserializeOwned {
     fn is_lenient(_field: &str) -> bool {
         false
     }
+
+    /// The valid fields that have no effect in combination with the others.
+    fn unused_fields(&self) -> Vec<Ignored> {
+        Vec::new()
+    }
 }
 
 /// Maximum number of unknown names that are reported for one object or query.
@@ -33,7 +38,7 @@ const NAME_CHARS_MAX: usize = 32;
 /// Maximum number of edits by which a misspelt name differs from the right one.
 const EDITS_MAX: usize = 2;
 
-/// A field or parameter that was ignored, because its name or value has no meaning.
+/// A field or parameter that was ignored, because it has no meaning or no effect.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ignored {
     /// The name, shortened and sanitised for use in a header.
@@ -43,6 +48,11 @@ pub struct Ignored {
 }
 
 impl Ignored {
+    /// Reports a field of the request. `reason` says what to send instead.
+    pub fn new(name: &'static str, reason: &str) -> Self {
+        Self { name: name.to_owned(), reason: reason.to_owned() }
+    }
+
     /// Reports a name that is none of the `known` ones.
     pub fn unknown(name: &str, known: &[impl AsRef<str>]) -> Self {
         let is_plain = |char: char| char.is_ascii_alphanumeric() || matches!(char, '_' | '-' | '.');
@@ -83,6 +93,12 @@ fn find_meant<'a>(name: &str, known: &'a [impl AsRef<str>]) -> Option<&'a str> {
 /// # Errors
 /// See [`InvalidRequest`].
 pub fn parse<T: Request>(json: &[u8]) -> Result<(T, Vec<Ignored>), InvalidRequest> {
+    let (request, mut ignored) = parse_fields::<T>(json)?;
+    ignored.extend(request.unused_fields());
+    Ok((request, ignored))
+}
+
+fn parse_fields<T: Request>(json: &[u8]) -> Result<(T, Vec<Ignored>), InvalidRequest> {
     // A derived implementation would also accept a list of values.
     if !json.trim_ascii_start().starts_with(b"{") {
         return Err(InvalidRequest { field: None, reason: "it must be a JSON object".into() });

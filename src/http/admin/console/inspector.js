@@ -52,7 +52,7 @@ export class Inspector {
     parent.replaceChildren(replicas, timeline.element);
     while (replicas.isConnected) {
       if (!document.hidden) {
-        const responses = await this.getFromAll(`/v1/profiles/${title}?explain=1`);
+        const responses = await this.getFromAll(`/v1/profiles/${title}?explain=true`);
         timeline.add(Date.now(), responses);
         const current = html("div", { class: "replicas" }, ...responses.map(createReplica));
         // Only after a change, because new elements lose the selected text.

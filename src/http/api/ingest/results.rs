@@ -22,14 +22,6 @@ use crate::{
 const LACKS_DELIBERATE: &str = "does not count in the first 90 s, so the title resumes at its later position. \
     Send `deliberate`: true if the viewer has chosen this position, and otherwise false";
 
-/// Why a token alone does not protect a position from late heartbeats.
-const LACKS_ELAPSED_MS: &str = "gives no event time without `elapsed_ms`, so this heartbeat is timestamped on \
-    arrival, and a late one would win over another device. Send the time since you requested the token";
-
-/// The reverse of [`LACKS_ELAPSED_MS`].
-const LACKS_TOKEN: &str = "gives no event time without `token`, so this heartbeat is timestamped on arrival, \
-    and a late one would win over another device. Open a session, and send its token";
-
 /// What became of a heartbeat or a command.
 #[derive(Serialize, PartialEq, Eq, utoipa::ToSchema)]
 #[serde(rename_all = "snake_case")]
@@ -150,16 +142,8 @@ impl ItemResult {
         for field in &heartbeat.ignored {
             result.ignored.get_or_insert_default().insert(field.name.clone(), field.reason.clone());
         }
-        let has_token = heartbeat.token.is_some();
-        let has_elapsed_ms = heartbeat.elapsed_ms.is_some();
-        for (is_ignored, name, reason) in [
-            (accepted.lacks_deliberate, "position_ms", LACKS_DELIBERATE),
-            (has_token && !has_elapsed_ms, "token", LACKS_ELAPSED_MS),
-            (has_elapsed_ms && !has_token, "elapsed_ms", LACKS_TOKEN),
-        ] {
-            if is_ignored {
-                result.ignored.get_or_insert_default().insert(name.into(), reason.into());
-            }
+        if accepted.lacks_deliberate {
+            result.ignored.get_or_insert_default().insert("position_ms".into(), LACKS_DELIBERATE.into());
         }
         result
     }

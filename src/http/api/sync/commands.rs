@@ -3,7 +3,8 @@
 use playmark_core::{
     crdt::ProfileId,
     playback::{
-        CommandKind, Heartbeat, InvalidRequest, OfflineCommand, RawHeartbeat, Watched, bookmark_event, fields,
+        CommandKind, Heartbeat, InvalidRequest, OfflineCommand, RawHeartbeat, Watched, bookmark_event,
+        fields, json,
     },
 };
 use playmark_node::{CommandReceipt, DurabilityLevel, IngestError};
@@ -17,7 +18,7 @@ use crate::{
     },
     auth::RequestAuth,
     problems::Problem,
-    server::App,
+    server::{App, ignored::IgnoredNames},
 };
 
 /// An offline command. Like a sample, it is timestamped by its token.
@@ -28,10 +29,8 @@ pub(super) enum SyncCommand {
     Position(Box<Heartbeat>),
 }
 
-impl TryFrom<requests::Command> for SyncCommand {
-    type Error = InvalidRequest;
-
-    fn try_from(command: requests::Command) -> Result<Self, InvalidRequest> {
+impl SyncCommand {
+    pub(super) fn new(command: requests::Command, ignored: &IgnoredNames) -> Result<Self, InvalidRequest> {
         let requests::Command { token, content, elapsed_ms, sent_elapsed_ms, seq, .. } = command;
         let kind = match (command.watched, command.dismissed, command.position) {
             (Some(watched), None, None) => {
@@ -42,6 +41,10 @@ impl TryFrom<requests::Command> for SyncCommand {
             (None, Some(true), None) => CommandKind::Dismissed,
             (None, Some(false), None) => CommandKind::DismissalUndone,
             (None, None, Some(position)) => {
+                let (position, names) =
+                    json::parse::<requests::CommandPosition>(position.get().as_bytes())
+                        .map_err(|error| InvalidRequest::new("position", error.to_string()))?;
+                ignored.extend(names);
                 let event = bookmark_event(position.position_ms.0);
                 let heartbeat = RawHeartbeat {
                     token: Some(token),

@@ -210,7 +210,7 @@ fn parse_command(
     let (command, fields) = json::parse::<requests::Command>(item)?;
     ignored.extend(fields);
     check_profile(profile, &command.token.0)?;
-    command.try_into()
+    SyncCommand::new(command, ignored)
 }
 
 /// Rejects the token of another profile before anything is read for it. It may belong to another cell.

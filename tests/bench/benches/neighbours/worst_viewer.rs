@@ -171,7 +171,7 @@ pub(crate) async fn run(full_titles: usize, cores: usize) -> Result<()> {
     others.round("alone").await;
     for name in ATTACKS.iter().map(|attack| attack.name).chain([ALL]) {
         // Each attack begins without debt, and with a whole burst.
-        while eve.put("/v1/profiles/eve/settings", &json!({})).await.status() != 200 {
+        while eve.put("/v1/profiles/eve/settings", &json!({"recording": true})).await.status() != 200 {
             sleep(PROBE_INTERVAL).await;
         }
         sleep(3 * PROBE_INTERVAL).await;

@@ -180,7 +180,7 @@ impl Session {
                 let elapsed_ms = millis_between(timeline.start, *taken_at);
                 write!(
                     body,
-                    r#"{{"token":"{token}","elapsed_ms":{elapsed_ms},"sent_elapsed_ms":{sent_elapsed_ms}"#
+                    r#"{{"token":"{token}","seq":{seq},"elapsed_ms":{elapsed_ms},"sent_elapsed_ms":{sent_elapsed_ms}"#
                 )
                 .expect("a string has room");
             } else {
@@ -190,7 +190,7 @@ impl Session {
             let event = event.name();
             write!(
                 body,
-                r#","seq":{seq},"position_ms":{position_ms},"duration_ms":{duration_ms},"event":"{event}","rate":1,"played_ms":{played_ms},"deliberate":{is_deliberate}"#
+                r#","position_ms":{position_ms},"duration_ms":{duration_ms},"event":"{event}","rate":1,"played_ms":{played_ms},"deliberate":{is_deliberate}"#
             )
             .expect("a string has room");
             // The SDK sends a text only with the last heartbeat of a request.
