@@ -1,6 +1,6 @@
 //! `?explain`: why a resume point was chosen.
 
-use harness::{Node, expect_invalid, resume_point_path, session_heartbeat};
+use harness::{Node, anonymous_heartbeat, expect_invalid, resume_point_path, session_heartbeat};
 use serde_json::{Value, json};
 
 #[tokio::test]
@@ -13,7 +13,7 @@ async fn explain_adds_a_verdict_for_every_session() {
     let third = node.open_session("metropolis").await;
     node.store_heartbeat(&session_heartbeat(&third, 1, 50_000, "playing")).await;
 
-    let response = node.get(&format!("{}?explain=1", resume_point_path("ada", "metropolis"))).await;
+    let response = node.get(&format!("{}?explain=true", resume_point_path("ada", "metropolis"))).await;
     let mut explained: Value = response.json().await.expect("it is JSON");
     let explanation = explained["explanation"].take();
     let sessions = explanation["sessions"].as_array().expect("a list").iter();
@@ -34,10 +34,29 @@ async fn explain_adds_a_verdict_for_every_session() {
 #[tokio::test]
 async fn explain_works_without_a_position() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    let path = format!("{}?explain=1", resume_point_path("ada", "metropolis"));
+    let path = format!("{}?explain=true", resume_point_path("ada", "metropolis"));
     let unplayed = node.get_json(&path).await;
     assert_eq!(unplayed["explanation"]["sessions"], json!([]), "{unplayed}");
     node.store_position("metropolis", 61_000).await;
     let path = format!("{}?explain=please", resume_point_path("ada", "metropolis"));
     expect_invalid(node.get(&path).await, "explain", "please").await;
+}
+
+#[tokio::test]
+async fn own_start_of_a_short_title_is_no_advertisement() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    for (position_ms, duration_ms, expected) in [
+        (20_000, 420_000, &["won"][..]),
+        (120_000, 420_000, &["won"]),
+        (10_000, 420_000, &["won", "start"]),
+        (15_000, 30_000, &["won", "advertisement"]),
+    ] {
+        let mut heartbeat = anonymous_heartbeat("cartoon", position_ms, "playing");
+        heartbeat["duration_ms"] = json!(duration_ms);
+        node.post_heartbeat(&heartbeat).await;
+        let point = node.get_profile_path("resume-points/cartoon?explain=true").await;
+        let sessions = point["explanation"]["sessions"].as_array().expect("a list");
+        let verdicts: Vec<_> = sessions.iter().map(|session| session["verdict"].clone()).collect();
+        assert_eq!(verdicts, expected, "{position_ms}");
+    }
 }

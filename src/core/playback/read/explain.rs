@@ -4,9 +4,13 @@ use std::cmp::Reverse;
 
 use strum::IntoStaticStr;
 
+use super::resume::find_length_ms;
 use crate::{
     crdt::{Register, Stamp},
-    playback::{Sample, SessionId, SessionPosition, TitleState, policy::is_clip, slot::is_position},
+    playback::{
+        ResumePoint, Sample, SessionId, SessionPosition, TitleState, policy::is_advertisement,
+        slot::is_position,
+    },
 };
 
 /// A session, and why it won or lost.
@@ -62,7 +66,10 @@ pub fn explain(title: &TitleState) -> Vec<SessionExplanation> {
             Some(position) if point.position.as_ref() == Some(position) => Verdict::Won,
             Some(position) if position.counts => Verdict::Earlier,
             Some(_) => Verdict::Start,
-            None => explain_ignored(title, register),
+            None => match explain_ignored(title, &point, register) {
+                Some(verdict) => verdict,
+                None => continue,
+            },
         };
         sessions.push(SessionExplanation { session, stamp, position: position.cloned(), verdict });
     }
@@ -70,14 +77,17 @@ pub fn explain(title: &TitleState) -> Vec<SessionExplanation> {
     sessions
 }
 
-fn explain_ignored(title: &TitleState, register: &Register) -> Verdict {
+/// Says why the resume point lacks a position. `None` if its session has simply played on.
+fn explain_ignored(title: &TitleState, point: &ResumePoint, register: &Register) -> Option<Verdict> {
     if Some(register.stamp) <= title.tombstone() {
-        return Verdict::Erased;
+        return Some(Verdict::Erased);
     }
-    match Sample::decode(&register.value) {
-        Err(_) => Verdict::Unreadable,
-        Ok(sample) if sample.duration_ms.is_some_and(is_clip) => Verdict::Advertisement,
-        // Another position of the same session counts.
-        Ok(_) => Verdict::Start,
+    let Ok(sample) = Sample::decode(&register.value) else { return Some(Verdict::Unreadable) };
+    let length_ms = find_length_ms(point.positions()).unwrap_or_default();
+    let is_ad = sample.duration_ms.is_some_and(|duration_ms| is_advertisement(duration_ms, length_ms));
+    match point.positions().find(|position| position.stamp.writer == register.stamp.writer) {
+        // The session has fallen back to the start, after a position that counts.
+        Some(own) if !is_ad => (register.stamp > own.stamp).then_some(Verdict::Start),
+        Some(_) | None => Some(Verdict::Advertisement),
     }
 }
