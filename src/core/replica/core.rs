@@ -13,7 +13,7 @@ use crate::{
         Dot, EntryKey, EntryKind, HybridClock, Key, MergeResult, Now, Origin, Register, RegisterValue, Span,
         Stamp, TitleId, VALUE_BYTES_MAX, Version, VersionVector, WallTime, WriteResult,
     },
-    store::{Batch, CommitMode, SharedRegisters, Store, StoreError},
+    store::{Batch, CommitMode, SharedRegisters, Store, StoreError, get_slot},
 };
 
 /// Metadata key of the origins with uncovered writes. The change index can only be read by origin.
@@ -161,7 +161,7 @@ impl<S: Store + ?Sized> Core<S> {
         self.merger().prune(&key.title)?;
         let registers = self.merger().title(&key.title)?;
         let (kind, exists) = match key.kind {
-            EntryKind::Register(slot) => (key.kind, registers.iter().any(|(other, _)| *other == slot)),
+            EntryKind::Register(slot) => (key.kind, get_slot(&registers, slot).is_some()),
             // After a fork, peers can cover these dots and still lack the registers.
             EntryKind::Title | EntryKind::WholeTitle => (EntryKind::WholeTitle, !registers.is_empty()),
         };

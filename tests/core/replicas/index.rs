@@ -1,6 +1,10 @@
 //! The change index grows with titles and origins, and not with writes.
 
-use playmark_core::playback::retain;
+use playmark_core::{
+    crdt::{Dot, Version},
+    playback::retain,
+    store::{Batch, CommitMode, Store},
+};
 
 use super::*;
 
@@ -80,6 +84,20 @@ fn purge_removes_the_entry_that_a_restart_has_left() {
     assert_eq!(net.index_lengths(), [2, 2, 3]);
     net.purge(2);
     assert_eq!(net.index_lengths(), [2; 3]);
+}
+
+#[test]
+fn one_purge_merges_the_entry_of_a_pruned_register_with_that_of_its_whole_title() {
+    let mut net = Net::new(1);
+    net.play(&[key(1)], 1, 1);
+    let mut repairs = Batch::default();
+    for (version, kind) in [(1, EntryKind::WholeTitle), (2, EntryKind::Register(slot(2)))] {
+        let dot = Dot { origin: net.replicas[0].origin(), version: Version::from_u64(version) };
+        repairs.changes.push((dot, Some(title().entry(kind))));
+    }
+    net.replicas[0].store().clone().commit(&repairs, CommitMode::Synced).expect("memory can be written");
+    net.purge(0);
+    assert_eq!(net.index_keys(0), [EntryKind::WholeTitle, EntryKind::Title].map(|kind| title().entry(kind)));
 }
 
 #[test]

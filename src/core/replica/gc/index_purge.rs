@@ -250,8 +250,8 @@ impl TitleSet {
             Members::WithTombstone => is_member || contains(hash_title(&key.title.profile.profile_entry())),
             Members::WithoutTombstone => !is_member,
         };
-        // Few entries name a single register, so each of those is looked up.
-        may_be_gone || matches!(key.kind, EntryKind::Register(_))
+        // The other kinds are rare, so each is looked up. A pruned register's entry then meets the whole title's.
+        may_be_gone || key.kind != EntryKind::Title
     }
 }
 
