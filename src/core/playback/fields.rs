@@ -100,6 +100,20 @@ impl Default for Playhead {
     }
 }
 
+/// The field `incognito` where it cannot be honoured. Ignoring `true` would record a private viewing.
+#[derive(Debug)]
+pub struct NotIncognito;
+
+impl<'de> Deserialize<'de> for NotIncognito {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        if bool::deserialize(from)? {
+            let fix = "works only in `POST /v1/sessions`: use the token of such a session, or send nothing";
+            return Err(Error::custom(fix));
+        }
+        Ok(Self)
+    }
+}
+
 /// Minimum length of a title, in percent of the position. A shorter one belongs to something else,
 /// such as an advertisement.
 const LENGTH_PERCENT_MIN: u64 = 95;

@@ -77,6 +77,9 @@ pub(crate) struct BatchGetResumePoints {
     pub(super) contents: Vec<Content>,
     /// Whether each resume point comes with a session token.
     pub(super) tokens: Option<bool>,
+    #[serde(rename = "incognito")]
+    #[schema(ignore, value_type = Option<bool>)]
+    _incognito: Option<fields::NotIncognito>,
 }
 
 impl Request for BatchGetResumePoints {}
@@ -208,6 +211,9 @@ pub(crate) struct OfflineSession {
     last_server_time_ms: Option<Timestamp>,
     device: Option<Device>,
     series: Option<Series>,
+    #[serde(rename = "incognito")]
+    #[schema(ignore, value_type = Option<bool>)]
+    _incognito: Option<fields::NotIncognito>,
 }
 
 impl Request for OfflineSession {}

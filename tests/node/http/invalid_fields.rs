@@ -210,6 +210,25 @@ async fn unused_parts_of_an_offline_command_are_reported() {
     assert_eq!(node.position("e1").await, Some(600_000));
 }
 
+#[tokio::test]
+async fn incognito_is_refused_where_it_has_no_effect() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    let mut heartbeat = anonymous_heartbeat("faust", 600_000, "playing");
+    heartbeat["incognito"] = json!(true);
+    expect_invalid(node.post_heartbeat(&heartbeat).await, "incognito", "a heartbeat").await;
+    node.assert_no_writes("a private viewing").await;
+    heartbeat["incognito"] = json!(false);
+    node.store_heartbeat(&heartbeat).await;
+
+    let batch = json!({"contents": ["faust"], "tokens": true, "incognito": true});
+    let response = node.post_json("/v1/profiles/ada/resume-points:batchGet", &batch).await;
+    expect_invalid(response, "incognito", "a batch").await;
+    let session = json!({"content": "faust", "session": "flight", "elapsed_ms": 0, "incognito": true});
+    let response = node.post_json("/v1/sync", &json!({"profile": "ada", "sessions": [session]})).await;
+    let body: Value = response.json().await.expect("it is JSON");
+    assert_eq!(body["sessions"][0]["problem"]["field"], "incognito", "{body}");
+}
+
 #[track_caller]
 fn assert_suggests(reason: &Value, name: &str) {
     let text = reason.as_str().expect("the name is reported");

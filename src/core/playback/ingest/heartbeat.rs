@@ -127,12 +127,14 @@ pub struct RawHeartbeat {
     pub state: Option<State>,
     /// The title that follows this one. Continue watching offers it after the end.
     pub next: Option<Content>,
+    #[schema(ignore, value_type = Option<bool>)]
+    pub incognito: Option<fields::NotIncognito>,
 }
 
 impl Request for RawHeartbeat {
     /// A new field is lenient by default, so a bad value never costs the viewer a position.
     fn is_lenient(field: &str) -> bool {
-        !matches!(field, "token" | "profile" | "content" | "position_ms")
+        !matches!(field, "token" | "profile" | "content" | "position_ms" | "incognito")
     }
 
     fn unused_fields(&self) -> Vec<json::Ignored> {
