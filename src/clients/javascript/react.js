@@ -1,7 +1,7 @@
 // A React hook that follows a media element. The package exports this file as it is, as `playmark/react`.
 //
-// A *viewing* lasts while the component is mounted with the same `Playmark` and title. It takes a new
-// session if React replaces the element or reruns the effects, or if `incognito` changes.
+// A *viewing* lasts until the component unmounts, or gets another `Playmark` or title. It takes a new session
+// if React replaces the element or reruns the effects, or if `incognito` changes.
 
 import { useEffect, useLayoutEffect, useRef, useState } from "react";
 
@@ -17,25 +17,31 @@ export function usePlaymark(playmark, content, options) {
   const wanted = Object.assign({}, options);
 
   useCommitEffect(() => {
+    if (!playmark || !content) return undefined;
     if (!isOfTitle(viewing.current, playmark, content)) viewing.current = { playmark, content, applied: {} };
-    if (!playmark || !media || !content) return undefined;
+    if (!media) return undefined;
     const { current } = viewing;
     // The handover keeps a new session from going back to `start_ms`, or to an older `state`.
-    const merged = Object.assign({}, wanted, current.handover, takeChanges(current, wanted));
+    const { handover } = current;
+    const merged = Object.assign({}, wanted, handover && handover.options, takeChanges(current, wanted));
     const session = playmark.attach(media, content, merged);
+    if (handover) session.takeOver(handover);
     current.session = session;
     setAttached({ playmark, content, session });
     return () => {
-      session.detach();
       current.handover = session.handover;
       current.session = null;
+      session.detach();
       setAttached(null);
     };
   }, [playmark, media, content, wanted.incognito]);
 
   useCommitEffect(() => {
     const { current } = viewing;
-    if (current.session) current.session.update(takeChanges(current, wanted));
+    if (!current) return;
+    const changes = takeChanges(current, wanted);
+    if (current.session) current.session.update(changes);
+    else if (current.handover) Object.assign(current.handover.options, changes);
   });
 
   return { ref: setMedia, session: isOfTitle(attached, playmark, content) ? attached.session : null };

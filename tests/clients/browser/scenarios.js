@@ -398,11 +398,14 @@ const scenarios = {
   },
 
   async updatesReachTheNode(page) {
-    await page.open(FILM, { state: "en" });
+    await page.open(FILM, { state: "en", row: false });
     await page.seek(20);
-    page.session.update({ series: "show", next: "second", state: "es" });
+    page.session.update({ series: "show", next: "second", state: "es", row: undefined });
     await page.expect({ position_ms: 20_000, series: "show", next: "second", state: "es" });
+    await page.expectRow(["film"]);
+    page.session.update({ credits_ms: 15_000 });
     page.session.detach();
+    await page.expect({ watched: true });
     page.session.update({ start_ms: 0 });
     check(page.video.currentTime === 20, "a session that has ended moves nothing");
   },
@@ -468,13 +471,33 @@ const scenarios = {
     page.unmount();
   },
 
+  async hookContinuesInTheCreditsAndAfterAMissingTitle(page) {
+    const options = { start_ms: 30_000, credits_ms: 90_000 };
+    await page.render(options);
+    await page.arriveAt(30);
+    await page.seek(100);
+    await page.render(options, "replaced");
+    await page.arriveAt(100);
+
+    // The app refetches its catalogue.
+    page.content = null;
+    await page.render(options, "replaced");
+    check(page.session === null, "there is no session");
+    page.content = "film";
+    await page.render(options, "replaced");
+    await page.arriveAt(100);
+    page.unmount();
+  },
+
   async hookKeepsAPrivateViewingPrivate(page) {
+    await page.store(20_000);
     await page.render({ incognito: true });
+    await page.arriveAt(20);
     await page.seek(40);
     await page.render({}, "replaced");
     await page.arriveAt(40);
     await page.seek(50);
-    await page.expectNothingStored();
+    await page.expect({ position_ms: 20_000 });
     await page.render({ incognito: false }, "replaced");
     await page.seek(70);
     await page.expect({ position_ms: 70_000 });
@@ -552,6 +575,23 @@ const scenarios = {
       later.removeVideo();
       later.playmark.close(); // its requests may hang
     }
+  },
+
+  async episodeResumesInItsLastSceneAlsoWithoutANode(page) {
+    // An episode of 48 minutes, with two left.
+    const options = { next: "second", toTitleTime: (time) => time * 24, toStreamTime: (time) => time / 24 };
+    await page.open(FILM, options);
+    page.network = "offline";
+    await page.seek(115);
+    const point = await page.playmark.position(page.content);
+    check(point.watched && point.resume_position_ms === 2_760_000, point);
+    page.network = "online";
+    page.replaceVideo();
+    await page.expect({ watched: true, resume_position_ms: 2_760_000 });
+
+    page.network = "failing";
+    await page.open(FILM, options);
+    await page.arriveAt(115);
   },
 
   async chosenStartHoldsAfterAnOutage(page) {
@@ -934,7 +974,7 @@ class Page {
     const { mountPlayer } = await import("/bundles/integrations.js");
     this.#component ??= mountPlayer(this);
     this.video = this.#component.render(options, { key, src: FILM });
-    await until("the session opens", () => this.session?.id);
+    await until("the session opens", () => !this.content || this.session?.id);
     await this.loaded();
   }
 

@@ -52,6 +52,7 @@ async fn viewer_keeps_the_place_through_reloads_and_outages() {
         "fileThatIsLoadedAgainResumesUnlessItHasEnded",
         "fallAfterHerSeekIsNotHerChoice",
         "filmStartsAtItsLocalPositionWithoutANode",
+        "episodeResumesInItsLastSceneAlsoWithoutANode",
         "chosenStartHoldsAfterAnOutage",
         "skippedIntroIsNoPlayingTime",
         "samplesFromAnOldPositionNeverReplaceHerPlace",
@@ -86,6 +87,7 @@ async fn hook_follows_its_options_and_its_element() {
     tell(&[
         "hookGivesAccessToItsSession",
         "hookContinuesInAReplacedElement",
+        "hookContinuesInTheCreditsAndAfterAMissingTitle",
         "hookKeepsAPrivateViewingPrivate",
     ])
     .await;

@@ -109,7 +109,7 @@ export class Playmark extends Emitter {
     } catch (error) {
       this.#context.emit("problem", { kind: "not-attached", content, detail: String(error) });
       // A session that does nothing, so that the page's next line does not throw either.
-      return Object.assign(new Emitter(), { id: null, seekTo() {}, update() {}, detach() {} });
+      return Object.assign(new Emitter(), { id: null, seekTo() {}, update() {}, takeOver() {}, detach() {} });
     }
   }
 

@@ -1,6 +1,6 @@
 import { monotonicNow } from "./clock.js";
 import { SAVE_INTERVAL_MS } from "./database.js";
-import { UNPLAYED, counts, isEnd, isEngaged } from "./sample.js";
+import { UNPLAYED, counts, isEnd, isEngaged, mayBeLastScene } from "./sample.js";
 
 /** Key of the local positions in the database. */
 export const POSITIONS_KEY = "positions";
@@ -34,7 +34,7 @@ export class LocalPositions {
   /** Stores the position of a sample, if it would replace the resume point at a node. */
   addSample(sample) {
     if (!isEngaged(sample) || !counts(sample)) return;
-    this.#set(sample, isEnd(sample) ? 0 : sample.position_ms);
+    this.#set(sample, isEnd(sample) && !mayBeLastScene(sample) ? 0 : sample.position_ms);
     const isOneOfMany = sample.event === "playing" || sample.event === "seeked";
     if (!isOneOfMany || monotonicNow() - this.#saved_ms >= SAVE_INTERVAL_MS) this.save();
   }

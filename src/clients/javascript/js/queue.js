@@ -1,6 +1,6 @@
 import { monotonicNow } from "./clock.js";
 import { SAVE_INTERVAL_MS } from "./database.js";
-import { UNPLAYED, counts, isEnd, isEngaged, isRestored, sampleKey, timelineKey } from "./sample.js";
+import { UNPLAYED, counts, isEnd, isEngaged, isRestored, mayBeLastScene, sampleKey, timelineKey } from "./sample.js";
 
 /** Maximum number of unsent samples. Playing needs only one, but each pause and seek adds one. */
 const QUEUE_MAX = 4_096;
@@ -153,7 +153,8 @@ export class Queue {
     if (!last && !watched) return null;
 
     const { position_ms = null, duration_ms, session, device, state } = last ?? {};
-    const resume_position_ms = completed ? 0 : (position_ms ?? 0);
+    const startsOver = completed && (mark || !isEnd(last) || !mayBeLastScene(last));
+    const resume_position_ms = startsOver ? 0 : (position_ms ?? 0);
     const position = { position_ms, resume_position_ms, duration_ms, session, device, state };
     return { profile, content, series, next, ...position, completed, watched, dismissed, local: true };
   }

@@ -24,6 +24,8 @@ export const COMPLETED_SHARE = 0.95;
 const COUNTS_FROM_MS = 90_000;
 /** A title with more than this time left is not completed. */
 const CREDITS_MAX_MS = 600_000;
+/** With less time left, even an uncertain end starts over. */
+const LAST_SCENE_MIN_MS = 60_000;
 /** A title with which the viewer has done nothing. */
 export const UNPLAYED = {
   position_ms: null,
@@ -63,6 +65,10 @@ export function isEnd({ position_ms, duration_ms, credits_ms, live, event }) {
   // Without a length, both comparisons are false.
   return position_ms >= duration_ms * COMPLETED_SHARE && duration_ms - position_ms <= CREDITS_MAX_MS;
 }
+
+/** Whether an end is only a guess from the length, so that the title still resumes there. */
+export const mayBeLastScene = ({ position_ms, duration_ms, credits_ms, event }) =>
+  credits_ms === undefined && event !== "ended" && duration_ms - position_ms >= LAST_SCENE_MIN_MS;
 
 /** Converts samples of one session to heartbeats. */
 export function toHeartbeats(samples) {

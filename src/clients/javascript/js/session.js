@@ -85,13 +85,22 @@ export class Session extends Emitter {
     return !this.#isDetached && content === this.#request.content ? this.#request.incognito : undefined;
   }
 
-  /** The options with which the React hook continues this viewing in another session. */
+  /** What the React hook needs to continue this viewing in another session: its options, and for `takeOver`. */
   get handover() {
-    const { incognito } = this.#request;
-    let start_ms; // by default, the resume point is where this session stops
-    if (this.#startEvent) start_ms = this.#playhead.place_ms;
-    else if (incognito) start_ms = this.#lastSample?.position_ms;
-    return { incognito, start_ms, state: this.#state };
+    const { place_ms } = this.#playhead;
+    const start_ms = this.#startEvent ? place_ms : undefined;
+    return {
+      options: { incognito: this.#request.incognito, start_ms, state: this.#state },
+      place_ms: this.#lastSample?.event === "ended" ? 0 : place_ms,
+      known: [this.#version, this.#ids, this.#storedState],
+    };
+  }
+
+  /** Continues where another session was, which may not be the resume point. Only a later answer moves the film. */
+  takeOver({ place_ms, known }) {
+    if (this.#startEvent || this.#options.resume === false || !place_ms) return;
+    [this.#version, this.#ids, this.#storedState] = known;
+    this.seekTo(place_ms);
   }
 
   /** Changes the given options, and keeps the others. */
@@ -103,7 +112,9 @@ export class Session extends Emitter {
       if (incognito) return this.detach(); // the viewer must not be recorded any further
     }
     // In place, because the playhead reads the same object.
-    const { series, row } = Object.assign(this.#options, changes);
+    Object.assign(this.#options, changes);
+    if (this.#request.row !== undefined) this.#options.row ??= true; // or else the token's would still apply
+    const { series, row } = this.#options;
     if (series !== this.#request.series) this.#updatedSeries = series;
     Object.assign(this.#request, { series, row });
     this.#playhead.expectReload();
@@ -438,6 +449,7 @@ export class Session extends Emitter {
       // A repeated sample may predate an `update`.
       next: this.#options.next,
       row: this.#options.row,
+      credits_ms: this.#options.credits_ms ?? sample.credits_ms,
       updatedSeries: this.#updatedSeries,
       seq: this.#seq,
       played_ms: Math.round(played_ms),
