@@ -8,9 +8,9 @@
 use std::collections::BTreeMap;
 
 use playmark_core::{
-    crdt::{EntryKey, EntryKind, Origin, WallTime},
+    crdt::{EntryKey, EntryKind, Origin, Version, WallTime},
     playback::slot::TOMBSTONE,
-    store::Read,
+    store::{MemoryStore, Read},
 };
 
 use super::Violation;
@@ -41,11 +41,9 @@ fn check_counts(
     is_checked: impl Fn(&EntryKey) -> bool,
 ) -> Result<(), Violation> {
     let image = node.disk.image();
-    let vector = image.vector();
     let mut entries = BTreeMap::<_, Vec<_>>::new();
-    for (origin, version, key) in image.store().entries() {
-        let is_waiting = Some(origin) == running_fork && version > vector.get(origin);
-        if is_checked(key) && !is_waiting {
+    for (origin, version, key) in settled_entries(image.store(), running_fork) {
+        if is_checked(key) {
             entries.entry((origin, key)).or_default().push(version);
         }
     }
@@ -55,15 +53,15 @@ fn check_counts(
         "n{} has more than {count_max} entries of {origin:?} for {}: {versions:?}. Its vector is at {:?}",
         node.index,
         model::describe_entry(key),
-        vector.get(origin),
+        image.vector().get(origin),
     );
     Err(Violation::new("index_size", details))
 }
 
 /// Checks after a purge that no entry names a title that is gone, or a register that a title has pruned.
-pub(crate) fn check_purged(node: &Node) -> Result<(), Violation> {
+pub(crate) fn check_purged(node: &Node, running_fork: Option<Origin>) -> Result<(), Violation> {
     let image = node.disk.image();
-    for (origin, version, key) in image.store().entries() {
+    for (origin, version, key) in settled_entries(image.store(), running_fork) {
         let registers = image.store().title(&key.title).expect("memory can be read");
         let is_tombstone = key.kind == EntryKind::Register(TOMBSTONE);
         let has_title = registers.iter().any(|(slot, _)| *slot != TOMBSTONE || is_tombstone);
@@ -81,4 +79,15 @@ pub(crate) fn check_purged(node: &Node) -> Result<(), Violation> {
         }
     }
     Ok(())
+}
+
+/// All entries, except those that wait for a running fork.
+fn settled_entries(
+    store: &MemoryStore,
+    running_fork: Option<Origin>,
+) -> impl Iterator<Item = (Origin, Version, &EntryKey)> {
+    let vector = store.vector().expect("memory can be read");
+    store
+        .entries()
+        .filter(move |&(origin, version, _)| Some(origin) != running_fork || version <= vector.get(origin))
 }

@@ -63,7 +63,7 @@ impl Simulation {
             while self.step_purge(index, 4_096) {
                 self.run_turn_now(index)?;
             }
-            index_size::check_purged(&self.nodes[index])?;
+            index_size::check_purged(&self.nodes[index], running_fork)?;
             if has_enough_memory {
                 index_size::check_merged(&self.nodes[index], running_fork)?;
             }
