@@ -5,6 +5,7 @@
 //! binary ids, and their client talks to them directly, without an HTTP server in between.
 
 use std::{
+    collections::BTreeMap,
     fs,
     path::Path,
     pin::pin,
@@ -55,6 +56,13 @@ const POSTGRES_INDEXES: [&str; 4] = [
     "CHECKPOINT",
 ];
 
+/// The unfinished titles, and the next episodes that the viewer has not begun. The index by time gives the order,
+/// and the primary key finds the next episodes.
+const POSTGRES_ROW: &str = "SELECT * FROM history title WHERE profile = $1
+    AND (NOT watched OR next IS NOT NULL
+        AND (SELECT 1 FROM history WHERE profile = $1 AND content = title.next) IS NULL)
+    ORDER BY played_at DESC";
+
 /// What the other stores keep of a title.
 struct Record {
     content: Uuid,
@@ -75,9 +83,12 @@ struct Costs {
     reads: Reads,
 }
 
+#[derive(Default)]
 struct Reads {
     resume_points: Latencies,
     rows: Latencies,
+    /// The same rows, by the number of titles in the profile.
+    rows_by_size: BTreeMap<u32, Latencies>,
 }
 
 /// Measures the stores one after the other, and prints a table.
@@ -90,18 +101,32 @@ pub(crate) async fn compare(profiles: u32) -> Result<()> {
         measure_postgres(profiles, &create_dir(home.path(), "postgres")?).await?,
     ];
     let mut rows = Vec::new();
-    for Costs { name, memory_bytes, disk_bytes, reads } in all {
-        let megabytes = |bytes| format!("{} MB", thousands(as_f64(bytes) / 1e6));
+    for Costs { name, memory_bytes, disk_bytes, reads } in &all {
+        let megabytes = |&bytes| format!("{} MB", thousands(as_f64(bytes) / 1e6));
         let time = |times: &Latencies| {
             let [median, p99] = [500, 990].map(|per_mille| times.quantile(per_mille).as_secs_f64() * 1e3);
             format!("{median:.2} ms ({p99:.1})")
         };
-        let sizes = [name.to_owned(), megabytes(memory_bytes), megabytes(disk_bytes)];
+        let sizes = [(*name).to_owned(), megabytes(memory_bytes), megabytes(disk_bytes)];
         rows.push([&sizes[..], &[time(&reads.resume_points), time(&reads.rows)]].concat());
     }
     let head = ["", "memory", "disk", "resume point, median (p99)", "row, median (p99)"];
     println!("{}", table(&format!("{} history entries", thousands(titles.into())), &head, &rows));
+    print_rows_by_size(&all);
     Ok(())
+}
+
+fn print_rows_by_size(all: &[Costs]) {
+    let mut head = vec!["titles in the profile"];
+    let mut rows = BTreeMap::new();
+    for Costs { name, reads, .. } in all {
+        head.push(name);
+        for (&titles, times) in &reads.rows_by_size {
+            let row = rows.entry(titles).or_insert_with(|| vec![thousands(titles.into())]);
+            row.push(format!("{:.2} ms", times.quantile(500).as_secs_f64() * 1e3));
+        }
+    }
+    println!("{}", table("Median time of a row", &head, &Vec::from_iter(rows.into_values())));
 }
 
 async fn measure_playmark(profiles: u32, home: &Path) -> Result<Costs> {
@@ -179,7 +204,7 @@ async fn measure_postgres(profiles: u32, home: &Path) -> Result<Costs> {
     server.restart_cold(&cgroup, home)?;
     let database = connect_to_postgres(&server.address).await?;
     let point = database.prepare("SELECT * FROM history WHERE profile = $1 AND content = $2").await?;
-    let row = format!("SELECT * FROM history WHERE profile = $1 ORDER BY played_at DESC LIMIT {ROW_TITLES}");
+    let row = format!("{POSTGRES_ROW} LIMIT {ROW_TITLES}");
     let row = database.prepare(&row).await?;
     let read = async |profile: Uuid, content: Option<Uuid>| {
         let found = match content {
@@ -236,7 +261,7 @@ async fn time_reads(
     profiles: u32,
     mut read: impl AsyncFnMut(Uuid, Option<Uuid>) -> Result<bool>,
 ) -> Result<Reads> {
-    let mut reads = Reads { resume_points: Latencies::default(), rows: Latencies::default() };
+    let mut reads = Reads::default();
     for number in 0..2 * READS {
         // A prime, which spreads the reads over all profiles.
         let history = History(number * 7_919 % profiles);
@@ -254,7 +279,11 @@ async fn time_reads(
         };
         let started_at = Instant::now();
         ensure!(read(profile, content).await?, "{profile} lacks {content:?}");
-        times.extend([started_at.elapsed()]);
+        let time = started_at.elapsed();
+        times.extend([time]);
+        if content.is_none() {
+            reads.rows_by_size.entry(history.titles()).or_default().extend([time]);
+        }
     }
     Ok(reads)
 }
