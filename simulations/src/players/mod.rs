@@ -168,6 +168,11 @@ impl Players {
         self.sessions.iter().all(PlayerSession::is_done)
     }
 
+    /// Gives up the samples that no node has acknowledged.
+    pub(crate) fn give_up(&mut self) {
+        self.sessions.iter_mut().for_each(PlayerSession::give_up);
+    }
+
     /// Starts the viewer's next session, some time after `at`.
     fn start_session(&mut self, title: TitleId, at: SimTime, rng: &mut ChaCha8Rng) -> Vec<PlayerAction> {
         let sessions_left = self.sessions_left.get_mut(&title).expect("every title has a viewer");

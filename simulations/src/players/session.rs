@@ -285,6 +285,12 @@ impl PlayerSession {
         }
     }
 
+    pub(super) fn give_up(&mut self) {
+        for sample in self.samples.iter_mut().filter(|sample| sample.delivery == DeliveryState::Sent) {
+            sample.delivery = DeliveryState::GivenUp;
+        }
+    }
+
     pub(super) fn is_finished(&self, sample: usize) -> bool {
         matches!(self.samples[sample].delivery, DeliveryState::Acknowledged | DeliveryState::GivenUp)
     }

@@ -131,11 +131,24 @@ impl Simulation {
             .all(|node| node.incarnation.as_ref().is_some_and(|incarnation| incarnation.is_serving))
     }
 
+    /// Whether no node accepts writes until its clock is set. If all clocks jump apart, each may be outvoted in turn.
+    fn are_all_clocks_outvoted(&self) -> bool {
+        let is_outvoted = |node: &Node| {
+            node.incarnation.as_ref().is_some_and(|incarnation| {
+                incarnation.driver.clock_check().offset_ms(node.now(self.now, incarnation)).is_some()
+            })
+        };
+        !self.params.has_steady_clocks() && self.nodes.iter().all(is_outvoted)
+    }
+
     pub(super) fn check_progress(&mut self) -> Result<(), Violation> {
         let since = self.now.since(self.healed_at);
         if self.check_mode == CheckMode::Clients {
             self.let_clients_check(since);
             return Ok(());
+        }
+        if self.phase == Phase::HealingAll && since > PLAYERS_TIMEOUT && self.are_all_clocks_outvoted() {
+            self.players.give_up();
         }
         match self.phase {
             Phase::Faults | Phase::Ended => return Ok(()),
