@@ -6,10 +6,7 @@ use axum::{
     body::{Body, to_bytes},
     extract::Request,
 };
-use harness::{
-    Authority, HttpClient, Node, expect_invalid, expect_problem, session_heartbeat, start_in_process,
-    wait_until,
-};
+use harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat, start_in_process};
 use playmark_core::{
     crdt::VersionVector,
     playback::{Policy, TokenKeys},
@@ -97,31 +94,6 @@ async fn cursor_of_a_line_resumes_in_the_middle_of_a_page() {
     let third = page.lines[2]["cursor"].as_str().expect("a cursor");
     let rest = Page::get(&node, third, 1_000).await;
     assert_eq!(rest.positions(), page.positions()[3..]);
-}
-
-#[tokio::test]
-async fn title_is_reported_although_an_earlier_page_has_passed_all_its_dots() {
-    let authority = Authority::create().await;
-    let serve_eu = authority.prepare_node("eu", &[]).await;
-    let eu = serve_eu.start().await;
-    let us = authority.prepare_node("us", &[("eu", serve_eu.replication_address())]).await.start().await;
-    us.wait_until_ready().await;
-    let session = eu.open_session("metropolis").await;
-    eu.store_heartbeat(&session_heartbeat(&session, 1, 30_000, "paused")).await;
-    eu.store_position("faust", 99_000).await;
-    // The title's entry moves past that of Faust, and then the other node overwrites the position.
-    eu.store_heartbeat(&session_heartbeat(&session, 2, 200_000, "paused")).await;
-    // Without the title's other registers, that node would write all of them again.
-    wait_until(async || us.position("metropolis").await == Some(200_000)).await;
-    us.store_heartbeat(&session_heartbeat(&session, 3, 300_000, "paused")).await;
-    wait_until(async || eu.position("metropolis").await == Some(300_000)).await;
-    // The origin with the latest write is read last.
-    eu.store_position("nosferatu", 99_000).await;
-
-    let first = Page::get(&eu, "", 1).await;
-    let rest = Page::get(&eu, &first.cursor, 10).await;
-    let reported = [first.positions(), rest.positions()].concat();
-    assert!(reported.contains(&("metropolis", 300_000)), "{reported:?}");
 }
 
 #[tokio::test]

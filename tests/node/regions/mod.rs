@@ -3,6 +3,7 @@
 mod anti_entropy;
 mod backups;
 mod catch_up;
+mod change_pages;
 mod change_streams;
 mod clocks;
 mod cluster_id;
