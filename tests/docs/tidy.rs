@@ -255,15 +255,13 @@ fn readme_starts_with_the_two_commands() {
 fn readme_repeats_the_simulated_figures() {
     let readme = read("README.md").replace('\n', " ");
     let results = read("docs/evidence/simulation.md");
-    let claims = [
-        ("start on reopening, on another device", "corrected device time, from 90 s"),
-        ("start, after the end", "server time, from 90 s"),
-    ];
-    for (question, rival) in claims {
-        let [own, other] = ["Playmark", rival].map(|system| cell(&results, question, system));
-        let [own, other] = [own, other].map(|cell| cell.split_once(" / ").expect("a cell has two figures").1);
-        let claim = format!("{own} % against {other} %");
-        assert!(readme.contains(&claim), "update the README: {question}: {claim}");
+    for (system, claim) in
+        [("Playmark", "of resumes"), ("server time, from 90 s", "for the best simple rule")]
+    {
+        let figures = cell(&results, "start on reopening, if a region has each report", system);
+        let (_, far_off) = figures.split_once(" / ").expect("a cell has two figures");
+        let claim = format!(" {:.0} % {claim}", far_off.parse::<f64>().expect("it is a number"));
+        assert!(readme.contains(&claim), "update the README:{claim}");
     }
 }
 
