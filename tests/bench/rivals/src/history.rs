@@ -126,7 +126,7 @@ fn print_rows_by_size(all: &[Costs]) {
             row.push(format!("{:.2} ms", times.quantile(500).as_secs_f64() * 1e3));
         }
     }
-    println!("{}", table("Median time of a row", &head, &Vec::from_iter(rows.into_values())));
+    println!("{}", table("Median time of a row", &head, &rows.into_values().collect::<Vec<_>>()));
 }
 
 async fn measure_playmark(profiles: u32, home: &Path) -> Result<Costs> {
