@@ -87,7 +87,7 @@ struct Costs {
 struct Reads {
     resume_points: Latencies,
     rows: Latencies,
-    /// The same rows, by the number of titles in the profile.
+    /// Latencies of rows, by the number of titles in the profile.
     rows_by_size: BTreeMap<u32, Latencies>,
 }
 
