@@ -10,6 +10,7 @@
 //! Rejected: turmoil. It has hosts and a paused clock too, but cannot stop a process, and each fault of a
 //! single datagram would still be code of our own.
 
+#![cfg(test)]
 // Only Linux preloads `random.c`.
 #![cfg(target_os = "linux")]
 

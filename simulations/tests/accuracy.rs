@@ -1,5 +1,7 @@
 //! Counts wrong resume points in a small population. `cargo sim accuracy` simulates a large one.
 
+#![cfg(test)]
+
 use std::sync::LazyLock;
 
 use bugs::Bug;

@@ -1,5 +1,7 @@
 //! Runs a few seeds, and checks that seeds repeat. `cargo sim run` runs many more.
 
+#![cfg(test)]
+
 use simulations::{RunKind, Scenario, run};
 
 fn check(scenario: Scenario) {

@@ -2,6 +2,8 @@
 //!
 //! `UPDATE=1 cargo test -p simulations` records them again. Review the changes.
 
+#![cfg(test)]
+
 use std::{env, fs};
 
 use simulations::transcript::run_script;

@@ -27,6 +27,8 @@
 //! * [`fixtures`]: registers with known values
 //! * [`generators`]: generators of random values
 
+#![cfg(test)]
+
 mod admission;
 mod answer_versions;
 mod clocks;

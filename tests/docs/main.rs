@@ -3,4 +3,6 @@
 //! `tests/run docs` installs them. A plain `cargo test` does not build this target. `tidy.rs` is a target of
 //! its own, and `diagrams` is a module of `tests/core`, whose scenarios it draws.
 
+#![cfg(test)]
+
 mod commands;

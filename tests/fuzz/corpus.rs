@@ -1,5 +1,7 @@
 //! Checks each input of the corpus, and then mutations of them, which are the same in each run.
 
+#![cfg(test)]
+
 use std::{
     fs,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},

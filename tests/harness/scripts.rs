@@ -1,5 +1,7 @@
 //! How `cluster/up` and `tests/run` prepare a machine, and that plain cargo works beside them.
 
+#![cfg(test)]
+
 use std::{
     collections::BTreeSet,
     fs,

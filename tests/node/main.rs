@@ -2,6 +2,7 @@
 //!
 //! They need only what the build needs. Those with other programs are in `tests/interop` and `tests/clients`.
 
+#![cfg(test)]
 // Some helpers serve only the tests that need Linux.
 #![cfg_attr(
     not(target_os = "linux"),

@@ -2,6 +2,8 @@
 //!
 //! Screenshots go to `tmp/console` in the target directory. With `UPDATE=1`, those of the tour also
 //! replace the images of `docs/guides/local-cluster.md`.
+
+#![cfg(test)]
 #![expect(clippy::disallowed_methods, reason = "the environment names the tools of these tests")]
 
 mod accessibility;

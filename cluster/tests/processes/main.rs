@@ -2,6 +2,8 @@
 //!
 //! The tests need the `playmark` binary from `cargo build`, or its path in `PLAYMARK_BIN`.
 
+#![cfg(test)]
+
 mod commands;
 mod harness;
 mod operators;

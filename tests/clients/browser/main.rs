@@ -5,6 +5,8 @@
 //!
 //! `tests/run browser` installs what they need. A plain `cargo test` does not build this target.
 
+#![cfg(test)]
+
 mod cells_console;
 mod credentials;
 mod cross_region;

@@ -2,6 +2,8 @@
 //!
 //! `PLAYMARK_PREVIOUS` is the path of the previous build. `tests/run upgrade` builds it.
 
+#![cfg(test)]
+
 use std::path::PathBuf;
 
 use harness::{Authority, Node, resume_point_after, session_heartbeat, wait_until};

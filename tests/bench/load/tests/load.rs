@@ -1,5 +1,7 @@
 //! The load generator against real nodes.
 
+#![cfg(test)]
+
 use std::{fs, io, net::SocketAddr, process::Stdio, sync::Arc, time::Duration};
 
 use harness::{Certificate, Node, ServeCommand, playmark, with_timeout};
