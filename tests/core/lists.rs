@@ -83,7 +83,7 @@ fn page(
 /// Checks the row, grouped by series.
 fn check_series(entries: &[RowEntry], expected: &[(&str, u64)]) {
     let page = page(entries, Grouping::Series, None, 100);
-    let items = page.items.iter().map(|item| (item.content.as_str(), item.position.sample.position_ms));
+    let items = page.items.iter().map(|item| (item.content.as_str(), item.status.resume_position_ms));
     assert_eq!(items.collect::<Vec<_>>(), expected, "{entries:?}");
 }
 

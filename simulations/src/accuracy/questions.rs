@@ -133,7 +133,7 @@ impl ViewerGroup {
             // Without a card, an app starts the show from its beginning.
             (Some(episode), []) if episode.title == episodes[0].title => self.viewing(episode).start_ms(),
             (Some(episode), [card]) if card.content == episode.title.content => {
-                card.position.sample.position_ms.abs_diff(self.viewing(episode).start_ms())
+                card.status.resume_position_ms.abs_diff(self.viewing(episode).start_ms())
             }
             _ => u64::MAX,
         };

@@ -54,7 +54,7 @@ impl From<Stamp> for StampView {
 impl From<&SessionPosition> for PositionView {
     fn from(position: &SessionPosition) -> Self {
         let SessionPosition { session, stamp, sample, .. } = position;
-        // The pattern is exhaustive, because a new field may belong here and in `TitleView`.
+        // The pattern is exhaustive, because a new field may belong here.
         let Sample {
             position_ms,
             duration_ms,
@@ -124,7 +124,20 @@ impl TitleView {
         series: Option<&Series>,
         next: Option<&ContentId>,
     ) -> Self {
-        let device = position.and_then(|position| position.sample.device.as_ref());
+        let device = position.and_then(|position| {
+            // The pattern is exhaustive, because a new field may belong in rows and resume points.
+            let Sample {
+                device,
+                position_ms: _,
+                duration_ms: _,
+                event: _,
+                series: _,
+                rate_thousandths: _,
+                row: _,
+                has_marker: _,
+            } = &position.sample;
+            device.as_ref()
+        });
         let state = position.and_then(SessionPosition::visible_state);
         Self {
             content: content.to_string(),
@@ -156,10 +169,11 @@ impl TitleView {
     }
 
     pub(super) fn from_card(card: &ContinueWatchingItem) -> Self {
-        let ContinueWatchingItem { content, position, status, next, series, inherited_state, follows } = card;
-        let mut view = Self::new(content, *status, Some(position), series.as_ref(), next.as_ref());
-        view.follows = follows.as_ref().map(ContentId::to_string);
-        view.state = view.state.or_else(|| inherited_state.clone().filter(|text| !text.is_empty()));
+        let ContinueWatchingItem { content, position, status, next, series, .. } = card;
+        let mut view = Self::new(content, *status, position.as_deref(), series.as_ref(), next.as_ref());
+        view.follows = card.follows.as_ref().map(ContentId::to_string);
+        view.device = view.device.or_else(|| Some(card.inherited_device.as_ref()?.as_str().to_owned()));
+        view.state = view.state.or_else(|| card.inherited_state.clone().filter(|text| !text.is_empty()));
         view
     }
 }
@@ -265,7 +279,7 @@ impl ExplanationView {
         Self {
             erased: title.tombstone().map(Into::into),
             dismissed: point.dismissed.map(Into::into),
-            marked: point.marked.map(|milestone| milestone.stamp.into()),
+            marked: point.end_or_mark.map(|milestone| milestone.stamp.into()),
             row: RowStatus::from_resume_point(&point).as_str(),
             sessions,
         }

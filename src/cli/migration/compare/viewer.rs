@@ -214,9 +214,9 @@ impl<'a> Comparison<'a> {
         let contents = self.answers.row.iter().map(|item| item.content.as_str());
         let items = contents.filter(|content| !self.is_played_since(content));
         let items: Vec<_> = items.filter_map(|content| self.row.get(content)).collect();
-        let [first, second] = items.array_windows().find(|[first, second]| {
-            second.position.stamp.time.ms_since(first.position.stamp.time) > ORDER_TOLERANCE_MS
-        })?;
+        let [first, second] = items
+            .array_windows()
+            .find(|[first, second]| second.stamp.time.ms_since(first.stamp.time) > ORDER_TOLERANCE_MS)?;
         Some(format!("continue watching has {} before {}, unlike the file", first.content, second.content))
     }
 }

@@ -20,7 +20,7 @@ use crate::{
     playback::{ContinueWatchingItem, RowEntry, Series},
 };
 
-/// What decides about the cards of a profile.
+/// The activity in each of a profile's series.
 pub(super) struct Cards(HashMap<Series, Show, DefaultHashBuilder>);
 
 /// When the viewer last did something with a series.
@@ -47,7 +47,7 @@ impl Cards {
             let is_last = entry.next.is_none()
                 || entry.next_index.is_some_and(|next| entries[next].series != entry.series);
             if is_last {
-                show.finished_at = show.finished_at.max(entry.finished().map(|end| end.stamp.time));
+                show.finished_at = show.finished_at.max(entry.finished.map(|stamp| stamp.time));
             }
         }
         Self(shows)
@@ -75,14 +75,14 @@ impl Cards {
 impl Show {
     /// Whether the viewer has neither dismissed nor finished the series after an item.
     fn allows(&self, item: &ContinueWatchingItem) -> bool {
-        let stamp = item.position.stamp;
+        let stamp = item.stamp;
         self.dismissed < Some(stamp)
             && self.finished_at.is_none_or(|finished_at| self.rank(finished_at) <= self.rank(stamp.time))
     }
 
     /// The greater item is the better card.
     fn compare(&self, one: &ContinueWatchingItem, other: &ContinueWatchingItem) -> Ordering {
-        let by_time = self.rank(one.position.stamp.time).cmp(&self.rank(other.position.stamp.time));
+        let by_time = self.rank(one.stamp.time).cmp(&self.rank(other.stamp.time));
         by_time.then_with(|| compare_ids(&one.content, &other.content))
     }
 

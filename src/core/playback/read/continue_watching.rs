@@ -5,10 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::{cards::Cards, row_entry::link};
 use crate::{
     crdt::{ContentId, Stamp},
-    playback::{
-        Event, Milestone, PageItem, RowEntry, RowStatus, Sample, Series, SessionId, SessionPosition,
-        TitleFilter, TitleStatus,
-    },
+    playback::{Device, PageItem, RowEntry, RowStatus, Series, SessionPosition, TitleFilter, TitleStatus},
 };
 
 /// A title in the continue-watching row.
@@ -16,8 +13,10 @@ use crate::{
 pub struct ContinueWatchingItem {
     /// The content to continue.
     pub content: ContentId,
-    /// Position to resume from. Its stamp gives the item's event time. Boxed, because a row moves thousands of items.
-    pub position: Box<SessionPosition>,
+    /// Orders the row: the stamp of the position, or of the end or mark after which the title is offered.
+    pub stamp: Stamp,
+    /// Position to resume from, unless the title starts at 0. Boxed, because a row moves thousands of items.
+    pub position: Option<Box<SessionPosition>>,
     /// The viewer's progress. An offered title has the event time of the offer, unless its own is later.
     pub status: TitleStatus,
     /// The title that follows this one.
@@ -26,13 +25,15 @@ pub struct ContinueWatchingItem {
     pub series: Option<Series>,
     /// The player's text of the title before this one, if this one has none.
     pub inherited_state: Option<Arc<str>>,
+    /// The device that played the title before this one, if this one has no position.
+    pub inherited_device: Option<Device>,
     /// The finished title that this one follows, if it is offered for that reason.
     pub follows: Option<ContentId>,
 }
 
 impl PageItem for ContinueWatchingItem {
     fn key(&self) -> (Stamp, &ContentId) {
-        (self.position.stamp, &self.content)
+        (self.stamp, &self.content)
     }
 }
 
@@ -77,18 +78,20 @@ pub(super) fn linked_items(entries: Vec<RowEntry>, filter: &TitleFilter) -> Vec<
 
     let mut items = Vec::new();
     for entry in entries {
-        if entry.status == RowStatus::Shown
+        if entry.row == RowStatus::Shown
             && filter.allows(&entry.content, entry.series.as_ref())
             && !offered.contains_key(&entry.content)
             && let Some(position) = entry.position
         {
             items.push(ContinueWatchingItem {
                 content: entry.content,
-                position,
-                status: entry.title,
+                stamp: position.stamp,
+                position: Some(position),
+                status: entry.status,
                 next: entry.next,
                 series: entry.series,
                 inherited_state: entry.state.filter(|_| entry.inherits_state),
+                inherited_device: None,
                 follows: None,
             });
         }
@@ -100,34 +103,36 @@ pub(super) fn linked_items(entries: Vec<RowEntry>, filter: &TitleFilter) -> Vec<
 /// Offers the title that follows a finished one. `own` is the entry of that title, if it has one.
 fn offer_next(finished: &RowEntry, own: Option<&RowEntry>) -> Option<ContinueWatchingItem> {
     let next = finished.next.as_ref()?;
-    let end = finished.finished()?;
-    if finished.dismissed >= Some(end.stamp) || own.is_some_and(|own| is_over(own, finished, end)) {
+    let end = finished.finished?;
+    if finished.dismissed >= Some(end) || own.is_some_and(|own| is_unwanted(own, finished, end)) {
         return None;
     }
     let mut item = ContinueWatchingItem {
         content: next.clone(),
-        position: start_of_next(finished, end),
-        status: TitleStatus { latest: Some(end.stamp.time), ..TitleStatus::default() },
+        stamp: end,
+        position: None,
+        status: TitleStatus { latest: Some(end.time), ..TitleStatus::default() },
         next: None,
         series: finished.series.clone(),
         inherited_state: finished.state.clone(),
+        inherited_device: finished.position.as_ref().and_then(|position| position.sample.device.clone()),
         follows: Some(finished.content.clone()),
     };
     let Some(own) = own else { return Some(item) };
-    item.status = TitleStatus { latest: own.title.latest.max(item.status.latest), ..own.title };
+    item.status = TitleStatus { latest: own.status.latest.max(item.status.latest), ..own.status };
     item.next.clone_from(&own.next);
     item.series = own.series.clone().or(item.series);
     item.inherited_state = own.state.clone().filter(|_| own.inherits_state);
     // A title that starts over has a position too, but the viewer does not resume there.
     if let Some(position) = &own.position
-        && position.sample.position_ms == own.title.resume_position_ms
+        && position.sample.position_ms == own.status.resume_position_ms
     {
-        item.position.clone_from(position);
-        if position.stamp > end.stamp {
+        item.position = Some(position.clone());
+        item.inherited_device = None;
+        if position.stamp > end {
             // The viewer has begun it since.
+            item.stamp = position.stamp;
             item.follows = None;
-        } else {
-            item.position.stamp = end.stamp;
         }
     }
     Some(item)
@@ -136,30 +141,8 @@ fn offer_next(finished: &RowEntry, own: Option<&RowEntry>) -> Option<ContinueWat
 /// Whether the viewer does not want the title that follows one which was finished at `end`.
 ///
 /// The viewer wants a watched title only when watching the show again. A mark does not say that.
-fn is_over(next: &RowEntry, finished: &RowEntry, end: Milestone) -> bool {
-    next.finished().is_some_and(|seen| Some(seen.stamp.time) >= finished.played_at)
-        || next.dismissed > Some(end.stamp)
-        || next.status == RowStatus::Hidden
-}
-
-/// The start of the title after one that the viewer has finished at `end`.
-fn start_of_next(finished: &RowEntry, end: Milestone) -> Box<SessionPosition> {
-    let device = finished.position.as_ref().and_then(|position| position.sample.device.clone());
-    Box::new(SessionPosition {
-        session: SessionId::from_bytes(end.stamp.writer),
-        stamp: end.stamp,
-        dot: end.dot,
-        sample: Sample {
-            position_ms: 0,
-            duration_ms: None,
-            event: Event::Ended,
-            rate_thousandths: Sample::NORMAL_RATE,
-            device,
-            series: None,
-            row: None,
-            has_marker: false,
-        },
-        counts: false,
-        state: None,
-    })
+fn is_unwanted(next: &RowEntry, finished: &RowEntry, end: Stamp) -> bool {
+    next.finished.is_some_and(|seen| Some(seen.time) >= finished.played_at)
+        || next.dismissed > Some(end)
+        || next.row == RowStatus::Hidden
 }

@@ -52,8 +52,13 @@ impl End {
     /// Returns the target of the session's latest seek to the end, if it was in the minute up to this end.
     pub(in crate::playback) fn find_seek_ms(&self, ends: &[Self]) -> Option<u64> {
         let seeks = ends.iter().filter(|end| end.seek_ms().is_some() && end.session() == self.session());
-        let seek = seeks.filter(|seek| seek.rank() <= self.rank()).max_by_key(|seek| seek.rank())?;
-        seek.seek_ms().filter(|_| self.milestone.stamp.time.ms_since(seek.milestone.stamp.time) < SLIP_MS)
+        self.reached_by(seeks.filter(|seek| seek.rank() <= self.rank()).max_by_key(|seek| seek.rank())?)
+    }
+
+    /// Returns the target of an earlier seek, if the same session made it in the minute up to this end.
+    fn reached_by(&self, seek: &Self) -> Option<u64> {
+        let is_recent = self.milestone.stamp.time.ms_since(seek.milestone.stamp.time) < SLIP_MS;
+        seek.seek_ms().filter(|_| is_recent && seek.session() == self.session())
     }
 
     /// Whether the viewer had just jumped to this end, and has not stayed there.
@@ -61,8 +66,9 @@ impl End {
     /// `ends` are all those of the title, and `seeks` the seeks among them. Both are [sorted](Self::order).
     fn is_slip(&self, ends: &[Self], seeks: &[Self], positions: &[SessionPosition]) -> bool {
         let is_up_to_here = |other: &Self| other.order() <= self.order();
-        let last_seek = seeks[..seeks.partition_point(is_up_to_here)].last().copied();
-        let Some(seek_ms) = self.find_seek_ms(last_seek.as_slice()) else { return false };
+        let last_seek = seeks[..seeks.partition_point(is_up_to_here)].last();
+        let next_end = ends.get(ends.partition_point(is_up_to_here));
+        let Some(seek_ms) = last_seek.and_then(|seek| self.reached_by(seek)) else { return false };
         let report = self.completion.report;
         let is_final = match report {
             EndReport::Stopped => true,
@@ -74,10 +80,7 @@ impl End {
             return false;
         }
         // The later end decides about this viewing.
-        if ends
-            .get(ends.partition_point(is_up_to_here))
-            .is_some_and(|later| later.session() == self.session())
-        {
+        if next_end.is_some_and(|later| later.session() == self.session()) {
             return true;
         }
         let own = positions.iter().filter(|position| position.counts && position.session == self.session());

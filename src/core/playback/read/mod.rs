@@ -5,6 +5,7 @@ mod continue_watching;
 mod ends;
 mod explain;
 mod filter;
+mod grace;
 mod history;
 mod list;
 mod resume;

@@ -10,7 +10,7 @@ use strum::IntoStaticStr;
 
 use crate::{
     crdt::{ContentId, Stamp, WallTime},
-    playback::{Milestone, ResumePoint, Series, SessionPosition, TitleState, TitleStatus},
+    playback::{ResumePoint, Series, SessionPosition, TitleState, TitleStatus},
 };
 
 /// Whether a title is in the continue-watching row, or why not.
@@ -43,7 +43,7 @@ impl RowStatus {
             Self::NotStarted
         } else if point.is_dismissed() {
             Self::Dismissed
-        } else if point.hidden {
+        } else if point.is_hidden() {
             Self::Hidden
         } else {
             Self::Shown
@@ -55,18 +55,18 @@ impl RowStatus {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RowEntry {
     pub(super) content: ContentId,
-    pub(super) status: RowStatus,
+    pub(super) row: RowStatus,
     /// Boxed, because a row moves thousands of entries.
     pub(super) position: Option<Box<SessionPosition>>,
-    pub(super) title: TitleStatus,
+    pub(super) status: TitleStatus,
     pub(super) latest: Stamp,
     pub(super) series: Option<Series>,
     /// The player's text. The titles that follow inherit it, even if it is empty.
     pub(super) state: Option<Arc<str>>,
     /// Whether `state` comes from a title before this one.
     pub(super) inherits_state: bool,
-    /// The latest end or mark.
-    pub(super) marked: Option<Milestone>,
+    /// The end or mark that completed the title, if it is completed.
+    pub(super) finished: Option<Stamp>,
     /// When the viewer last played the title: the event time of its latest end, or position that counts.
     pub(super) played_at: Option<WallTime>,
     /// The last stamp that the dismissal covers.
@@ -86,24 +86,19 @@ impl RowEntry {
         let ended_at = point.ends.iter().map(|end| end.stamp.time).max();
         Some(Self {
             content,
-            status: RowStatus::from_resume_point(&point),
-            title: TitleStatus::new(&point, now),
+            row: RowStatus::from_resume_point(&point),
+            status: TitleStatus::new(&point, now),
             latest: point.latest?,
             series: point.series().cloned(),
             state,
             inherits_state: false,
-            marked: point.marked,
+            finished: point.end_or_mark.filter(|_| point.completed).map(|milestone| milestone.stamp),
             played_at: position.map(|position| position.stamp.time).max(ended_at),
             dismissed: point.dismissed_until,
             next: point.next,
             next_index: None,
             position: point.position.map(Box::new),
         })
-    }
-
-    /// When the viewer finished the title.
-    pub(super) fn finished(&self) -> Option<Milestone> {
-        if self.status == RowStatus::Completed { self.marked } else { None }
     }
 }
 

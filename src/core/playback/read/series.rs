@@ -37,13 +37,13 @@ pub fn series_progress(mut entries: Vec<RowEntry>, series: &Series) -> SeriesPro
     for entry in &mut entries {
         // The viewer has opened the show's page. A dismissal from the home screen does not matter here.
         entry.dismissed = None;
-        if matches!(entry.status, RowStatus::Dismissed | RowStatus::Hidden) {
-            entry.status = RowStatus::Shown;
+        if matches!(entry.row, RowStatus::Dismissed | RowStatus::Hidden) {
+            entry.row = RowStatus::Shown;
         }
         if entry.series.as_ref() == Some(series) {
             titles.push(SeriesTitle {
                 content: entry.content.clone(),
-                status: entry.title,
+                status: entry.status,
                 position: entry.position.clone(),
                 next: entry.next.clone(),
             });

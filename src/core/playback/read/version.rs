@@ -36,7 +36,7 @@ impl AnswerVersion {
         let counted = point.position.as_ref().filter(|position| position.counts);
         let start = point.position.as_ref().filter(|position| !position.counts);
         let decided: Option<Stamp> =
-            counted.map(|position| position.stamp).max(point.marked.map(|milestone| milestone.stamp));
+            counted.map(|position| position.stamp).max(point.end_or_mark.map(|milestone| milestone.stamp));
         let decided_at = decided.map(|stamp| stamp.time).unwrap_or_default();
 
         let deleted_until = title.profile.deletions.reach(series.or(point.series()));
