@@ -13,7 +13,7 @@ use playmark_core::{
     },
 };
 use playmark_node::TitleScan;
-use playmark_util::{fairness::next_slice, keyed_mutex::KeyGuard};
+use playmark_util::fairness::next_slice;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -25,10 +25,7 @@ use crate::{
     },
     auth::RequestAuth,
     problems::Problem,
-    server::{
-        App, etag, ignored::IgnoredNames, openapi::params::IfNoneMatchHeader, path::PathParameters,
-        permits::Viewer,
-    },
+    server::{App, etag, ignored::IgnoredNames, openapi::params::IfNoneMatchHeader, path::PathParameters},
 };
 
 /// Number of items to sort into a page in one slice: about 0.1 ms of work.
@@ -71,7 +68,7 @@ pub(crate) struct PlayedQuery {
     to_ms: Option<u64>,
 }
 
-/// A request for a page. The viewer's other long reads wait until it is dropped.
+/// A request for a page.
 pub(crate) struct PageRequest {
     headers: HeaderMap,
     profile: ProfileId,
@@ -79,7 +76,6 @@ pub(crate) struct PageRequest {
     limit: usize,
     filter: TitleFilter,
     warnings: Warnings,
-    _reading: KeyGuard<Viewer>,
 }
 
 /// A page of titles.
@@ -136,6 +132,7 @@ struct SeriesView<'a> {
 )]
 pub(crate) async fn list_continue_watching(
     State(app): State<App>,
+    auth: RequestAuth,
     list: PageRequest,
     query: Result<Query<GroupQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
@@ -147,6 +144,7 @@ pub(crate) async fn list_continue_watching(
         Some("none") => Grouping::Titles,
         Some(_) => return Err(Problem::invalid("group", "must be `series` or `none`")),
     };
+    let _reading = app.guard.limits.locks.read(&auth, &list.profile).await?;
     let state = app.node.profiles().profile_state(&list.profile)?;
     let mut scan = app.node.profiles().scan(&list.profile, &state);
     let entries = read_entries(&app, &mut scan).await?;
@@ -207,7 +205,12 @@ pub(crate) async fn get_series(
     params(ProfileParams, PageQuery, IfNoneMatchHeader),
     responses((status = 200, description = "A page of the history.", body = PageView<'_, TitleView>)),
 )]
-pub(crate) async fn list_history(State(app): State<App>, list: PageRequest) -> Result<Response, Problem> {
+pub(crate) async fn list_history(
+    State(app): State<App>,
+    auth: RequestAuth,
+    list: PageRequest,
+) -> Result<Response, Problem> {
+    let _reading = app.guard.limits.locks.read(&auth, &list.profile).await?;
     let state = app.node.profiles().profile_state(&list.profile)?;
     let mut scan = app.node.profiles().scan(&list.profile, &state);
     let mut page = list.start_page();
@@ -232,11 +235,13 @@ pub(crate) async fn list_history(State(app): State<App>, list: PageRequest) -> R
 )]
 pub(crate) async fn list_plays(
     State(app): State<App>,
+    auth: RequestAuth,
     list: PageRequest,
     query: Result<Query<PlayedQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let Query(PlayedQuery { from_ms, to_ms }) = query?;
     let played_in = check_span(from_ms, to_ms)?;
+    let _reading = app.guard.limits.locks.read(&auth, &list.profile).await?;
     let state = app.node.profiles().profile_state(&list.profile)?;
     let mut scan = app.node.profiles().scan(&list.profile, &state);
     let mut page = list.start_page();
@@ -281,9 +286,7 @@ impl FromRequestParts<App> for PageRequest {
         let limit = query.limit.map(|limit| parse_limit(&limit, PAGE_MAX)).transpose()?;
         let after = query.cursor.as_deref().map(PageCursor::parse).transpose();
         let series = query.series.as_deref().map(parse_series).transpose()?;
-        let auth = RequestAuth::from_request_parts(parts, app).await?;
         Ok(Self {
-            _reading: app.guard.limits.locks.read(&auth, &profile).await?,
             headers: parts.headers.clone(),
             profile,
             after: after.map_err(|error| Problem::invalid("cursor", error))?,

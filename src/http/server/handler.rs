@@ -63,7 +63,7 @@ impl Handler<'_> {
         }
     }
 
-    /// Prepares what extractors take from a request, and adds the node's warnings to the response.
+    /// Promotes the request's profile, calls the handler and adds the node's warnings to the response.
     async fn call_with_extractors(
         self,
         handler: &MethodRouter,
@@ -79,7 +79,18 @@ impl Handler<'_> {
         let mut is_stale = purpose == Purpose::Read && app.node.is_behind();
         // Some writes also read: a new session, and a sync.
         let unreachable = app.node.unreachable_regions();
-        is_stale |= !self.promote_profile_in_path().await?;
+        // Commit the profile's deferred heartbeats, so that the request sees all that this node has acknowledged.
+        if let Some(Ok(profile)) = exchange.path.find("profile").map(ProfileId::parse_normalized) {
+            match purpose {
+                Purpose::Read => {
+                    let is_promoted = app.node.profiles().promote_for_read(&profile).await;
+                    // If the driver is overloaded, a stale answer is better than none.
+                    is_stale = is_stale || !is_promoted;
+                }
+                Purpose::Write => app.ingest().promote(&profile).await?,
+                Purpose::Operate => {}
+            }
+        }
         let ignored = IgnoredNames::default();
         ignored.extend(unknown_parameters);
         request.extensions_mut().insert(ignored.clone());
@@ -95,20 +106,6 @@ impl Handler<'_> {
             }
         }
         Ok(response)
-    }
-
-    /// Commits the profile's deferred heartbeats, so that the request sees all that this node has
-    /// acknowledged. Returns `false` if a read must proceed without them.
-    async fn promote_profile_in_path(self) -> Result<bool, Problem> {
-        let Some(Ok(profile)) = self.exchange.path.find("profile").map(ProfileId::parse_normalized) else {
-            return Ok(true);
-        };
-        match self.exchange.policy.purpose {
-            Purpose::Read => return Ok(self.app.node.profiles().promote_for_read(&profile).await),
-            Purpose::Write => self.app.ingest().promote(&profile).await?,
-            Purpose::Operate => {}
-        }
-        Ok(true)
     }
 }
 
