@@ -37,19 +37,19 @@ pub fn continues(writes: &[Write], state: &TitleState) -> Option<Lead> {
     let before = Sample::decode(&stored.value).ok()?;
     let after = Sample::decode(&position.value).ok()?;
     // Only the position may change. A new field that varies between heartbeats, such as a bitrate,
-    // must be exempt from the comparison too, or no heartbeat is ever deferred.
-    let Sample {
-        position_ms,
-        event,
-        duration_ms: _,
-        rate_thousandths: _,
-        device: _,
-        series: _,
-        row: _,
-        has_marker: _,
-    } = after;
-    let moved_ms = position_ms.checked_sub(before.position_ms)?;
-    if event != Event::Playing || after != (Sample { position_ms, ..before }) {
+    // must come from `after` too, or no heartbeat is ever deferred.
+    let continued = Sample {
+        position_ms: after.position_ms,
+        event: before.event,
+        duration_ms: before.duration_ms,
+        rate_thousandths: before.rate_thousandths,
+        device: before.device,
+        series: before.series,
+        row: before.row,
+        has_marker: before.has_marker,
+    };
+    let moved_ms = after.position_ms.checked_sub(before.position_ms)?;
+    if after.event != Event::Playing || after != continued {
         return None;
     }
     let later_ms = position.stamp.time.ms_since(stored.stamp.time);
