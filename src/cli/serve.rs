@@ -17,7 +17,7 @@ use playmark_http::{
     routes,
     server::{self, App, AppState, Listener, MemoryBudget},
 };
-use playmark_node::{Handle, Node, Readiness, StartError};
+use playmark_node::{Backups, Handle, Node, Readiness, StartError};
 use playmark_transport::TransportError;
 use playmark_util::{VERSION, clock::Clock, file_watch::Reloaded, platform};
 use rustix::process::{Resource, getrlimit};
@@ -152,17 +152,17 @@ async fn serve(config: Config, pod: Option<Pod>) -> Result<(), Failure> {
     state.connections = connections.clone();
     state.streams.max = streams_max(connections_max);
     state.budget = MemoryBudget::new(memory.body_bytes());
-    state.backups = backups;
     state.tls = tls.clone();
     state.cells = cells;
     let scheme = if tls.is_some() { "https" } else { "http" };
     // The socket's address, because the configured port can be 0.
     state.players_url = Some(format!("{scheme}://{}", player_socket.local_addr()?));
     state.is_open_to_players.send_replace(false);
+    let is_serving = state.is_open_to_players.subscribe();
+    state.backups = backups.map(|options| Backups::spawn(handle.clone(), options, is_serving));
     let app = App::from(state);
     let player_routes = routes::Routes::new(app.clone(), Listener::Players);
     let admin_routes = routes::Routes::new(app.clone(), Listener::Operators);
-    tokio::spawn(admin::run_backup_schedule(app.clone()));
     tokio::spawn(admin::share_health(app.clone()));
     tokio::spawn(app.clone().record_metrics());
     tokio::spawn(app.clone().watch_cells());

@@ -4,10 +4,7 @@
 //! address or a credential for another one's `admin.listen`. Alarms travel as text, so that a node also shows
 //! those that only a later release knows.
 
-use std::{
-    sync::atomic::Ordering::Relaxed,
-    time::{Duration, UNIX_EPOCH},
-};
+use std::time::{Duration, UNIX_EPOCH};
 
 use playmark_core::playback::to_ms;
 use playmark_node::{PeerState, PeerStatus, Readiness};
@@ -233,7 +230,7 @@ fn own_health(app: &App, status: &StatusView, refusal: Option<&Refusal>) -> Heal
         disk_free_bytes: app.node.health().disk_free_bytes,
         stored_keys: app.node.operator().stored_keys(),
         lag_ms: (!status.peers.is_empty()).then(|| lags.max().unwrap_or_default()),
-        last_backup_ms: Some(app.last_backup.made_at_ms.load(Relaxed)).filter(|at_ms| *at_ms != 0),
+        last_backup_ms: app.backups.as_ref().and_then(|backups| backups.made_at_ms()),
         certificate_expires_ms: certificates.into_iter().flatten().min(),
         alarms: Vec::from_iter(refusal.map(|refusal| refusal_alarm(refusal, status))),
     };
@@ -320,7 +317,7 @@ fn service_warnings(app: &App, status: &StatusView, health: &HealthView) -> Vec<
         let text = format!("cannot fetch the keys of the issuer: {error}");
         alarms.push(Alarm::warning(&text, "Check the issuer, and the network or proxy to it."));
     }
-    if let Some(interval) = app.backups.as_ref().and_then(|options| options.interval)
+    if let Some(interval) = app.backups.as_ref().and_then(|backups| backups.options.interval)
         && !app.node.cell().is_filling()
     {
         let age_ms =
@@ -336,7 +333,8 @@ fn service_warnings(app: &App, status: &StatusView, health: &HealthView) -> Vec<
         alarms.push(Alarm::warning(&text, "Check that backup.dir is writable and has free space."));
     }
     let now = UNIX_EPOCH + Duration::from_millis(status.now_ms);
-    if app.last_backup.uploaded_at.lock().is_some_and(|at| at + UPLOAD_WARNING < now) {
+    let uploaded_at = app.backups.as_ref().and_then(|backups| backups.uploaded_at());
+    if uploaded_at.is_some_and(|at| at + UPLOAD_WARNING < now) {
         let text = "has not uploaded its backups for over an hour";
         alarms.push(Alarm::warning(text, "Check the log of the upload, and the bucket."));
     }

@@ -5,7 +5,6 @@
 
 use std::{
     fmt::Write,
-    sync::atomic::Ordering::Relaxed,
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -375,17 +374,19 @@ fn closed_connections<'a>(counts: &Counts) -> Vec<Point<'a>> {
 }
 
 fn last_backup<'a>(app: &App) -> Vec<Point<'a>> {
-    let is_scheduled = app.backups.as_ref().is_some_and(|options| options.interval.is_some());
+    let Some(backups) = &app.backups else { return Vec::new() };
     // A filling cell makes no backups, so none is overdue.
-    if is_scheduled && !app.node.cell().is_filling() {
-        one(seconds(app.last_backup.made_at_ms.load(Relaxed)))
+    if backups.options.interval.is_some() && !app.node.cell().is_filling() {
+        one(seconds(backups.made_at_ms().unwrap_or_default()))
     } else {
         Vec::new()
     }
 }
 
 fn last_upload<'a>(app: &App) -> Vec<Point<'a>> {
-    let Some(time) = *app.last_backup.uploaded_at.lock() else { return Vec::new() };
+    let Some(time) = app.backups.as_ref().and_then(|backups| backups.uploaded_at()) else {
+        return Vec::new();
+    };
     count(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs())
 }
 

@@ -17,7 +17,7 @@ mod refusal;
 pub(crate) mod shards;
 mod status;
 
-pub use backups::{BackupView, run_backup_schedule};
+pub use backups::BackupView;
 pub use cells::{CellStep, CellView, CellsView, STEP_FORMAT, STEP_MEDIA_TYPE};
 pub use commands::{InitializedClusterView, RemovedNodeView};
 pub use members::{Alarm, HealthView, MemberView, share_health};

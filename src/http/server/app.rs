@@ -1,19 +1,12 @@
 //! The state that all handlers share.
 
-use std::{
-    num::NonZeroUsize,
-    ops::Deref,
-    path::PathBuf,
-    sync::{Arc, atomic::AtomicU64},
-    time::{Duration, SystemTime},
-};
+use std::{num::NonZeroUsize, ops::Deref, path::PathBuf, sync::Arc, time::Duration};
 
-use parking_lot::Mutex;
 use playmark_core::{
     admission::Quota,
     playback::{Claims, Policy, to_ms},
 };
-use playmark_node::{Backup, BackupOptions, Handle, Ingest, WorkMeter};
+use playmark_node::{Backups, Handle, Ingest, WorkMeter};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 use crate::{
@@ -61,9 +54,8 @@ pub struct AppState {
     /// Whether `http.listen` is open. A server that opens it late sets this to `false` until then.
     pub is_open_to_players: watch::Sender<bool>,
     pub(crate) metrics: RequestMetrics,
-    /// Directory and schedule of backups. Without them, requests for backups fail.
-    pub backups: Option<BackupOptions>,
-    pub(crate) last_backup: LastBackup,
+    /// `None` without `backup.dir`, which makes requests for backups fail.
+    pub backups: Option<Arc<Backups>>,
     /// The event streams.
     pub streams: Streams,
     /// Time after which the change feed returns a partial page.
@@ -73,17 +65,6 @@ pub struct AppState {
     shard_scans: Semaphore,
     /// The write limit of `guard`, as the node sees it.
     work_meter: Arc<dyn WorkMeter>,
-}
-
-/// What is known about the latest backup.
-#[derive(Debug, Default)]
-pub(crate) struct LastBackup {
-    /// The most recent backup begun since the node started.
-    pub(crate) started: Mutex<Option<Arc<Backup>>>,
-    /// When the latest complete backup was made, as Unix time in milliseconds; 0 if there is none.
-    pub(crate) made_at_ms: AtomicU64,
-    /// When the last upload succeeded. `None` if no upload is set up.
-    pub(crate) uploaded_at: Mutex<Option<SystemTime>>,
 }
 
 impl From<AppState> for App {
@@ -148,7 +129,6 @@ impl AppState {
             is_open_to_players: watch::Sender::new(true),
             metrics: RequestMetrics::default(),
             backups: None,
-            last_backup: LastBackup::default(),
             streams: Streams::new(STREAMS_MAX),
             change_page_duration: CHANGE_PAGE_DURATION,
             cells: None,

@@ -18,11 +18,12 @@
 mod erasure_log;
 mod restore;
 mod retention;
+mod schedule;
 
 use std::{
     fmt::Display,
     fs::{self, File},
-    io::{self, BufRead as _, BufReader, Write as _},
+    io::{self, BufRead as _, BufReader},
     path::{Path, PathBuf},
     sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
@@ -39,6 +40,7 @@ pub use restore::{
     ErasuresUnknown, MissingErasures, RestoreMode, RestoreOptions, Restored, TargetCluster, restore,
 };
 pub use retention::{BackupOptions, list_backups};
+pub use schedule::Backups;
 
 use playmark_core::{
     crdt::{Now, ReplicaId},
@@ -212,8 +214,7 @@ impl Backup {
         let manifest = Manifest { files, ..self.manifest.clone() };
         let path = partial.join(MANIFEST);
         let text = serde_json::to_vec_pretty(&manifest).expect("a manifest can be encoded as JSON");
-        write_synced(&path, &text).map_err(file_error(&path))?;
-        File::open(partial).and_then(|directory| directory.sync_all()).map_err(file_error(partial))?;
+        durable::replace(&path, &text).map_err(file_error(&path))?;
         durable::rename(partial, &self.path).map_err(file_error(&self.path))
     }
 }
@@ -243,12 +244,6 @@ fn read_manifest(from: &Path) -> anyhow::Result<Manifest> {
         }
     }
     Ok(manifest)
-}
-
-fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = File::create_new(path)?;
-    file.write_all(bytes)?;
-    file.sync_all()
 }
 
 /// The SHA-256 checksum of a file.

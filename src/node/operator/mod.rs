@@ -6,22 +6,17 @@ mod status;
 
 pub use status::{NodeStatus, OriginView};
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::atomic::Ordering, time::Duration};
 
 use playmark_core::playback::Write;
-use tokio::{task::spawn_blocking, time::timeout};
+use tokio::time::timeout;
 
-use crate::{
-    Backup, BackupOptions, DurabilityLevel, Handle, PurgeStatus, ReadError, WriteError, WriteResponse,
-};
+use crate::{DurabilityLevel, Handle, PurgeStatus, WriteError, WriteResponse};
 
 /// Maximum time for the promotions of a shutdown. The next start promotes the rest.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The part of a node for its operators: the status, backups, purges and members.
+/// The part of a node for its operators: the status, purges and members.
 #[derive(Clone, Copy, Debug)]
 pub struct Operator<'a> {
     node: &'a Handle,
@@ -45,22 +40,6 @@ impl Operator<'_> {
         durability: DurabilityLevel,
     ) -> Result<WriteResponse, WriteError> {
         self.node.write(writes, durability).await
-    }
-
-    /// Starts a backup, on a blocking thread. The result shows its progress.
-    pub fn start_backup(&self, options: &BackupOptions) -> Result<Arc<Backup>, ReadError> {
-        let reader = self.node.read(|store| Ok(store.clone()))?;
-        let backup = Arc::new(Backup::new(
-            options,
-            self.node.name(),
-            self.node.cluster_id(),
-            self.node.replica(),
-            self.node.now(),
-        ));
-        let erasures = self.node.shared.context.erasures.clone();
-        let running_backup = Arc::clone(&backup);
-        spawn_blocking(move || running_backup.create(reader, erasures.as_deref()));
-        Ok(backup)
     }
 
     /// Starts a purge, after the one that is running. Returns the status before it starts.

@@ -467,3 +467,15 @@ async fn restored_node_without_configured_peers_does_not_serve_the_backup() {
 fn owner(path: &Path) -> u32 {
     fs::metadata(path).expect("it is there").uid()
 }
+
+#[tokio::test]
+async fn unreadable_directory_is_reported_and_not_taken_for_an_empty_one() {
+    let home = TempDir::new().unwrap();
+    // Permissions would not stop root.
+    let backups = home.path().join("backups");
+    fs::write(&backups, []).unwrap();
+    let serve = ServeCommand::new(home.path()).with_setting("backup.dir", &backups);
+    let node = serve.with_setting("backup.interval_h", "1").start().await;
+    node.wait_until_logged(&["cannot list backups"]).await;
+    assert!(!node.log().contains("backup failed"));
+}

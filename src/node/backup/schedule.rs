@@ -1,0 +1,133 @@
+//! Runs a node's backups one at a time, on request and on a schedule.
+
+use std::{
+    fs, io,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use parking_lot::Mutex;
+use tokio::{sync::watch, task::spawn_blocking, time::sleep};
+
+use crate::{Backup, BackupOptions, Handle, ReadError, Readiness, list_backups};
+
+/// Interval at which the node looks for the latest backup, and whether the next one is due.
+const SCHEDULE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The file in `backup.dir` that the operator's upload touches after each success. The node has no client for
+/// a bucket, but Prometheus already scrapes it.
+const UPLOAD_MARKER: &str = "uploaded";
+
+/// Pause after a failure. Usually the disk is full.
+const RETRY_INTERVAL: Duration = Duration::from_mins(10);
+
+/// Interval at which a scheduled backup is checked.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The backups of a running node.
+#[derive(Debug)]
+pub struct Backups {
+    node: Handle,
+    /// Their directory and schedule.
+    pub options: BackupOptions,
+    started: Mutex<Option<Arc<Backup>>>,
+    made_at_ms: Mutex<Option<u64>>,
+    uploaded_at: Mutex<Option<SystemTime>>,
+}
+
+impl Backups {
+    /// Starts the schedule, which makes no backup until `is_serving` is true.
+    pub fn spawn(node: Handle, options: BackupOptions, is_serving: watch::Receiver<bool>) -> Arc<Self> {
+        let backups = Arc::new(Self {
+            node,
+            options,
+            started: Mutex::default(),
+            made_at_ms: Mutex::default(),
+            uploaded_at: Mutex::default(),
+        });
+        tokio::spawn(Arc::clone(&backups).run_schedule(is_serving));
+        backups
+    }
+
+    /// The last backup that this process has started.
+    pub fn last_started(&self) -> Option<Arc<Backup>> {
+        self.started.lock().clone()
+    }
+
+    /// When the latest complete backup was made, as Unix time in milliseconds.
+    pub fn made_at_ms(&self) -> Option<u64> {
+        *self.made_at_ms.lock()
+    }
+
+    /// When the last upload succeeded. `None` if no upload is set up.
+    pub fn uploaded_at(&self) -> Option<SystemTime> {
+        *self.uploaded_at.lock()
+    }
+
+    /// Starts a backup on a blocking thread. Returns `None` if one is already running.
+    pub fn start(&self) -> Result<Option<Arc<Backup>>, ReadError> {
+        let Self { node, options, .. } = self;
+        let mut started = self.started.lock();
+        if started.as_ref().is_some_and(|backup| backup.result().is_none()) {
+            return Ok(None);
+        }
+        let reader = node.read(|store| Ok(store.clone()))?;
+        let erasures = node.shared.context.erasures.clone();
+        let backup = Backup::new(options, node.name(), node.cluster_id(), node.replica(), node.now());
+        let running = Arc::clone(started.insert(Arc::new(backup)));
+        spawn_blocking(move || running.create(reader, erasures.as_deref()));
+        Ok(started.clone())
+    }
+
+    async fn run_schedule(self: Arc<Self>, is_serving: watch::Receiver<bool>) {
+        loop {
+            let backups = Arc::clone(&self);
+            if let Ok(Err(error)) = spawn_blocking(move || backups.read_directory()).await {
+                // Without the list, every round would add a backup, and none could remove an old one.
+                tracing::error!(%error, "cannot list backups: check that backup.dir is readable");
+                sleep(RETRY_INTERVAL).await;
+            } else if !*is_serving.borrow() || !self.is_due() {
+                sleep(SCHEDULE_INTERVAL).await;
+            } else if let Err(error) = self.create().await {
+                tracing::error!(error, "backup failed");
+                sleep(RETRY_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Updates the times of the last upload and the latest backup.
+    fn read_directory(&self) -> io::Result<()> {
+        let Self { node, options, .. } = self;
+        let modified = fs::metadata(options.dir.join(UPLOAD_MARKER)).and_then(|marker| marker.modified());
+        *self.uploaded_at.lock() = modified.ok();
+        let backups = match list_backups(&options.dir, node.name().name(), node.name().cluster()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => [].into(),
+            listed => listed?,
+        };
+        // A backup from a clock that was ahead would stop the schedule until its time has come.
+        let latest = backups.range(..=node.now().wall.as_ms()).next_back();
+        *self.made_at_ms.lock() = latest.map(|(made_at_ms, _)| *made_at_ms);
+        Ok(())
+    }
+
+    fn is_due(&self) -> bool {
+        let health = self.node.health();
+        let age_ms = self.node.now().wall.as_ms().saturating_sub(self.made_at_ms().unwrap_or_default());
+        self.options.interval.is_some_and(|interval| Duration::from_millis(age_ms) >= interval)
+            // With a wrong clock, the backup would get a wrong name and displace a good one.
+            && health.clock_offset_ms.is_none()
+            && health.readiness.is_some_and(Readiness::is_caught_up)
+            // Only a node that is serving has its cell's descriptor, and knows this.
+            && !self.node.cell().is_filling()
+    }
+
+    async fn create(&self) -> Result<(), String> {
+        let backup = self.start().map_err(|error| error.to_string())?.ok_or("another backup is running")?;
+        loop {
+            sleep(PROGRESS_INTERVAL).await;
+            if let Some(result) = backup.result() {
+                return result;
+            }
+        }
+    }
+}
