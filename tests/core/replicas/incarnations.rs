@@ -3,7 +3,7 @@
 use super::*;
 use playmark_core::{
     crdt::{Version, encode},
-    store::{Batch, Store},
+    store::{Batch, MemoryStore, Store},
 };
 
 /// More than fit into a frame.
@@ -45,6 +45,19 @@ fn thousands_of_restarts_add_no_origin_unless_the_machine_was_down() {
     net.deliver_all();
     assert_eq!(net.replicas[1].vector().len(), 2);
     net.assert_converged();
+}
+
+/// A replica tells its peers that all it found at its start is synced, and its clients the same at its end.
+#[test]
+fn opening_and_closing_sync_the_store() {
+    let now = Net::new(0).now;
+    let replica = Replica::open(options(0, 1), MemoryStore::default(), now).unwrap();
+    let mut store = replica.close(now).unwrap();
+    assert_eq!(store.unsynced(), 0);
+
+    let batch = Batch { vector: (0..1).map(incarnation).collect(), ..Batch::default() };
+    store.commit(&batch, CommitMode::Buffered).unwrap();
+    assert_eq!(Replica::open(options(0, 1), store, now).unwrap().store().unsynced(), 0);
 }
 
 #[test]

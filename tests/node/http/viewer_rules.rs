@@ -46,14 +46,6 @@ async fn position_that_does_not_count_names_the_missing_field() {
 }
 
 #[tokio::test]
-async fn pause_at_the_stored_position_syncs_it() {
-    let (_home, node) = Node::start_in_temp_dir().await;
-    node.post_heartbeat(&report(&json!({"position_ms": 1_200_000}))).await;
-    let paused = node.post_heartbeat(&report(&json!({"position_ms": 1_200_300, "event": "paused"}))).await;
-    assert_eq!(paused.headers()["playmark-durability"], "synced");
-}
-
-#[tokio::test]
 async fn ignored_fields_are_named() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let bad = report(&json!({"position_ms": 1, "rate": "fast", "event": "buffering", "duration_ms": -1}));

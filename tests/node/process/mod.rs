@@ -7,6 +7,8 @@ mod configuration;
 mod corrupt_store;
 mod cursors;
 mod data_directory;
+#[cfg(target_os = "linux")]
+mod durability;
 mod file_reload;
 mod kills;
 mod lost_files;

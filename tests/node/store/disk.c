@@ -14,6 +14,12 @@
 //   CUT_SYNC_US        extra duration of a sync, which does not cover what other threads write meanwhile
 //   CUT_LIES           the device confirms syncs without doing them
 //
+// The worst power cut, which loses everything that is not durable, happens on request:
+//
+//   CUT_SWITCH         a path. Once it exists, the next operation cuts the power
+//   CUT_AT_EXIT        cuts the power when the process exits
+//   SLOW_SWITCH        a path. Once it exists, each sync takes a second
+//
 //   FAIL_OPERATION     the kind of operation that fails, such as "read"
 //   FAIL_AFTER         number of such operations before the first error
 //   FAIL_TIMES         number of errors
@@ -71,6 +77,8 @@ struct change {
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static const char *store;
 static const char *saved_dir;
+static const char *cut_switch;
+static const char *slow_switch;
 static long left;
 static long sync_us;
 static int lies;
@@ -96,6 +104,8 @@ static long read_number(const char *variable) {
 __attribute__((constructor)) static void start(void) {
   store = getenv("PLAYMARK_IT_STORE");
   saved_dir = getenv("CUT_SAVED");
+  cut_switch = getenv("CUT_SWITCH");
+  slow_switch = getenv("SLOW_SWITCH");
   left = read_number("CUT_AFTER");
   sync_us = read_number("CUT_SYNC_US");
   lies = getenv("CUT_LIES") != NULL;
@@ -110,6 +120,8 @@ __attribute__((constructor)) static void start(void) {
 
 // Rust passes no path to find out whether the system has `statx`.
 static int is_in_store(const char *path) { return store && path && strncmp(path, store, strlen(store)) == 0; }
+
+static int is_on(const char *path) { return path && NEXT(access)(path, F_OK) == 0; }
 
 static int is_open_in_store(int fd) {
   char link[32], path[PATH_MAX] = "";
@@ -151,6 +163,18 @@ static void cut_power(void) {
   syscall(SYS_exit_group, 0);
 }
 
+static void cut_power_at_worst(void) {
+  write_count = 0;
+  while (change_count > 0) undo(&changes[--change_count]);
+  cut_power();
+}
+
+__attribute__((destructor)) static void end(void) {
+  if (!getenv("CUT_AT_EXIT")) return;
+  pthread_mutex_lock(&lock);
+  cut_power_at_worst();
+}
+
 // Returns whether this operation fails. The caller holds the lock.
 static int fails(const char *operation) {
   if (!failing || strcmp(operation, failing) != 0 || fail_after-- > 0 || fail_times-- <= 0) return 0;
@@ -161,6 +185,7 @@ static int fails(const char *operation) {
 
 // As `fails`, for an operation that changes the disk.
 static int change_fails(const char *operation) {
+  if (is_on(cut_switch)) cut_power_at_worst();
   if (left-- == 0) cut_power();
   return fails(operation);
 }
@@ -242,6 +267,7 @@ DEFINE_WRITE(pwrite64, (int fd, const void *bytes, size_t size, off64_t at), (fd
 static int sync_file(int (*next)(int), int fd) {
   struct stat status;
   if (fstat(fd, &status) != 0) return next(fd);
+  if (is_on(slow_switch)) sleep(1);
   if (sync_us > 0) usleep((useconds_t)sync_us);
   pthread_mutex_lock(&lock);
   int result = change_fails(S_ISDIR(status.st_mode) ? "sync directory" : "sync") ? -1 : next(fd);

@@ -39,13 +39,25 @@ impl Disk {
         acknowledged
     }
 
+    /// Makes each sync take a second from now on.
+    pub(crate) fn slow_down(&self) {
+        fs::write(self.home.path().join("slow"), []).unwrap();
+    }
+
+    /// Cuts the power at the next operation. Everything that is not synced is lost.
+    pub(crate) fn cut_power(&self) {
+        fs::write(self.home.path().join("cut"), []).unwrap();
+    }
+
     /// The command under which a process has these faults.
     #[expect(clippy::disallowed_methods, reason = "`tests/run races` preloads a library, too")]
     pub(crate) fn wrapper(&self, faults: &[String]) -> Vec<String> {
         let others = std::env::var("LD_PRELOAD").unwrap_or_default();
         let preload = format!("LD_PRELOAD={} {others}", self.library.display());
-        let saved = format!("CUT_SAVED={}", self.home.path().join("saved").display());
-        let mut wrapper = vec!["env".to_owned(), preload, saved];
+        let mut wrapper = vec!["env".to_owned(), preload];
+        for (variable, name) in [("CUT_SAVED", "saved"), ("CUT_SWITCH", "cut"), ("SLOW_SWITCH", "slow")] {
+            wrapper.push(format!("{variable}={}", self.home.path().join(name).display()));
+        }
         wrapper.extend_from_slice(faults);
         wrapper
     }

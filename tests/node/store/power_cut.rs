@@ -13,8 +13,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use playmark_core::store::StoreError;
+use playmark_core::store::{Batch, CommitMode, Store, StoreError};
 use playmark_rocks::{RocksReader, RocksStore};
+use playmark_util::durable;
 use rand::{RngExt, rngs::SmallRng};
 
 use crate::store::{
@@ -123,4 +124,49 @@ fn a_disk_that_lies_about_syncs_loses_batches() {
         }
     }
     panic!("{LIES_MAX} power cuts have lost nothing, although no sync was done");
+}
+
+#[test]
+fn synced_commit_survives_a_power_cut() {
+    check_first_batch("synced_commit_survives_a_power_cut", |store, batch| {
+        store.commit(batch, CommitMode::Synced)
+    });
+}
+
+#[test]
+fn commit_survives_a_power_cut_after_a_sync() {
+    check_first_batch("commit_survives_a_power_cut_after_a_sync", |store, batch| {
+        store.commit(batch, CommitMode::Buffered)?;
+        store.sync()
+    });
+}
+
+#[test]
+fn commit_survives_a_power_cut_after_an_empty_synced_commit() {
+    check_first_batch("commit_survives_a_power_cut_after_an_empty_synced_commit", |store, batch| {
+        store.commit(batch, CommitMode::Buffered)?;
+        store.commit(&Batch::default(), CommitMode::Synced)
+    });
+}
+
+/// Lets a child `write` one batch, cuts the power when it exits, and checks that the batch is there.
+fn check_first_batch(test: &str, write: fn(&mut RocksStore, &Batch) -> Result<(), StoreError>) {
+    if let Some(directory) = child::directory() {
+        let mut store = RocksStore::open(&directory, workload::small_buffers()).unwrap();
+        return write(&mut store, &Model::default().next_batch()).unwrap();
+    }
+    let disk = Disk::new();
+    disk.run(&format!("store::power_cut::{test}"), &["CUT_AT_EXIT=1".to_owned()]);
+    assert_eq!(workload::last(&RocksStore::open(&disk.store(), workload::small_buffers()).unwrap()), 1);
+}
+
+#[test]
+fn replaced_file_survives_a_power_cut() {
+    if let Some(path) = child::directory() {
+        return durable::replace(&path, b"new").unwrap();
+    }
+    let disk = Disk::new();
+    fs::write(disk.store(), "old").unwrap();
+    disk.run("store::power_cut::replaced_file_survives_a_power_cut", &["CUT_AT_EXIT=1".to_owned()]);
+    assert_eq!(fs::read_to_string(disk.store()).unwrap(), "new");
 }

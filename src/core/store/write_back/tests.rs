@@ -217,6 +217,21 @@ fn register_that_later_commits_leave_alone_survives_the_removal_of_its_record() 
     assert_eq!(seconds(&restarted.reader().title(&title).expect(IN_MEMORY)), [100, 2]);
 }
 
+/// A power cut may keep a later write-ahead log without the end of the one before it.
+#[test]
+fn trimming_syncs_flushed_changes_before_it_removes_their_records() {
+    let key = TitleId::parse("ann", "film").unwrap().key(Slot::FIRST);
+    let mut owner = open(MemoryStore::default(), TITLE_CACHE_BYTES);
+    for second in [1, 2] {
+        owner.commit(&batch(&key, second), CommitMode::Buffered).unwrap();
+    }
+    let before = owner.next_record();
+    assert!(!owner.trim_journal(before).unwrap());
+    assert_eq!(owner.tables().unsynced(), 0, "the flush that has begun removes earlier records");
+    while !owner.trim_journal(before).unwrap() {}
+    assert_eq!(owner.tables().unsynced(), 1, "only the removal");
+}
+
 #[test]
 fn recovery_in_parts_changes_no_table_if_a_later_record_is_damaged() {
     let key = TitleId::parse("ann", "film").expect("ids").key(Slot::FIRST);
