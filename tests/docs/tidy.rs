@@ -2,6 +2,8 @@
 //!
 //! These tests read the repository as text, and start no node.
 
+#![cfg(test)]
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
@@ -226,21 +228,29 @@ fn depends_on(manifest: &Path, library: &str) -> bool {
     table.filter_map(|line| line.split(['.', ' ']).next()).any(|name| name == library)
 }
 
-/// They are the first things that a new user runs.
 /// The compiler cannot point to the SDK when the API gets a new field.
 #[test]
 fn sdk_names_every_field_of_heartbeats_and_titles() {
     let document: serde_json::Value = read("docs/reference/openapi.json").parse().expect("it is JSON");
-    for (schema, file) in [("Heartbeat", "js/sample.js"), ("Title", "playmark.d.ts")] {
+    for (schema, file, opening) in [
+        ("Heartbeat", "js/sample.js", "export function toHeartbeat("),
+        ("Title", "playmark.d.ts", "export interface Title {"),
+    ] {
         let source = read(Path::new("src/clients/javascript").join(file));
-        let words: BTreeSet<_> = source.split(is_separator).collect();
+        let block =
+            source.lines().skip_while(|line| !line.starts_with(opening)).take_while(|line| *line != "}");
+        let keys: BTreeSet<_> = block.filter_map(|line| line.trim().split(['?', ':']).next()).collect();
         let fields = document["components"]["schemas"][schema]["properties"].as_object().expect("an object");
-        for field in fields.keys() {
-            assert!(words.contains(field.as_str()), "the SDK's {file} lacks the field `{field}` of {schema}");
+        // The session token carries these.
+        let in_token: &[_] =
+            if schema == "Heartbeat" { &["profile", "content", "session", "device"] } else { &[] };
+        for field in fields.keys().filter(|field| !in_token.contains(&field.as_str())) {
+            assert!(keys.contains(field.as_str()), "the SDK's {file} lacks the field `{field}` of {schema}");
         }
     }
 }
 
+/// They are the first things that a new user runs.
 #[test]
 fn readme_starts_with_the_two_commands() {
     let readme = read("README.md");

@@ -27,10 +27,10 @@ async fn start_replays_the_log_up_to_its_torn_end() {
 async fn lost_log_costs_at_most_twelve_seconds_of_a_film() {
     let (_home, serve, node) = start_node().await;
     let mut player = Player::start(&node, "film").await;
-    // Much faster than the sweeps.
-    for _ in 0..38 {
-        assert!(node.post_heartbeat(&player.advance("playing")).await.status().is_success());
-    }
+    player.defer(&node).await;
+    // The next heartbeat is 13 s ahead of the stored position. The next sweep would be too late for it.
+    player.position_ms += 11_000;
+    assert!(!is_deferred(&node.post_heartbeat(&player.advance("playing")).await));
     node.kill().await;
     fs::remove_dir_all(log_directory(&serve)).expect("it is ours");
     let position_ms = serve.start().await.position("film").await.expect("it has one");
