@@ -101,7 +101,7 @@ fn authenticate(app: &App, exchange: &mut Exchange<'_>, request: &Request) -> Re
     }
     if access.is_for_operators() && *listener == Listener::Players {
         let detail = "this is the address for players; the console, metrics and administration are at \
-            admin.listen, by default the next port on loopback";
+            admin.listen, which the node writes to admin.addr in its data directory";
         return Err(Problem::NOT_FOUND.because(detail));
     }
     // The node that has forwarded a request has checked the name that the client used.
