@@ -3,10 +3,11 @@
 //! A write must be committed before its client or another node learns of it. So every turn has this order:
 //!
 //! ```text
-//! handle peers and timers → stage writes → commit once → answer → answer what waited → send
+//! handle peers and timers → stage writes → commit → answer → answer what waited → send
 //! ```
 //!
 //! Peers come first, because one of them may know that this replica must not write under its origin.
+//! Most turns commit once, but a batch that fills up is committed early.
 //!
 //! The host syncs the store concurrently, so a sync can span many turns. A sync covers only the
 //! commits that precede its start, and only those count as synced when it finishes.

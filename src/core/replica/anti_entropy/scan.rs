@@ -1,6 +1,6 @@
 //! Bounded reads for scrubs and comparisons.
 //!
-//! The driver's lock is held during a read, so reading a whole shard would block all writes. Each
+//! These reads run on the driver's thread, so reading a whole shard would block all writes. Each
 //! reader therefore keeps its cursor and continues in the next turn. Commits in between do no
 //! harm. The scrub adjusts its digests to them, and a search adds the shards that they change. A
 //! leaf whose shard they change waits for a later comparison.

@@ -23,7 +23,9 @@
 //!
 //! 1. **The journal contains every dirty change.** Applying its records to the tables in order
 //!    gives the latest state. A record is removed one flush after the flush that wrote its changes.
-//!    By then they survive a power cut, because a node syncs every 50 ms.
+//!    Normally they have long been synced by then. While a sync hangs, only the order of the
+//!    write-ahead log protects them: a power cut that loses the changes also loses the removal.
+//!    `docs/evidence/guarantees.md` describes the disks that can break this order.
 //! 2. **The tables contain every key.** Only register values can be newer in memory, so lists find
 //!    their titles in the tables, and the cache need not be sorted.
 //! 3. **A title in memory is whole and current.** It has all its registers, as of the last commit.
