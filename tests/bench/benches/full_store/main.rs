@@ -21,7 +21,6 @@ mod jobs;
 mod overload;
 mod replace;
 mod rows;
-mod screens;
 mod small_node;
 mod split;
 mod store;
@@ -70,11 +69,6 @@ enum Case {
     },
     /// Twice the viewers that a node can take.
     Overload,
-    /// The request of each screen, for a profile with 10,000 titles.
-    Screens {
-        /// Another build of the node to compare with, as an absolute path.
-        binary: Option<PathBuf>,
-    },
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -92,7 +86,6 @@ async fn main() -> Result<()> {
             rows::measure(&FilledStore::find_or_fill(profiles)?, binary.as_deref()).await?;
         }
         Some(Case::Overload) => overload::measure().await?,
-        Some(Case::Screens { binary }) => screens::measure(binary.as_deref()).await?,
         None => {
             let store = FilledStore::find_or_fill(profiles)?;
             episodes::measure().await?;

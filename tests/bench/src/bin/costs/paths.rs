@@ -29,7 +29,7 @@ pub(crate) struct Path {
 pub(crate) const PATHS: [Path; 9] = [
     Path {
         name: "request",
-        description: "the SDK's request with one heartbeat, from the socket to the response, with a commit of its own",
+        description: "the SDK's request with one heartbeat, from the socket to the response, without the driver's instructions",
         run: crate::request::sdk_request,
     },
     Path {

@@ -1,6 +1,7 @@
-//! The whole path of the SDK's request, through a real node and its HTTP server.
+//! What an HTTP worker does for the SDK's request, in a real node.
 //!
-//! Callgrind counts one thread. So the server runs on that of the client, and commits there, as a worker does.
+//! Callgrind counts the instructions of one thread, so the server shares the client's. The commit runs on the
+//! driver's thread and is not among them; the path `commit` measures it. Allocations count on all threads.
 
 use std::{
     future::pending,
