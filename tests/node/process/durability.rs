@@ -42,6 +42,18 @@ async fn stored_position_survives_a_power_cut_after_a_pause_there() {
     assert_eq!(machine.power_cycle(node).await.position(FILM).await, Some(POSITION_MS));
 }
 
+/// Recovery moves the position from the journal to the tables, bypassing the write-ahead log.
+#[tokio::test]
+async fn recovered_pause_survives_a_power_cut() {
+    let machine = Machine::new();
+    let node = Node::start_in(machine.home.path()).await;
+    node.store_position(FILM, POSITION_MS / 2).await;
+    expect_synced(&node.post_heartbeat(&anonymous_heartbeat(FILM, POSITION_MS, "paused")).await);
+    node.kill().await;
+    let node = machine.serve().start().await;
+    assert_eq!(machine.power_cycle(node).await.position(FILM).await, Some(POSITION_MS));
+}
+
 #[tokio::test]
 async fn heartbeat_that_asks_for_a_sync_survives_a_power_cut() {
     let (machine, node) = Machine::start().await;
@@ -88,15 +100,35 @@ async fn import_survives_a_power_cut() {
 
 #[tokio::test]
 async fn backup_and_its_restore_each_survive_a_power_cut() {
+    let (_machine, node) = back_up_and_restore(async |_| ()).await;
+    assert_eq!(node.position(FILM).await, Some(POSITION_MS));
+}
+
+#[tokio::test]
+async fn erasure_log_survives_a_power_cut_after_its_compaction() {
+    let (_machine, node) = back_up_and_restore(async |node| {
+        node.delete("/v1/profiles/ada").await.error_for_status().unwrap();
+        // A backup brings the log up to date, and a purge compacts it.
+        for command in ["backup", "purge"] {
+            node.run_command(&[command]).await.expect_success();
+        }
+    })
+    .await;
+    node.expect_no_position(FILM).await;
+}
+
+/// Backs up a position and restores it on another machine, cutting the power of each in turn.
+async fn back_up_and_restore(after_backup: impl AsyncFnOnce(&Node)) -> (Machine, Node) {
     let machine = Machine::new();
     let backups = machine.home.path().join("backups");
     let node = machine.serve().with_setting("backup.dir", &backups).start().await;
     node.store_position(FILM, POSITION_MS).await;
     node.run_command(&["backup"]).await.expect_success();
+    after_backup(&node).await;
     machine.cut_power(node).await;
 
-    let mut entries = fs::read_dir(backups).unwrap().map(|entry| entry.unwrap().path());
-    let backup = entries.find(|path| path.is_dir()).unwrap();
+    let entries = fs::read_dir(backups).unwrap().map(|entry| entry.unwrap().path());
+    let backup = entries.filter(|path| path.is_dir()).min().unwrap();
     assert_eq!(backup.extension(), None, "the backup is complete");
     let other = Machine::new();
     let data = other.home.path().join("data");
@@ -107,7 +139,8 @@ async fn backup_and_its_restore_each_survive_a_power_cut() {
         )
         .await;
     assert!(data.join("store").exists());
-    assert_eq!(Node::start_in(other.home.path()).await.position(FILM).await, Some(POSITION_MS));
+    let node = Node::start_in(other.home.path()).await;
+    (other, node)
 }
 
 #[tokio::test]
