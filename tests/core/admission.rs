@@ -78,6 +78,10 @@ fn position_playing_time_and_event_select_the_registers() {
         (r#""position_ms":5000,"event":"seeked""#, &[Start]),
         (r#""position_ms":5000,"event":"playing","deliberate":true"#, &[Session]),
         (r#""position_ms":200000,"duration_ms":599999"#, &[Clip]),
+        (r#""position_ms":200000,"duration_ms":600000"#, &[Session]),
+        // A catalogue may round a clip's length up by a second.
+        (r#""position_ms":45000,"duration_ms":45000,"credits_ms":46000,"event":"ended""#, &[Completed, Clip]),
+        (r#""position_ms":45000,"duration_ms":45000,"credits_ms":46001,"event":"ended""#, &[Start]),
         (end, &[Completed, Session]),
         (&format!(r#"{end},"live":true"#), &[Session]),
         (r#""position_ms":0,"event":"stopped","state":"de","next":"film 2""#, &[State, Next]),
@@ -329,6 +333,33 @@ fn end_has_no_counter_because_a_stop_may_follow_at_the_same_time() {
     let stamps: Vec<_> = accepted.writes.iter().map(|write| write.stamp).collect();
     assert_eq!(stamps, [Stamp { counter: 0, ..accepted.stamp }, accepted.stamp]);
     assert_eq!(accepted.stamp.counter, 7);
+}
+
+#[test]
+fn heartbeats_without_a_token_are_ordered_as_in_their_request() {
+    let policy = Policy::default();
+    let state = TitleState::default();
+    let sender = Sender::Unsigned { title: &title(), session: id(1) };
+    let mut admission = HeartbeatAdmission::new(&policy, DurabilityLevel::Process, Window::OFF, NOW);
+    let [first, rewound] = [r#""position_ms":900000"#, r#""position_ms":300000"#].map(|fields| {
+        let accepted = admission.decide(&heartbeat(fields), sender, &state).unwrap().accepted;
+        admission.record(&heartbeat(fields), sender, &state, &accepted.writes);
+        accepted.stamp
+    });
+    assert!(first < rewound);
+}
+
+#[test]
+fn player_is_told_of_deliberate_only_if_its_absence_costs_a_position() {
+    let midway = title_state(&[played(2, 1, &at(600_000))]);
+    for (fields, state, expected) in [
+        (r#""position_ms":30000"#, &midway, true),
+        (r#""position_ms":30000,"deliberate":false"#, &midway, false),
+        (r#""position_ms":90000"#, &midway, false),
+        (r#""position_ms":30000"#, &TitleState::default(), false),
+    ] {
+        assert_eq!(accept_unsigned(fields, state, NOW).lacks_deliberate, expected, "{fields}");
+    }
 }
 
 fn certain(length_ms: u64) -> Completion {

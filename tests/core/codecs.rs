@@ -244,3 +244,23 @@ fn names_have_a_maximum_length_and_no_control_characters() {
     }
     assert!(Series::parse(&"ö".repeat(65)).is_err() && Device::parse(&"x".repeat(65)).is_err());
 }
+
+#[test]
+fn token_does_not_depend_on_the_days_on_which_its_node_has_signed() {
+    let claims =
+        Claims::open(title(), id(1), None, Rights::ALL, &TitleState::default(), NOW, &Policy::default());
+    let start_node = || TokenKeys::new(&[7; 32]).unwrap();
+    let running = start_node();
+    for epoch in [1, 2, 3, 1] {
+        assert_eq!(running.sign(&claims, day(epoch)), start_node().sign(&claims, day(epoch)));
+    }
+}
+
+#[test]
+fn signature_of_a_forwarded_request_fits_only_its_text_and_secret() {
+    let [own, other] = [[7; 32], [8; 32]].map(|secret| TokenKeys::new(&secret).unwrap());
+    let signature = own.sign_forwarding("to a");
+    assert!(own.verify_forwarding("to a", &signature));
+    assert!(!own.verify_forwarding("to b", &signature));
+    assert!(!other.verify_forwarding("to a", &signature));
+}

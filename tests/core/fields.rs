@@ -2,7 +2,7 @@
 
 use playmark_core::{
     crdt::WallTime,
-    playback::{ImportRow, InvalidRequest, ResumePoint, Series},
+    playback::{ImportRow, Imported, InvalidRequest, ResumePoint, Series},
 };
 use serde_json::{Value, json};
 
@@ -71,7 +71,31 @@ fn watched_row_resumes_only_if_the_viewer_is_watching_it_again() {
         let point = resume_after_import(&row);
         assert!(point.watched && point.ends.len() == 1, "{row}");
         assert_eq!(point.resume_position_ms(WallTime::from_ms(1_400_000_000_001)), start_ms, "{row}");
+        let Imported::Progress(progress) = parse_row(&row).unwrap().imported else { panic!("{row}") };
+        assert_eq!(progress.is_completed(), start_ms == 0, "{row}");
     }
+}
+
+#[test]
+fn row_without_a_position_keeps_its_details() {
+    assert!(resume_after_import(&dismissed_with("row", json!(false))).is_hidden());
+    assert!(resume_after_import(&dismissed_with("series", json!("dark"))).series().is_some());
+    assert!(resume_after_import(&dismissed_with("state", json!("de"))).position.unwrap().state.is_some());
+}
+
+#[test]
+fn invalid_length_or_series_costs_only_that_field() {
+    for field in ["duration_ms", "series"] {
+        let (_, ignored) = ImportRow::parse(dismissed_with(field, json!([])).to_string().as_bytes()).unwrap();
+        assert_eq!(ignored[0].name, field);
+    }
+}
+
+fn dismissed_with(field: &str, value: Value) -> Value {
+    let mut row =
+        json!({"profile": "ann", "content": "film", "time_ms": 1_400_000_000_000_u64, "dismissed": true});
+    row[field] = value;
+    row
 }
 
 fn parse_row(row: &Value) -> Result<ImportRow, InvalidRequest> {

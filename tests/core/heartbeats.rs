@@ -172,6 +172,13 @@ fn missing_fields_are_derived_from_the_group() {
     assert_eq!(actual, expected);
 }
 
+#[test]
+fn misspelt_name_gets_the_closest_suggestion() {
+    for known in [["position", "positions"], ["positions", "position"]] {
+        assert!(Ignored::unknown("positon", &known).reason.ends_with("`position`?"));
+    }
+}
+
 fn position(json: &str) -> Result<u64, InvalidRequest> {
     parse(&format!(r#"{{"position_ms":{json}}}"#)).map(|item| item.position_ms)
 }

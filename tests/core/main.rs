@@ -13,6 +13,7 @@
 //! * [`replicas`]: replicas exchange messages, and keep their formats
 //! * [`membership`]: members join, leave, return and are replaced
 //! * [`reshard`]: a repeated run continues a change of cells
+//! * [`ids`]: the text forms of origins, versions and regions
 //! * [`slots`]: kinds of slots, and ids of sessions
 //! * [`simple_clients`]: clients that send little
 //! * [`ends`]: slips to the end of the bar, and ends of titles whose length has changed
@@ -45,6 +46,7 @@ mod fixtures;
 mod full_profile;
 mod generators;
 mod heartbeats;
+mod ids;
 mod joins;
 mod lists;
 mod membership;

@@ -1,17 +1,18 @@
 //! How sessions and commands without a connection are timestamped.
 
 use playmark_core::{
-    crdt::{ContentId, Stamp, WallTime},
+    admission::open_offline_session,
+    crdt::{ContentId, Origin, Stamp, WallTime},
     playback::{
-        Claims, CommandKind, OfflineCommand, OfflineSession, Policy, ProfileState, RejectReason, Rights,
-        SessionId, TitleState, Tombstone, Watched, Write,
+        Claims, CommandKind, Eraser, Margin, OfflineCommand, OfflineSession, Policy, ProfileState,
+        RejectReason, Rights, Series, SessionId, TitleState, Tombstone, Watched, Write,
         slot::{DISMISSED, NEXT, WATCHED},
     },
 };
 use proptest::{option, prelude::*};
 
 use crate::{
-    fixtures::{HOUR_MS, NOW, id, stamp},
+    fixtures::{HOUR_MS, NOW, id, stamp, written},
     generators::title,
 };
 
@@ -133,6 +134,28 @@ fn offline_command_is_checked_like_a_sample() {
         &Err(RejectReason::Expired),
     );
     check_command(&dismissed, &Claims { incognito: true, ..claims() }, None, &Ok(Vec::new()));
+}
+
+#[test]
+fn session_escapes_the_margin_of_an_erasure_only_if_it_began_later() {
+    let erased_at = NOW.minus_ms(60_000);
+    let eraser = Eraser { origin: Origin::from_random(1), now: erased_at, margin: Margin::ClockSkew };
+    let tombstone = eraser.erase_title(&title(), &TitleState::default());
+    assert_eq!(tombstone.stamp.time, erased_at.plus_ms(9_000));
+    let series = Series::parse("dark").ok();
+    for (started_ago_ms, escapes) in [(59_999, true), (60_000, false), (60_001, false)] {
+        let session = OfflineSession { series: series.clone(), ..offline(0, Some(started_ago_ms), None) };
+        let claims = open_offline_session(
+            title(),
+            session,
+            &[written(&tombstone)],
+            |_, _| false,
+            NOW,
+            &Policy::default(),
+        );
+        assert_eq!(claims.anchor > tombstone.stamp.time, escapes, "{started_ago_ms}");
+        assert_eq!(claims.series, series);
+    }
 }
 
 fn check_command(

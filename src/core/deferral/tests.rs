@@ -209,6 +209,38 @@ fn files_outlive_the_wait_of_their_entries() {
     assert!(generations.may_delete(at(32)));
 }
 
+#[test]
+fn replay_orders_records_of_one_millisecond_by_their_counters() {
+    let state = stored(&[playing(0)]);
+    let mut later = playing(1);
+    later.stamp.counter = 1;
+    let mut log = Vec::new();
+    for write in [later.clone(), playing(1)] {
+        table().defer(&[write], &state, Window::FULL, at(1), &mut log);
+    }
+    let table = table();
+    Replay::new(&table).read(&log);
+    assert_eq!(only_entry(&table).stamp(), later.stamp);
+}
+
+#[test]
+fn sweep_of_all_shards_finds_every_entry() {
+    for shards in 1..=8 {
+        let table = Table::new(NonZeroUsize::new(shards).unwrap(), 1 << 20);
+        defer(&table, &[playing(1)], &stored(&[playing(0)]));
+        assert_eq!((0..table.shards()).flat_map(|shard| table.due(shard, at(60))).count(), 1);
+    }
+}
+
+#[test]
+fn repeated_values_count_towards_the_memory() {
+    let heartbeat = |seconds| [write(NEXT, seconds, &[b'e'; 1_000]), playing(seconds)];
+    for (bytes_max, expected) in [(1_200, None), (2_400, Some(Deferred::Latest))] {
+        let table = Table::new(NonZeroUsize::MIN, bytes_max);
+        assert_eq!(defer(&table, &heartbeat(1), &stored(&heartbeat(0))), expected);
+    }
+}
+
 /// Offers writes at their event time, and checks that they are logged if they wait.
 fn defer(table: &Table, writes: &[Write], state: &TitleState) -> Option<Deferred> {
     let now = Now::at_ms(writes[0].stamp.time.as_ms()).mono;
