@@ -36,6 +36,9 @@ fn viewers_start_at_the_right_place_and_last_writer_wins_is_often_wrong() {
         [0, 1, 2, 3, 4, 5].map(|system| far_off(&STATS, REOPENING, system));
     assert!(playmark <= best && best <= server && server < device.min(arrival), "{table}");
     assert!(corrected < best + 1.0, "a corrected clock is about as good as a token\n{table}");
+    // Few viewers reopen a title after a device with a wrong clock. It takes this larger sample to show the correction.
+    let [by_token, corrected, uncorrected] = [1, 2, 4].map(|system| far_off(&STATS, AFTER_END, system));
+    assert!(corrected < by_token + 0.5 && corrected + 1.0 < uncorrected, "{table}");
     let [same, another] = ["the same", "another"]
         .map(|which| far_off(&STATS, &format!("start on reopening, on {which} device"), 0));
     assert!(same < another, "reports wait on offline devices\n{table}");

@@ -123,6 +123,8 @@ async fn back_up_and_restore(after_backup: impl AsyncFnOnce(&Node)) -> (Machine,
     let backups = machine.home.path().join("backups");
     let node = machine.serve().with_setting("backup.dir", &backups).start().await;
     node.store_position(FILM, POSITION_MS).await;
+    // A purge empties the journal. After a replay, RocksDB would flush on closing, and hide a missing sync.
+    node.run_command(&["purge"]).await.expect_success();
     node.run_command(&["backup"]).await.expect_success();
     after_backup(&node).await;
     machine.cut_power(node).await;
