@@ -31,10 +31,15 @@ prepare_rocksdb() {
   fi
 }
 
-# Makes this script's builds link a library for packages: optimised, and for every processor of this architecture.
+# Makes this script's builds link a library for packages: optimised, and independent of this processor.
 prepare_portable_rocksdb() {
   ROCKSDB_LIB_DIR=$PLAYMARK_CACHE/rocksdb-portable
-  ensure_rocksdb "$ROCKSDB_LIB_DIR" -O2
+  # Packages require SSE 4.2 for their checksums. On ARM, RocksDB tests for the instructions at run time.
+  case $(uname -m) in
+    x86_64) ensure_rocksdb "$ROCKSDB_LIB_DIR" -O2 -msse4.2 ;;
+    aarch64) ensure_rocksdb "$ROCKSDB_LIB_DIR" -O2 -march=armv8-a+crc+crypto ;;
+    *) ensure_rocksdb "$ROCKSDB_LIB_DIR" -O2 ;;
+  esac
   # Variables take precedence over cargo's configuration, even an empty RUSTFLAGS.
   export ROCKSDB_LIB_DIR ROCKSDB_STATIC=1 RUSTFLAGS=${RUSTFLAGS:-}
 }
@@ -123,7 +128,6 @@ compile_rocksdb() {
     sed "s|^|#include \"$sources/rocksdb/|; s|[[:space:]]*$|\"|" "$part" >"$build/chunk${part##*.}.cc"
   done
   cp "$sources/build_version.cc" "$build/"
-  if [ "$(uname -m)" = x86_64 ] && [[ " $* " != *" -msse4.2 "* ]]; then choose_checksum_at_run_time "$build"; fi
   # A separate process group (-m), so that an interrupt also ends the compilers.
   set -m
   (
@@ -139,35 +143,6 @@ compile_rocksdb() {
   mv "$build/librocksdb.a" "$home/librocksdb.a" || return
   printf '%s\n' "$stamp" >"$home/stamp"
   rm -rf "$build"
-}
-
-# choose_checksum_at_run_time BUILD: replaces the file that computes checksums. RocksDB selects the
-# instructions for it when it is compiled. So this compiles it twice, in two namespaces, and calls the
-# faster one that the processor supports.
-choose_checksum_at_run_time() {
-  local build=$1
-  sed -i '/"[^"]*util\/crc32c.cc"/d' "$build"/chunk*.cc
-  cat >"$build/crc32c_portable.cc" <<'END'
-#define crc32c crc32c_portable
-#include "util/crc32c.cc"
-END
-  # The headers come first, so that only the checksum uses the instructions.
-  cat >"$build/crc32c_sse42.cc" <<'END'
-#include <nmmintrin.h>
-#include <wmmintrin.h>
-#include <array>
-#include <string>
-#include <utility>
-#include "port/lang.h"
-#include "util/coding.h"
-#include "util/math.h"
-#pragma GCC push_options
-#pragma GCC target("sse4.2,pclmul")
-#define crc32c crc32c_sse42
-#include "util/crc32c.cc"
-#pragma GCC pop_options
-END
-  cp "$playmark_root/cluster/scripts/crc32c.cc" "$build/"
 }
 
 # compilers ROOT: prints the number of concurrent compilers: one per processor, if each has 1.4 GB of memory.
