@@ -27,7 +27,7 @@ jobs:
     # Playmark has never run on macOS. Remove this line once that job has passed.
     continue-on-error: ${{ startsWith(matrix.runner, 'macos') }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: ./.github/actions/prepare
@@ -41,7 +41,7 @@ jobs:
         if: ${{ !cancelled() }}
 
       # These checks give the same result on every machine. With micromamba, their programs come compiled.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         if: matrix.runner == 'ubuntu-24.04'
         with:
           init-shell: none

@@ -38,18 +38,18 @@ jobs:
       options: --privileged
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: ./.github/actions/prepare
         with:
           cache: debian
           save: ${{ strategy.job-index == 0 }}
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       # The step `browser` needs at least Node 20.19, and Debian 12 has 18.
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
           node-version: 22
       - run: tests/run ${{ matrix.steps }}
@@ -59,7 +59,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - uses: ./.github/actions/prepare
@@ -67,7 +67,7 @@ jobs:
           cache: test
           # The files of this job belong to root.
           save: "false"
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: sudo --preserve-env env "HOME=$HOME" "PATH=$PATH" tests/run deploy compose tutorial release

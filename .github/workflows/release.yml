@@ -6,6 +6,8 @@ name: Release
 on:
   push:
     tags: ["v*"]
+  # Runs only `build`, and publishes nothing.
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -18,16 +20,19 @@ jobs:
   check:
     runs-on: ubuntu-24.04
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: cluster/scripts/publish check
+        if: github.event_name == 'push'
 
   test:
+    if: github.event_name == 'push'
     needs: check
     uses: ./.github/workflows/ci.yml
 
   slow:
+    if: github.event_name == 'push'
     needs: check
     uses: ./.github/workflows/slow.yml
 
@@ -45,13 +50,16 @@ jobs:
     env:
       # The clone belongs to the runner's user, and the job runs as root.
       GIT_CONFIG_PARAMETERS: "'safe.directory=*'"
+      # The maintainer of the Debian package.
+      DEBFULLNAME: ${{ github.actor }}
+      DEBEMAIL: ${{ github.actor_id }}+${{ github.actor }}@users.noreply.github.com
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: cluster/scripts/release target/dist
       - run: cluster/scripts/publish image target/dist
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: dist-${{ matrix.runner }}
           path: |
@@ -59,6 +67,7 @@ jobs:
             target/dist/images
 
   publish:
+    if: github.event_name == 'push'
     needs: [test, slow, build]
     runs-on: ubuntu-24.04
     container:
@@ -69,14 +78,14 @@ jobs:
       contents: write
       packages: write
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       # For Helm and mdBook.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: dist-*
           path: target/dist
@@ -85,7 +94,7 @@ jobs:
       - run: cluster/scripts/publish upload target/dist
         env:
           GH_TOKEN: ${{ github.token }}
-      - uses: actions/upload-pages-artifact@v3
+      - uses: actions/upload-pages-artifact@v5
         with:
           path: target/dist/site
 
@@ -100,4 +109,4 @@ jobs:
       url: ${{ steps.pages.outputs.page_url }}
     steps:
       - id: pages
-        uses: actions/deploy-pages@v4
+        uses: actions/deploy-pages@v5

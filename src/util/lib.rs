@@ -19,7 +19,7 @@ pub mod progress;
 pub mod throttle;
 pub mod timeout;
 
-/// Version of this build. Releases add the time and the commit, such as `0.1.0+20261222.153042.3b5e1a2c`.
+/// Version of this build. Untagged packages add the time and the commit, such as `0.1.0+20261222.153042.3b5e1a2c`.
 pub const VERSION: &str = match option_env!("PLAYMARK_VERSION") {
     Some(version) => version,
     None => env!("CARGO_PKG_VERSION"),
