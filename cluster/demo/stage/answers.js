@@ -10,7 +10,7 @@ const CLOCK_OFFSETS_MS = { television: -5 * 60_000 };
 const TOLERANCE_S = 2;
 
 const RULES = {
-  playmark: ["Playmark", "Keeps the latest activity. Players ask regions that are isolated."],
+  playmark: ["Playmark", "Keeps the viewer's latest activity, whenever it arrives."],
   arrival: ["Last request wins", "A request that arrives late replaces a newer position."],
   clock: ["Device clock wins", "Each device timestamps its reports. The television's clock is 5 min slow."],
 };
@@ -47,14 +47,15 @@ export class Answers {
     for (const baseline of Object.values(this.baselines)) baseline.replicate(one, other);
   }
 
-  // Shows the answers of a region. `expected_ms` is the position where the viewer stopped.
+  // Shows the answers of the regions that a player asks. `expected_ms` is the position where the viewer stopped.
   // `network` says whether the regions are connected, and whether Playmark's answer has a warning.
-  show(question, region, playmark_ms, expected_ms, network) {
+  show(question, regions, playmark_ms, expected_ms, network) {
     if (this.isHeld) return;
     setText(this.question, question);
     const positions = { playmark: playmark_ms };
-    for (const [rule, baseline] of Object.entries(this.baselines)) positions[rule] = baseline.position_ms(region);
-    for (const card of this.cards) card.show(positions[card.rule], expected_ms, network);
+    for (const [rule, baseline] of Object.entries(this.baselines)) positions[rule] = baseline.position_ms(regions);
+    const isConnected = network.isConnected || regions.length > 1;
+    for (const card of this.cards) card.show(positions[card.rule], expected_ms, { ...network, isConnected });
   }
 
   // Whether Playmark's answer is where the viewer stopped.

@@ -1,7 +1,7 @@
 // Two simpler stores, for comparison: one position per title, and the last write wins.
 //
 // They get the reports that the nodes have accepted, and replicate over the same links. Their
-// players make no fallback read, although they could be given one. `cargo sim accuracy` compares the same
+// players make the same fallback reads as Playmark's. `cargo sim accuracy` compares the same
 // rules in a simulated week.
 
 // Reports of shorter playback replace no other session, as in Playmark.
@@ -37,7 +37,9 @@ export class LastWriteWins {
     if (!current || report.stamp >= current.stamp) this.regions.set(region, report);
   }
 
-  position_ms(region) {
-    return this.regions.get(region)?.position_ms ?? 0;
+  // The answer for a player that asks these regions. The greatest stamp wins.
+  position_ms(regions) {
+    const reports = regions.map((region) => this.regions.get(region)).filter(Boolean);
+    return reports.sort((one, other) => other.stamp - one.stamp)[0]?.position_ms ?? 0;
   }
 }

@@ -158,7 +158,8 @@ export class Stage {
     if (this.expected_ms === undefined) return;
     const network = { isConnected: this.isConnected, hasWarning: player.fallbackRead === "failed" };
     const question = `Where the ${player.name} resumed, compared with two simpler rules:`;
-    this.answers.show(question, player.region, position_ms, this.expected_ms, network);
+    const regions = this.askedRegions(player, this.isPartitionNoticed || Boolean(player.fallbackRead));
+    this.answers.show(question, regions, position_ms, this.expected_ms, network);
     this.answers.hold(HOLD_MS);
   }
 
@@ -201,12 +202,18 @@ export class Stage {
     this.isPartitionNoticed = Boolean(first.unreachable);
     this.replicate();
     let question = `Where the ${next.name} would resume now, compared with two simpler rules:`;
-    if (this.isPartitionNoticed && !hasWarning) question = `Where the ${next.name} would resume now. Only Playmark makes a fallback read:`;
+    if (this.isPartitionNoticed && !hasWarning) question = `Where the ${next.name} would resume now. All three make a fallback read:`;
     const network = { isConnected: this.isConnected, hasWarning };
-    this.answers.show(question, next.region, position_ms, this.stop.position_ms, network);
+    this.answers.show(question, this.askedRegions(next, this.isPartitionNoticed), position_ms, this.stop.position_ms, network);
     // The answers for a paused film are final, unless there is another report.
     const isFinal = !stop.player.isPlaying && !this.isPartitionNoticed && !this.answers.isHeld && this.answers.isRight;
     if (isFinal) this.active_until_ms = 0;
+  }
+
+  // The player's own region, and the other one if a fallback read reaches it.
+  askedRegions(player, makesFallbackRead) {
+    const { region } = this.other(player);
+    return makesFallbackRead && !this.isolatedFromPlayers.includes(region) ? [player.region, region] : [player.region];
   }
 
   // Where a player would be after the answer `first` and its fallback read. It only reads, and opens no

@@ -36,12 +36,13 @@ async fn resumes_on_the_other_side_after_a_partition() {
     // `us` lacks the latest position. A player can get it from `eu`, until that is isolated from players too.
     let partitioned_at = test.playback_position("television").await;
     test.wait_for_position("television", partitioned_at + 6.0).await;
-    test.wait_for_text("#question", "Only Playmark makes a fallback read").await;
+    test.wait_for_text("#question", "All three make a fallback read").await;
     test.wait_for_answer("playmark", "good").await;
-    test.wait_for_answer("arrival", "warn").await;
+    test.wait_for_answer("arrival", "good").await;
     test.click("#players").await;
     test.wait_for_text("[data-device=television] .status", "no response").await;
     test.wait_for_text("[data-rule=playmark] .verdict", "and warns").await;
+    test.wait_for_answer("arrival", "warn").await;
     assert!(test.answer("playmark").await <= partitioned_at, "us lacks the latest position");
     test.click("#players").await;
     test.wait_for_text("[data-device=television] .status", "connected again").await;

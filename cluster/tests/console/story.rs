@@ -70,7 +70,7 @@ async fn the_story_shows_the_fallback_read_the_warning_and_the_convergence() {
     assert!(fallback.link == "partitioned" && fallback.notice.starts_with("Moved from"), "{fallback:?}");
     assert!((fallback.resumed_s - phone_stop).abs() <= TOLERANCE, "{fallback:?}");
     assert_eq!(fallback.arrow_from, "television");
-    assert_eq!(fallback.levels, ["good", "warn", "warn"]);
+    assert_eq!(fallback.levels, ["good"; 3]);
 
     let television_stop = warning.other_s;
     assert!(television_stop > phone_stop + 2.0 * TOLERANCE, "{warning:?}");

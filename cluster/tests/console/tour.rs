@@ -71,7 +71,7 @@ async fn partition_the_regions(test: &ConsoleTest) {
     test.wait_for_link_state("eu us", "partitioned").await;
     test.wait_for_link_state("eu ap", "partitioned").await;
     test.wait_for_lag("> 10").await;
-    test.wait_for_text("#question", "Only Playmark makes a fallback read").await;
+    test.wait_for_text("#question", "All three make a fallback read").await;
     let phone = test.resume("phone").await;
     let television = test.playback_position("television").await;
     assert!((television - phone).abs() <= 2.5, "television at {television}, phone resumes at {phone}");
