@@ -280,13 +280,6 @@ impl<S: Store + ?Sized> Core<S> {
         Ok(Committed { batch, replaced, restarted_origins, has_synced })
     }
 
-    /// Syncs the store. Returns whether the synced vector has grown.
-    pub(super) fn sync(&mut self) -> Result<bool, StoreError> {
-        self.check_running()?;
-        self.store.sync().inspect_err(|_| self.has_failed = true)?;
-        Ok(self.mark_synced(&self.vector.clone()))
-    }
-
     /// Records that the writes covered by `up_to` are synced. Returns whether the synced vector has
     /// grown.
     pub(super) fn mark_synced(&mut self, up_to: &VersionVector) -> bool {

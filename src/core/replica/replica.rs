@@ -439,17 +439,6 @@ impl<S: Store> Replica<S> {
         Ok(committed.batch)
     }
 
-    /// Syncs everything committed, and schedules acks to the peers.
-    ///
-    /// # Errors
-    /// As for [`Replica::commit`].
-    pub fn sync(&mut self) -> Result<(), StoreError> {
-        if self.core.sync()? {
-            self.feeds.schedule_acks(&self.core, &self.peers);
-        }
-        Ok(())
-    }
-
     /// Records a clean shutdown, so that the replica can continue its origin. Commits and syncs
     /// everything first. Returns the store.
     ///

@@ -71,7 +71,7 @@ fn writes_are_replicated_after_thousands_of_incarnations() {
     net.write(0, &key(1), 10, b"here");
     net.advance_time(2 * STATUS_INTERVAL);
     net.assert_converged();
-    net.replicas[1].sync().expect("memory syncs");
+    net.replicas[1].commit(CommitMode::Synced, net.now).expect("memory syncs");
     net.advance_time(2 * STATUS_INTERVAL);
     let [vector, synced] = [net.replicas[1].vector(), &net.replicas[0].peers()[&id(1)].synced];
     assert!(
@@ -93,7 +93,7 @@ fn origins_that_have_ended_cost_no_traffic() {
     }
     net.link_all(0);
     net.advance_time(2 * STATUS_INTERVAL);
-    net.replicas[1].sync().expect("memory syncs");
+    net.replicas[1].commit(CommitMode::Synced, net.now).expect("memory syncs");
     net.advance_time(5 * STATUS_INTERVAL);
     net.is_lost = |_, _, message| {
         let is_periodic = matches!(message, Message::Status(_) | Message::Ack(_));
@@ -102,7 +102,7 @@ fn origins_that_have_ended_cost_no_traffic() {
     };
     for second in 0..5 {
         net.write(0, &key(1), 10 + second, b"here");
-        net.replicas[1].sync().expect("memory syncs");
+        net.replicas[1].commit(CommitMode::Synced, net.now).expect("memory syncs");
         net.advance_time(STATUS_INTERVAL);
     }
     net.assert_converged();
