@@ -6,6 +6,7 @@
 mod partition;
 mod rules;
 mod service;
+mod soak;
 
 use std::{env, fs, path::Path};
 
