@@ -36,7 +36,7 @@ async fn the_consoles_of_a_cluster_fit_a_laptop_and_a_phone() {
     test.click("[data-device=television] .play").await;
     test.wait_for_position("television", 4.5).await;
     test.click("#link").await;
-    test.wait_for_text("#question", "Only Playmark makes a fallback read").await;
+    test.wait_for_text("#question", "All three make a fallback read").await;
     test.wait_for_text("#answer", "isolated").await;
     check_stage(browser).await;
 
