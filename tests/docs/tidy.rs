@@ -250,7 +250,7 @@ fn sdk_names_every_field_of_heartbeats_and_titles() {
     }
 }
 
-/// They are the first things that a new user runs.
+/// A new user runs the two commands before anything else.
 #[test]
 fn readme_starts_with_the_two_commands() {
     let readme = read("README.md");
