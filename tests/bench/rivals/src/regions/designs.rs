@@ -3,10 +3,14 @@
 //! Their defaults would let some designs wait a minute before they notice the end of a partition. So each gets short
 //! timeouts, as its operator would set them after the first one.
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    env,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::Result;
-use harness::{Authority, playmark};
+use harness::{Authority, binary, playmark};
 use load::{Endpoint, Player, Tokens};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
@@ -45,6 +49,7 @@ const KEEP_NEWEST_ROW: &str = "
 pub(super) enum Kind {
     Playmark,
     PlaymarkFullWindow,
+    PlaymarkWithoutPgo,
     RedisLazy,
     RedisEager,
     RedisPrimary,
@@ -58,6 +63,7 @@ impl Kind {
         match self {
             Self::Playmark => "Playmark, default window",
             Self::PlaymarkFullWindow => "Playmark, window set to 10 s",
+            Self::PlaymarkWithoutPgo => "Playmark, 10 s, without PGO",
             Self::RedisLazy => "Redis, lazy forwarder",
             Self::RedisEager => "Redis, eager forwarder",
             Self::RedisPrimary => "Redis, one primary",
@@ -68,7 +74,7 @@ impl Kind {
 
     pub(super) fn player(self) -> Player {
         match self {
-            Self::Playmark | Self::PlaymarkFullWindow => Player::SDK,
+            Self::Playmark | Self::PlaymarkFullWindow | Self::PlaymarkWithoutPgo => Player::SDK,
             _ => Player { tokens: Tokens::Plain, ..Player::SDK },
         }
     }
@@ -101,8 +107,12 @@ impl Design {
         let sites = [site()?, site()?, site()?];
         let mut design = Self { kind, sites, authority: None, home: tempfile::tempdir()? };
         match kind {
-            Kind::Playmark => design.start_playmark(None).await?,
-            Kind::PlaymarkFullWindow => design.start_playmark(Some(10)).await?,
+            Kind::Playmark => design.start_playmark(binary().as_ref(), None).await?,
+            Kind::PlaymarkFullWindow => design.start_playmark(binary().as_ref(), Some(10)).await?,
+            Kind::PlaymarkWithoutPgo => {
+                // Cargo builds it beside this program, with the same settings as the other designs' HTTP server.
+                design.start_playmark(&env::current_exe()?.with_file_name("playmark"), Some(10)).await?;
+            }
             Kind::RedisLazy => design.start_forwarders("redis-lazy")?,
             Kind::RedisEager => design.start_forwarders("redis-eager")?,
             Kind::RedisPrimary => design.start_primary()?,
@@ -138,7 +148,7 @@ impl Design {
     }
 
     /// Without a window, each node chooses one by its load.
-    async fn start_playmark(&mut self, window_s: Option<u64>) -> Result<()> {
+    async fn start_playmark(&mut self, binary: &Path, window_s: Option<u64>) -> Result<()> {
         let authority = Authority::create().await;
         let mut admin_address = String::new();
         for region in Region::ALL {
@@ -147,7 +157,7 @@ impl Design {
                 .map(|peer| (peer.name(), (region.route_to(peer), self.site(peer).port).into()));
             admin_address = free_address()?;
             let mut serve = (authority.prepare_node(region.name(), &peers).await)
-                // The memory of docs/operations/planning.md.
+                .with_binary(binary.to_owned())
                 .with_lines(&format!("memory_mb = 2048\nhttp.cors_origins = ['{PAGE_ORIGIN}']\n"))
                 .with_replication_address((HOST, self.site(region).port).into())
                 // That address would bypass the links.

@@ -161,7 +161,7 @@ impl Results {
             };
             let shade = match kind {
                 Kind::Playmark => Shade::Strong,
-                Kind::PlaymarkFullWindow => Shade::Light,
+                Kind::PlaymarkFullWindow | Kind::PlaymarkWithoutPgo => Shade::Light,
                 _ => Shade::Grey,
             };
             let bars = [bar(Column::cpu_time())?, bar(Column::bytes())?, bar(Column::memory())?];
