@@ -15,6 +15,7 @@
 #![expect(clippy::disallowed_methods, reason = "it tells how fast a node is; no run of it sees the time")]
 #![expect(clippy::cast_precision_loss, reason = "figures for people")]
 
+mod capacity;
 mod costs;
 mod episodes;
 mod jobs;
@@ -54,6 +55,8 @@ enum Case {
     Sizes,
     /// Bytes on disk for an episode behind two nodes.
     Episodes,
+    /// Latency and CPU time of three nodes with TLS and access tokens.
+    Capacity(capacity::Options),
     /// CPU time of viewers with a long history, and with none.
     Costs,
     /// A crash, a backup and a purge, while viewers play.
@@ -78,6 +81,9 @@ async fn main() -> Result<()> {
         Some(Case::Fill) => println!("{}", FilledStore::find_or_fill(profiles)?.directory.display()),
         Some(Case::Sizes) => store::measure_sizes(profiles)?,
         Some(Case::Episodes) => episodes::measure().await?,
+        Some(Case::Capacity(options)) => {
+            capacity::measure(&FilledStore::find_or_fill(profiles)?, &options).await?;
+        }
         Some(Case::Costs) => costs::measure(&FilledStore::find_or_fill(profiles)?).await?,
         Some(Case::Jobs) => jobs::measure(&FilledStore::find_or_fill(profiles)?).await?,
         Some(Case::Replace) => replace::measure(&FilledStore::find_or_fill(profiles)?).await?,

@@ -15,7 +15,7 @@ use tokio::{process::Command, time::sleep};
 const MEMORY_MB: u64 = 512;
 
 /// Maximum number of connections of an audience.
-const CONNECTIONS_MAX: usize = 256;
+pub(crate) const CONNECTIONS_MAX: usize = 256;
 
 /// Viewers report once a second. Once in two minutes, each pauses, seeks or changes the title.
 pub(crate) const HABITS: Habits = Habits {
@@ -68,19 +68,21 @@ impl SmallNode {
         run_playmark(&[args, &["--admin", &address]].concat()).await.with_context(|| self.node.log())
     }
 
-    /// Opens the sessions of these profiles. One in three plays an old title again, and the others a new one.
+    /// Opens the sessions of these profiles.
     pub(crate) async fn open_audience(&self, profiles: Range<u32>) -> Result<Audience> {
-        let mut viewers = Vec::new();
-        for history in profiles.map(History) {
-            let index =
-                if history.0.is_multiple_of(3) { history.0 % history.titles() } else { history.titles() };
-            viewers.push(Viewer::with_history(history, index));
-        }
+        let viewers = profiles.map(returning_viewer).collect();
         let balancer = Balancer::single(self.endpoint(), CONNECTIONS_MAX).into();
         let mut audience = Audience { viewers, player: Player::SDK, balancer };
         audience.open(&Meter::default()).await?;
         Ok(audience)
     }
+}
+
+/// The viewer of a stored profile. One in three plays an old title again, and the others a new one.
+pub(crate) fn returning_viewer(profile: u32) -> Viewer {
+    let history = History(profile);
+    let index = if profile.is_multiple_of(3) { profile % history.titles() } else { history.titles() };
+    Viewer::with_history(history, index)
 }
 
 pub(crate) fn find_free_address() -> Result<SocketAddr> {
