@@ -1,7 +1,8 @@
 //! Latency and CPU time of three nodes with TLS, access tokens and a filled store.
 //!
 //! Each run starts a new cluster with a cold page cache, and prints one line of JSON. It fails if a request fails, or
-//! if a node lacks an acknowledged position.
+//! if a node lacks an acknowledged position. The nodes share their tables, and thus the page cache. CPU times include
+//! the first scrub.
 
 use std::{fs, sync::Arc, time::Duration};
 
