@@ -123,6 +123,7 @@ impl Rewrite {
         }
         for file in &self.old_files {
             if fs::exists(file)? {
+                remove_obsolete_files(store)?;
                 return Ok(RewriteProgress::Waiting(file.clone()));
             }
         }
@@ -154,6 +155,15 @@ impl RocksReader {
             self.db().cancel_all_background_work(false);
         }
     }
+}
+
+/// Makes RocksDB delete the files that nothing uses any more.
+///
+/// A table that a point read held at the end of its compaction otherwise stays until the next flush,
+/// which an idle store may never need. The calls nest, so a running backup keeps its files.
+fn remove_obsolete_files(store: &RocksReader) -> Result<(), StoreError> {
+    store.db().disable_file_deletions().map_err(store_error)?;
+    store.db().enable_file_deletions().map_err(store_error)
 }
 
 /// Free space that is needed to rewrite those of the files that still exist.
@@ -189,7 +199,7 @@ fn table_path(store: &RocksReader, table: &LiveFile) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
-    use rocksdb::statistics::Ticker;
+    use rocksdb::{WaitForCompactOptions, statistics::Ticker};
 
     use super::*;
     use crate::{RocksOptions, RocksStore};
@@ -224,6 +234,22 @@ mod tests {
             std::thread::yield_now();
         }
         assert!(!rewrite.repeated.is_empty(), "RocksDB rewrites all tables now: remove `repeat`");
+    }
+
+    #[test]
+    fn obsolete_table_is_removed_from_an_idle_store() {
+        let directory = tempfile::TempDir::new().expect("a directory can be made");
+        let store =
+            RocksStore::open(directory.path(), RocksOptions::default()).expect("it is new").share_reader();
+        let mut rewrite = Rewrite::start(&store).expect("there is space");
+        let table = table_path(&store, &store.db().live_files().expect("the store is open")[0]);
+        while rewrite.step(&store).expect("there is space") != RewriteProgress::Complete {}
+        store.db().wait_for_compact(&WaitForCompactOptions::default()).expect("the store is open");
+
+        // Stands in for a table that a point read held while its compaction ended.
+        fs::write(&table, "obsolete").expect("there is space");
+        rewrite.step(&store).expect("there is space");
+        assert!(!table.exists());
     }
 
     #[test]
