@@ -176,7 +176,29 @@ impl ReplacedEntries {
                 removed.push(Dot { origin, version: older });
             }
         }
+        // A busy origin reuses its buffer. Others give theirs up, because they may never write again.
+        self.waiting.retain(|&origin, list| !list.is_empty() || batch.vector.get(origin) > Version::ZERO);
         batch.changes.extend(removed.into_iter().map(|dot| (dot, None)));
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::MemoryStore;
+
+    #[test]
+    fn origins_that_stop_writing_leave_no_buffers() {
+        let mut replaced = ReplacedEntries::new(Slot { kind: 0, id: [0; 16] }, 0);
+        let [older, newer] = [1, 2].map(Version::from_u64);
+        for origin in (1..=10).map(Origin::from_random) {
+            replaced.wait(origin, Replacement { older, newer, hint: None });
+            let mut batch = Batch::default();
+            batch.vector.advance(origin, newer);
+            replaced.remove_covered(&mut batch, &MemoryStore::default()).expect("it reads nothing");
+            assert_eq!(batch.changes, [(Dot { origin, version: older }, None)]);
+        }
+        assert_eq!(replaced.waiting.len(), 1);
     }
 }
