@@ -506,7 +506,10 @@ fn watch_log_filter(flags: &ServeFlags, filter: FilterHandle) -> anyhow::Result<
         let config = Config::load(Some(&file), &flags)?;
         filter.reload(parse_filter(&config.log)?)?;
         if previous.is_some() {
-            tracing::info!("log.filter applied: other changed keys need a restart");
+            tracing::info!(
+                filter = config.log.filter,
+                "log.filter applied: other changed keys need a restart"
+            );
         }
         anyhow::Ok(())
     })?;

@@ -10,10 +10,10 @@ async fn requests_are_logged_with_their_id_while_the_filter_says_so() {
     let (home, node) = Node::start_with_config("log.filter = 'info'").await;
     let file = home.path().join("playmark.toml");
     get_with_id(&node, "before").await;
-    node.reload(&file, "log.filter = 'info,access=debug'", "log.filter applied").await;
+    node.reload(&file, "log.filter = 'info,access=debug'", "access=debug").await;
     get_with_id(&node, "during").await;
     node.wait_until_logged(&["during", "/v1/profiles/ada/history", "200"]).await;
-    node.reload(&file, "log.filter = 'info,audit=debug'", "log.filter applied").await;
+    node.reload(&file, "log.filter = 'info,audit=debug'", "audit=debug").await;
     get_with_id(&node, "after").await;
     assert!(node.delete("/v1/profiles/ada/titles/metropolis").await.status().is_success());
     let _ = node.post("/v1/admin/backups", "application/json", "").await;
