@@ -120,10 +120,6 @@ pub enum Bug {
     DigestsIncludePruned,
     /// A write is acknowledged but not stored if its stamp and its version are months apart.
     AcknowledgedUnstored,
-    /// GC time follows the system clock, even if that jumps far ahead.
-    GcTimeFromClock,
-    /// Tombstones expire before the positions that they delete.
-    TombstonesExpireEarly,
     /// A replica ignores a peer that claims later writes of its origin than it has written.
     ForkClaimIgnored,
     /// A replica ignores that its system clock jumps ahead, as after restoring a virtual machine.
@@ -184,8 +180,6 @@ pub enum Bug {
     ServesBeforeCopyArrives,
     /// The copy of a cell leaves out tombstones.
     TombstonesNotCopied,
-    /// The copy of a cell leaves out its GC horizon.
-    HorizonNotCopied,
     /// A node forwards a request again that has reached a filling cell too early.
     MisroutedRequestForwarded,
     /// Resharding waits until all new nodes have writes that a power cut can lose.

@@ -6,7 +6,7 @@ use playmark_core::{
     crdt::{Key, Monotonic, Now, Region, Register, ReplicaId, Version, WallTime},
     membership::Members,
     playback::{self, Write, slot::TOMBSTONE},
-    replica::{GcOptions, RELEASED, Replica, ReplicaOptions, RetainRule, StartMode},
+    replica::{INDEX_MEMORY_BYTES, RELEASED, Replica, ReplicaOptions, RetainRule, StartMode},
     store::{MemoryStore, Read},
 };
 use playmark_node::{LINGER, NodeName, SOLO_TIMEOUT, identity};
@@ -99,7 +99,7 @@ impl Node {
             linger: LINGER,
             start_mode,
             solo_timeout: SOLO_TIMEOUT,
-            gc: GcOptions::default(),
+            index_memory_bytes: INDEX_MEMORY_BYTES,
         };
         let mut replica = Replica::open(options, self.disk.clone(), now).expect("memory can be read");
         replica.handle_members(self.members.others(self.name.name(), self.name.region()));

@@ -25,7 +25,7 @@ use playmark_core::{
     crdt::{Origin, RegisterValue, ReplicaId, Stamp, TitleId, WallTime},
     driver::DurabilityLevel,
     playback::{SessionId, slot},
-    replica::{GcOptions, Linger, Message, SOLO_TIMEOUT, StartMode, wire},
+    replica::{INDEX_MEMORY_BYTES, Linger, Message, SOLO_TIMEOUT, StartMode, wire},
 };
 
 use crate::{
@@ -172,7 +172,7 @@ impl ScriptRunner {
         let start_mode = (self.start_modes[index], SOLO_TIMEOUT);
         let booted = self.nodes[index].boot(
             origin,
-            (Linger::NONE, GcOptions::default()),
+            (Linger::NONE, INDEX_MEMORY_BYTES),
             start_mode,
             SYNC_INTERVAL,
             self.now,

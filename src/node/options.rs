@@ -7,7 +7,7 @@ use playmark_core::{
     deferral::Window,
     membership::Members,
     playback::{self, slot::TOMBSTONE},
-    replica::{GcOptions, Linger, ReplicaOptions, RetainRule, SOLO_TIMEOUT, StartMode},
+    replica::{Linger, ReplicaOptions, RetainRule, SOLO_TIMEOUT, StartMode},
 };
 use playmark_rocks::RocksOptions;
 use playmark_transport::{Advertise, NodeName, PeerAddress, TlsPaths, TransportOptions};
@@ -50,8 +50,8 @@ pub struct Options {
     pub rocks: RocksOptions,
     /// Settings for replication; `None` for a single node.
     pub replication: Option<Replication>,
-    /// How long registers are kept. It must be the same on every node.
-    pub gc: GcOptions,
+    /// See [`ReplicaOptions::index_memory_bytes`].
+    pub index_memory_bytes: usize,
 }
 
 /// Settings for deferred heartbeats.
@@ -121,7 +121,7 @@ impl Options {
             linger: LINGER,
             start_mode: self.start_mode(members),
             solo_timeout: self.replication.as_ref().map_or(SOLO_TIMEOUT, |it| it.solo_timeout),
-            gc: self.gc,
+            index_memory_bytes: self.index_memory_bytes,
         }
     }
 }

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 
 use super::{RocksOptions, RocksStore, family::Family};
 
-const FORMAT: &str = "playmark store 5\n";
+const FORMAT: &str = "playmark store 6\n";
 const DISK: &str = include_str!("disk.txt");
 
 const ORIGIN: Origin = Origin::from_bytes(*b"fedcba9876543210");

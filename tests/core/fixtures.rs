@@ -7,7 +7,7 @@ use playmark_core::{
         TitleState, Write, retain,
         slot::{TOMBSTONE, completed, session, start},
     },
-    replica::{GcOptions, Linger, ReplicaOptions, RetainRule, SOLO_TIMEOUT, StartMode},
+    replica::{INDEX_MEMORY_BYTES, Linger, ReplicaOptions, RetainRule, SOLO_TIMEOUT, StartMode},
 };
 
 use crate::generators::title;
@@ -78,7 +78,7 @@ pub(crate) fn replica_options(number: u128) -> ReplicaOptions {
         linger: Linger::NONE,
         start_mode: StartMode::Standalone,
         solo_timeout: SOLO_TIMEOUT,
-        gc: GcOptions::default(),
+        index_memory_bytes: INDEX_MEMORY_BYTES,
     }
 }
 

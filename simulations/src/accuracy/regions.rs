@@ -18,7 +18,8 @@ use playmark_core::{
         continue_watching, reply, retain, slot::TOMBSTONE,
     },
     replica::{
-        GcOptions, Linger, Replica, ReplicaOptions, RetainRule, SOLO_TIMEOUT, STATUS_INTERVAL, StartMode,
+        INDEX_MEMORY_BYTES, Linger, Replica, ReplicaOptions, RetainRule, SOLO_TIMEOUT, STATUS_INTERVAL,
+        StartMode,
     },
     store::{CommitMode, MemoryStore, Read},
 };
@@ -77,7 +78,7 @@ impl SimRegion {
             linger: Linger::NONE,
             start_mode: StartMode::Standalone,
             solo_timeout: SOLO_TIMEOUT,
-            gc: GcOptions::default(),
+            index_memory_bytes: INDEX_MEMORY_BYTES,
         };
         let now = Now { wall: clock.read(SimTime::default()), mono: Monotonic::default() };
         let replica = Replica::open(options, MemoryStore::default(), now).expect("memory can be read");

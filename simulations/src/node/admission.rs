@@ -51,7 +51,7 @@ pub(super) fn erase(erasure: &Erasure, disk: &Disk, origin: Origin, wall: WallTi
     let erasure = match scope {
         ErasureScope::Title => return vec![eraser.erase_title(title, &image.title_state(title))],
         ErasureScope::Profile => eraser.erase_profile(&title.profile, &entry),
-        ErasureScope::Span => eraser.erase_span(&title.profile, &entry, 0, u64::MAX),
+        ErasureScope::Span => eraser.erase_span(&title.profile, &entry, 1, u64::MAX),
     };
     let mut writes = Vec::new();
     for title in image.store().titles(&title.profile, None, usize::MAX).expect("memory can be read") {

@@ -16,7 +16,7 @@ use playmark_core::{
     driver::{Driver, DurabilityLevel, WriteResponse},
     playback::{retain, slot::TOMBSTONE},
     replica::{
-        ClockCheck, GcOptions, IndexPurge, Linger, Replica, ReplicaOptions, RetainRule, StartMode, Suspect,
+        ClockCheck, IndexPurge, Linger, Replica, ReplicaOptions, RetainRule, StartMode, Suspect,
         forget_origin, mark_restored,
     },
     store::{Batch, CommitMode, FailedCommit, Read, Store},
@@ -257,7 +257,7 @@ impl Node {
     pub(crate) fn boot(
         &mut self,
         origin: Origin,
-        (linger, gc): (Linger, GcOptions),
+        (linger, index_memory_bytes): (Linger, usize),
         (start_mode, solo_timeout): (StartMode, Duration),
         sync_interval: Duration,
         at: SimTime,
@@ -273,7 +273,7 @@ impl Node {
             linger,
             start_mode,
             solo_timeout,
-            gc,
+            index_memory_bytes,
         };
         let was_caught_up = self.caught_up_metadata().is_some_and(|value| !value.is_empty());
         let start_state = StartState { start_mode, was_caught_up, has_served: self.has_served };

@@ -69,7 +69,7 @@ impl MemoryLimit {
     }
 
     /// Memory for finding obsolete index entries.
-    pub(super) fn gc_bytes(self) -> usize {
+    pub(super) fn index_bytes(self) -> usize {
         self.fraction(16)
     }
 

@@ -111,7 +111,7 @@ impl<'a> HeartbeatAdmission<'a> {
     /// new token.
     fn may_wait(&self, heartbeat: &Heartbeat, sender: Sender<'_>, state: &TitleState) -> bool {
         let (Sender::Signed(claims), Some(elapsed_ms)) = (sender, heartbeat.elapsed_ms) else { return false };
-        // Only the replica knows whether an old sample has expired.
+        // An old sample comes from a player's queue, and no later heartbeat may follow to repair its loss.
         let is_recent = self.now.ms_since(claims.anchor.plus_ms(elapsed_ms)) <= RENEW_BEHIND_MS;
         let sent_elapsed_ms = heartbeat.sent_elapsed_ms.unwrap_or_default();
         self.may_defer && is_recent && claims.renew_if_needed(sent_elapsed_ms, state, self.now).is_none()

@@ -73,7 +73,7 @@ problems! {
     ERASED: 410 "erased" "Erased" {}
         "the session began before the title was erased: open a new session"
         "The title or profile was erased after the sample was taken, or after its session was opened. Or the \
-         sample has expired, or the profile is closed or full of later titles."
+         profile is closed or full of later titles."
         "Discard the sample. If the viewer continues, open a new session.";
     CURSOR_EXPIRED: 410 "cursor-expired" "Cursor expired" {}
         "this node cannot tell what has changed since this cursor; start again without one"

@@ -13,7 +13,7 @@ use playmark_core::{
     crdt::{WallTime, WriteResult},
     membership::{ClusterIdentity, Standing},
     playback::Write,
-    replica::{GcOptions, Linger, Replica, ReplicaOptions, StartMode},
+    replica::{INDEX_MEMORY_BYTES, Linger, Replica, ReplicaOptions, StartMode},
     store::{CommitMode, Store},
 };
 use playmark_rocks::{RocksOptions, RocksStore};
@@ -349,7 +349,7 @@ fn apply_erasures(mut store: RocksStore, logs: &[LogFile]) -> anyhow::Result<usi
         linger: Linger::NONE,
         start_mode: StartMode::Join,
         solo_timeout: Duration::MAX,
-        gc: GcOptions::default(),
+        index_memory_bytes: INDEX_MEMORY_BYTES,
     };
     let CellDescriptor { shards, .. } = CellDescriptor::read(store.reader())?;
     let mut replica = Replica::open(options, store, now)?;

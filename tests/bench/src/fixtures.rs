@@ -5,7 +5,7 @@ use playmark_core::{
     playback::{
         Claims, Heartbeat, Policy, Rights, Sender, SessionId, TitleState, Write, accept, retain, slot,
     },
-    replica::{GcOptions, Linger, Replica, ReplicaOptions, RetainRule, SOLO_TIMEOUT, StartMode},
+    replica::{INDEX_MEMORY_BYTES, Linger, Replica, ReplicaOptions, RetainRule, SOLO_TIMEOUT, StartMode},
     store::{CommitMode, MemoryStore, Store},
 };
 
@@ -53,7 +53,6 @@ pub fn replica_on<S: Store>(number: u8, store: S) -> Replica<S> {
     let solo_timeout = SOLO_TIMEOUT;
     let region = "eu".parse().expect("a region");
     let linger = Linger::NONE;
-    let gc = GcOptions::default();
     let boot_id = None;
     let options = ReplicaOptions {
         id,
@@ -64,7 +63,7 @@ pub fn replica_on<S: Store>(number: u8, store: S) -> Replica<S> {
         linger,
         start_mode,
         solo_timeout,
-        gc,
+        index_memory_bytes: INDEX_MEMORY_BYTES,
     };
     Replica::open(options, store, NOW).expect("memory can be read")
 }

@@ -19,7 +19,7 @@ use playmark_http::{
     routes::Routes,
     server::{AppState, HttpOptions, Listener, RequestGuard},
 };
-use playmark_node::{GcOptions, Node, Options};
+use playmark_node::{INDEX_MEMORY_BYTES, Node, Options};
 use playmark_rocks::RocksOptions;
 use playmark_transport::NodeName;
 use playmark_util::clock::Clock;
@@ -57,7 +57,7 @@ impl Server {
             deferral: playmark_node::DeferralOptions::default(),
             rocks: RocksOptions::default(),
             replication: None,
-            gc: GcOptions::default(),
+            index_memory_bytes: INDEX_MEMORY_BYTES,
         };
         let runtime = Runtime::new().expect("threads can be had");
         let node =

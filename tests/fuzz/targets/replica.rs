@@ -7,8 +7,8 @@ use playmark_core::{
     crdt::{EntryKey, Now, Origin, Register, ReplicaId, Stamp, TitleId},
     playback::{Event, Sample, SessionId, retain, slot},
     replica::{
-        GcOptions, HandleError, Item, Linger, Message, Replica, ReplicaOptions, RetainRule, SOLO_TIMEOUT,
-        StartMode, wire,
+        HandleError, INDEX_MEMORY_BYTES, Item, Linger, Message, Replica, ReplicaOptions, RetainRule,
+        SOLO_TIMEOUT, StartMode, wire,
     },
     store::{CommitMode, MemoryStore, Read},
 };
@@ -143,7 +143,7 @@ fn options(origin: u128) -> ReplicaOptions {
         linger: Linger::NONE,
         start_mode: StartMode::Standalone,
         solo_timeout: SOLO_TIMEOUT,
-        gc: GcOptions::default(),
+        index_memory_bytes: INDEX_MEMORY_BYTES,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Nodes in the test's process, to test what the HTTP API does not show.
 
 use playmark_core::store::TITLE_CACHE_BYTES;
-use playmark_node::GcOptions;
+use playmark_node::INDEX_MEMORY_BYTES;
 use playmark_rocks::RocksOptions;
 use playmark_transport::NodeName;
 use playmark_util::clock::Clock;
@@ -29,6 +29,6 @@ pub fn single_node_options(home: &TempDir) -> playmark_node::Options {
         deferral: playmark_node::DeferralOptions::default(),
         rocks: RocksOptions::default(),
         replication: None,
-        gc: GcOptions::default(),
+        index_memory_bytes: INDEX_MEMORY_BYTES,
     }
 }

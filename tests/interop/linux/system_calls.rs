@@ -103,8 +103,7 @@ async fn node_without_file_descriptors_serves_open_connections_and_accepts_later
     assert!(waiting.status().is_success(), "a connection that had to wait is served");
 }
 
-/// Stores a register that only a request loads into a cache. After a start, the GC pass loads all titles
-/// of the change index.
+/// Stores a register without an index entry, so that only a request loads it into a cache.
 fn add_unindexed_register(store: &Path) {
     let key = TitleId::parse("ada", "metropolis").expect("both are ids").key(slot::WATCHED);
     let stamp = Stamp { time: Clock::wall(), counter: 0, writer: [1; 16] };

@@ -13,7 +13,7 @@ use std::{
 use bench::fixtures::title;
 use playmark_core::{
     playback::{Claims, Device, Policy, Rights, SessionId, TitleState, TokenKeys},
-    replica::GcOptions,
+    replica::INDEX_MEMORY_BYTES,
     store::TITLE_CACHE_BYTES,
 };
 use playmark_http::{
@@ -87,7 +87,7 @@ fn options(directory: &Path) -> Options {
         deferral: playmark_node::DeferralOptions::default(),
         rocks: RocksOptions::default(),
         replication: None,
-        gc: GcOptions::default(),
+        index_memory_bytes: INDEX_MEMORY_BYTES,
     }
 }
 

@@ -1,10 +1,8 @@
-//! Deleted positions never come back, and expired ones leave nothing behind.
+//! Deleted positions never come back, and their ids leave the change index.
 
 use playmark_core::replica::STAGED_REGISTERS_MAX;
 
 use super::*;
-
-const DAY: Duration = Duration::from_hours(24);
 
 /// The tombstone of the title's profile.
 fn tombstone() -> Key {
@@ -16,42 +14,14 @@ fn other_title() -> TitleId {
 }
 
 impl Net {
-    /// Advances time by days, six hours at a time.
-    fn advance_days(&mut self, days: u64) {
-        for _ in 0..days * 4 {
-            self.now = later(self.now, Duration::from_hours(6));
-            for index in 0..self.replicas.len() {
-                self.replicas[index].handle_timeout(self.now);
-                self.commit(index);
-            }
-            self.deliver_all();
-        }
-    }
-
-    /// Sends a replica the status of a peer with this horizon.
-    fn raise_horizon(&mut self, index: usize, ms: u64) {
-        let horizon = WallTime::from_ms(ms);
-        let peer = id(99);
-        let status = Status { horizon, ..self.status(index) };
-        let replica = &mut self.replicas[index];
-        replica.handle_peer_up(peer, origin(99), region(), self.now);
-        replica.handle_message(peer, Message::Status(status), self.now).expect("a correct peer");
-        replica.handle_peer_down(peer, self.now);
-    }
-
     /// Writes with the current time as stamp.
     fn write_now(&mut self, index: usize, key: &Key) {
         self.write(index, key, self.now.wall.as_ms(), b"here");
     }
 }
 
-fn later(now: Now, by: Duration) -> Now {
-    let ms = u64::try_from(by.as_millis()).expect("it is short");
-    Now { wall: now.wall.plus_ms(ms), mono: now.mono.plus(by) }
-}
-
 #[test]
-fn a_write_is_stored_superseded_or_rejected() {
+fn a_write_is_stored_or_superseded() {
     let mut net = Net::new(1);
     assert_eq!(write(&mut net, &key(1), 20, b"a"), WriteResult::Stored);
     assert_eq!(write(&mut net, &key(1), 20, b"a"), superseded(20), "it is stored already");
@@ -64,86 +34,44 @@ fn a_write_is_stored_superseded_or_rejected() {
     assert_eq!(write(&mut net, &key(1), 45, b"f"), superseded(50));
     assert_eq!(write(&mut net, &tombstone(), 60, b""), WriteResult::Stored);
     assert_eq!(write(&mut net, &other_title().key(slot(1)), 60, b"g"), superseded(60));
-
-    net.raise_horizon(0, 100);
-    let rejected = net.replicas[0].write(&key(1), stamp(99), b"h"[..].into(), net.now);
-    assert_eq!(
-        rejected.expect("the incarnation is running"),
-        WriteResult::Rejected { horizon: WallTime::from_ms(100) }
-    );
-    let stored = net.replicas[0].write(&key(1), stamp(100), b"h"[..].into(), net.now);
-    assert_eq!(stored.expect("the incarnation is running"), WriteResult::Stored);
 }
 
 #[test]
-fn scrub_removes_expired_registers_as_soon_as_the_horizon_rises() {
+fn purge_removes_old_titles_that_were_written_late_also_with_little_memory() {
     let mut net = Net::new(1);
-    net.write(0, &key(1), 10, b"expires");
-    // The first scrub ends here. Time stands still, so no periodic scrub follows.
-    net.deliver_all();
-    net.raise_horizon(0, 100);
-    net.commit(0);
-    net.deliver_all();
-    net.commit(0);
-    assert_eq!(net.value(0, &key(1)), None);
-}
-
-#[test]
-fn positions_and_tombstones_expire_together_and_leave_nothing_behind() {
-    let mut net = Net::new(2);
-    net.restart(0, |options| {
-        options.gc.retention = Some(30 * DAY);
-        options.gc.released = WallTime::default();
-    });
-    net.write_now(0, &key(1));
-    net.deliver_all();
-    net.write_now(1, &tombstone());
-    net.advance_days(20);
-    net.write_now(0, &key(2));
-    net.deliver_all();
-    net.advance_days(9);
-    for replica in &net.replicas {
-        assert!(replica.store().register(&tombstone()).expect("memory can be read").is_some());
-    }
-    net.advance_days(3);
-    net.advance_time(Duration::from_mins(2));
-    net.assert_converged();
-    for index in 0..2 {
-        assert_eq!(net.replicas[index].store().register(&tombstone()).expect("memory can be read"), None);
-        assert!(
-            net.value(index, &key(2)).is_some(),
-            "the shortest retention applies to all, and no shorter one"
-        );
-    }
-    net.advance_days(21);
-    net.advance_time(Duration::from_mins(2));
-    for index in 0..2 {
-        assert_eq!(net.replicas[index].store().memory().registers().count(), 0);
-        net.purge(index);
-        assert_eq!(net.index_keys(index), []);
-    }
-    let old = net.now.wall.minus_ms(32 * 86_400_000);
-    let written = net.replicas[1].write(&key(1), Stamp { time: old, ..stamp(0) }, b"old"[..].into(), net.now);
-    assert!(matches!(written, Ok(WriteResult::Rejected { .. })), "{written:?}");
-}
-
-#[test]
-fn purge_removes_expired_titles_that_were_written_late_also_with_little_memory() {
-    let mut net = Net::new(1);
-    net.restart(0, |options| options.gc.memory_bytes = 64);
+    net.restart(0, |options| options.index_memory_bytes = 64);
     let mut kept = Vec::new();
-    // As an import does: the versions are far above the horizon.
+    // As an import does: the versions are far above the stamps.
     for viewer in 0..100 {
         let [old, new] = ["old", "new"].map(|content| TitleId::parse(&format!("viewer {viewer}"), content));
-        net.write(0, &old.expect("both are ids").key(slot(1)), 10, b"expires");
+        net.write(0, &old.expect("both are ids").key(slot(1)), 10, b"erased");
         let key = new.expect("both are ids").key(slot(1));
         net.write(0, &key, 30, b"stays");
+        net.write(0, &key.title.profile.profile_entry().key(TOMBSTONE), 20, b"");
         kept.push(key.title.entry(EntryKind::Title));
     }
-    net.raise_horizon(0, 20);
-    net.advance_time(Duration::from_secs(2));
     net.purge(0);
-    assert_eq!(net.index_keys(0), kept);
+    assert_eq!(named_titles(&net, 0), kept);
+}
+
+#[test]
+fn later_purges_find_late_arrivals_and_later_tombstones() {
+    let mut net = Net::new(2);
+    net.write(0, &key(1), 30, b"erased by the second tombstone");
+    net.deliver_all();
+    net.write(0, &tombstone(), 20, b"");
+    net.purge(0);
+    net.write(1, &other_title().key(slot(1)), 10, b"arrives after the purge");
+    net.deliver_all();
+    net.purge(0);
+    assert_eq!(named_titles(&net, 0), [title().entry(EntryKind::Title)]);
+    net.write(0, &tombstone(), 40, b"");
+    net.purge(0);
+    assert_eq!(named_titles(&net, 0), []);
+}
+
+fn named_titles(net: &Net, index: usize) -> Vec<EntryKey> {
+    net.index_keys(index).into_iter().filter(|key| !key.title.is_profile_entry()).collect()
 }
 
 #[test]
@@ -212,17 +140,6 @@ fn tombstone_that_deletes_little_reads_a_large_profile_in_several_commits() {
     }
     assert!(!net.replicas[0].is_pruning());
     assert_eq!(net.replicas[0].store().memory().registers().count(), 5_001, "with the tombstone");
-}
-
-#[test]
-fn gc_state_keeps_its_metadata_key_and_format() {
-    let mut net = Net::new(1);
-    net.raise_horizon(0, 6);
-    net.commit(0);
-    let value = net.replicas[0].store().metadata("gc").expect("memory can be read").expect("it was stored");
-    assert_eq!(golden::encode_hex(&value), "0182a13106a13200");
-    net.restart(0, |_| ());
-    assert_eq!(net.replicas[0].gc().horizon, WallTime::from_ms(6));
 }
 
 fn write(net: &mut Net, key: &Key, time: u64, value: &[u8]) -> WriteResult {
