@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use playmark_core::{
     crdt::{Origin, ProfileId, Register, RegisterValue, Slot, Stamp, TitleId, WallTime},
     playback::{
-        CommandContext, Deletion, DeletionScope, Deletions, Eraser, Margin, ProfileErasure, Sample, Series,
-        SessionId, Settings, TitleState, Tombstone, Write, close_profile,
+        CLOCK_TOLERANCE_MS, CommandContext, Deletion, DeletionScope, Deletions, Eraser, Margin,
+        ProfileErasure, Sample, Series, SessionId, Settings, TIME_MS_MAX, TitleState, Tombstone, Write,
+        close_profile,
         slot::{TOMBSTONE, WATCHED, session},
     },
 };
@@ -107,7 +108,8 @@ fn any_views() -> impl Strategy<Value = Vec<View>> {
 }
 
 fn any_scope() -> impl Strategy<Value = DeletionScope> {
-    let span = (0..100_u64, 0..100_u64).prop_map(|(one, other)| {
+    // A span from 0 is erased with the profile's tombstone.
+    let span = (prop_oneof![Just(0), 0..100_u64], 0..100_u64).prop_map(|(one, other)| {
         DeletionScope::Span(minute(one.min(other)).as_ms(), minute(one.max(other)).as_ms())
     });
     prop_oneof![Just(DeletionScope::Series(series(0))), span]
@@ -212,6 +214,26 @@ fn erased_registers_win_over_their_old_values_and_stay_hidden() {
         assert_eq!(one.value, erased.1.value);
     }
     assert_eq!(remaining(&deletions(DeletionScope::Span(1, 2)), &[erased]), []);
+}
+
+#[test]
+fn span_from_the_beginning_is_the_tombstone_of_its_profile() {
+    let profile = title().profile;
+    let now = minute(10);
+    let tombstone = |to: WallTime| {
+        let write = erasure(&profile, DeletionScope::Span(0, to.as_ms()), now).to_write();
+        assert_eq!(write.key, profile.profile_entry().key(TOMBSTONE));
+        Tombstone::decode(&written(&write).1)
+    };
+    let past = now.minus_ms(CLOCK_TOLERANCE_MS + 1);
+    assert_eq!(
+        tombstone(past),
+        Tombstone::at(Stamp { time: past, counter: u32::MAX, writer: [u8::MAX; 16] })
+    );
+    // The greatest time must not close the profile.
+    for to in [past.plus_ms(1), now, WallTime::from_ms(TIME_MS_MAX), WallTime::from_ms(u64::MAX)] {
+        assert_eq!(tombstone(to).stamp.time, now, "{to:?}");
+    }
 }
 
 #[test]

@@ -130,7 +130,8 @@ pub(crate) async fn erase_series(
     tag = "profiles",
     summary = "Erase a span of time",
     description = "Permanent. Erases what the viewer did in this time, also if a device reports it later. \
-        Requires `from_ms`, `to_ms` or both.",
+        Requires `from_ms`, `to_ms` or both. If `from_ms` is absent or 0, everything up to `to_ms` is removed, \
+        including the ids of its titles, and sessions that were opened by then end.",
     params(ProfileParams, SpanQuery, DurabilityQuery),
     responses((status = 202, description = "Erased on this node. The others follow.",
         body = Erasure, headers(("Playmark-Dot"), ("Playmark-Durability"), ("Location")))),

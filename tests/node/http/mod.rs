@@ -26,6 +26,7 @@ mod keep_alive;
 mod limits;
 mod lists;
 mod metrics;
+mod old_history;
 mod openapi;
 mod profile_copies;
 mod profiles;
