@@ -155,5 +155,16 @@ fn read_limits(reader: &mut Reader<'_>) -> limits::LimitOptions {
     ] {
         *limit = reader.integer(key, 0..=LIMIT_MAX).unwrap_or(*limit);
     }
+    // The quota's tombstones replicate, so the lowest value of any node would apply to the whole cluster.
+    let titles_min = limits::LimitOptions::default().titles_per_profile;
+    if (1..titles_min).contains(&limits.titles_per_profile) {
+        reader.add_problem(
+            "limits.titles_per_profile",
+            &format!(
+                "must be at least {titles_min}, or 0 for no limit, \
+                 because a node permanently erases the titles beyond it in every region"
+            ),
+        );
+    }
     limits
 }

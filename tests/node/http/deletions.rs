@@ -136,14 +136,6 @@ async fn more_concurrent_erasures_than_a_profile_keeps_are_all_accepted() {
     join_all((0..200).map(erase)).await;
 }
 
-#[tokio::test]
-async fn erasing_an_unknown_title_of_a_full_profile_drops_no_other() {
-    let (_home, node) = Node::start_with_config("limits.titles_per_profile = 1").await;
-    node.store_position("metropolis", 61_000).await;
-    expect_erasure(&node, node.delete("/v1/profiles/ada/titles/unknown").await).await;
-    assert_eq!(node.history_titles().await, ["metropolis"]);
-}
-
 fn row((content, time_ms): &(&str, u64)) -> String {
     json!({"profile": "ada", "content": content, "time_ms": time_ms, "position_ms": 610_000}).to_string()
 }

@@ -2,9 +2,7 @@
 
 use std::{fs, path::Path, process::Stdio};
 
-use harness::{
-    HttpClient, KeyFile, Node, ServeCommand, binary, expect_problem, title_path, wait_until, with_timeout,
-};
+use harness::{HttpClient, KeyFile, Node, binary, expect_problem, title_path, wait_until, with_timeout};
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -188,46 +186,6 @@ async fn each_row_of_a_request_is_checked_alone() {
         "many",
     )
     .await;
-}
-
-#[tokio::test]
-async fn import_rejects_titles_that_are_older_than_those_of_a_full_profile() {
-    let home = TempDir::new().expect("a directory can be made");
-    let node = ServeCommand::with_config(home.path(), "[limits]\ntitles_per_profile = 2\n").start().await;
-    let table = "\
-profile,content,position_ms,time
-ada,metropolis,61000,1400000002
-ada,nosferatu,61000,1400000003
-ada,sunrise,61000,1400000001
-ada,faust,61000,1400000004
-";
-    let file = write(&home, "old.csv", table);
-    let [summary, message] = node.run_command(&["import", &file]).await.expect_code(1);
-    assert!(summary.contains("4 rows: 2 stored, 0 unchanged, 2 rejected\n"), "{summary}");
-    assert!(message.contains("2 of 4 rows are rejected, the first in line 2"), "{message}");
-    let rejected = fs::read_to_string(format!("{file}.rejected")).expect("it lists the row");
-    assert!(
-        rejected.contains("sunrise")
-            && rejected.contains("metropolis")
-            && rejected.contains("only its latest 2 titles"),
-        "{rejected}"
-    );
-    assert_eq!(node.history_titles().await, ["faust", "nosferatu"]);
-}
-
-#[tokio::test]
-async fn each_row_that_a_full_profile_drops_names_the_limit() {
-    let home = TempDir::new().expect("a directory can be made");
-    let node = ServeCommand::with_config(home.path(), "[limits]\ntitles_per_profile = 40\n").start().await;
-    let rows = (0..70).map(|number| format!("ada,e{number},yes,{}\n", 1_400_000_000 + number));
-    let file =
-        write(&home, "old.csv", &format!("profile,content,watched,time\n{}", rows.collect::<String>()));
-    for expected in ["40 stored, 0 unchanged, 30 rejected", "0 stored, 40 unchanged, 30 rejected"] {
-        let [summary, _] = node.run_command(&["import", &file]).await.expect_code(1);
-        assert!(summary.contains(expected), "{summary}");
-        let rejected = fs::read_to_string(format!("{file}.rejected")).expect("it lists the rows");
-        assert_eq!(rejected.matches("only its latest 40 titles").count(), 30, "{rejected}");
-    }
 }
 
 #[tokio::test]

@@ -1,12 +1,10 @@
-//! Rate limits and quotas.
+//! Rate limits.
 
 use harness::{
-    HttpClient, Issuer, Node, ServeCommand, ada_claims, anonymous_heartbeat, expect_problem,
-    session_heartbeat, title_json, wait_until,
+    HttpClient, Issuer, Node, ServeCommand, ada_claims, expect_problem, session_heartbeat, title_json,
 };
-use playmark_util::clock::Clock;
 use reqwest::{Response, header};
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::TempDir;
 
 /// The burst, in seconds. At one request per second it runs out before it refills.
@@ -78,71 +76,6 @@ async fn request_limit_applies_to_each_subject() {
     assert_eq!(other.get_resume_point("metropolis").await.status(), 200, "another subject");
     // Heartbeats with a session token do not count against the subject.
     node.store_heartbeat(&session_heartbeat(&opened, 1, 61_000, "playing")).await;
-}
-
-#[tokio::test]
-async fn full_profile_forgets_what_is_older_than_its_latest_titles() {
-    let (_home, node) = Node::start_with_config("[limits]\ntitles_per_profile = 2\n").await;
-    let metropolis = node.open_session("metropolis").await;
-    node.store_heartbeat(&session_heartbeat(&metropolis, 1, 610_000, "ended")).await;
-    node.store_position("nosferatu", 610_000).await;
-    assert_eq!(node.history_titles().await, ["nosferatu", "metropolis"]);
-
-    // A new title keeps its position, whether or not its player has a session.
-    node.store_position("faust", 610_000).await;
-    assert_eq!(node.history_titles().await, ["faust", "nosferatu"]);
-    assert_eq!(node.expect_no_position("metropolis").await["watched"], false);
-    let greed = node.open_session("greed").await;
-    node.store_heartbeat(&session_heartbeat(&greed, 1, 610_000, "playing")).await;
-    assert_eq!(node.history_titles().await, ["greed", "faust"]);
-
-    // A late report does not bring the title back. Watching it again does.
-    let late = node.post_heartbeat(&session_heartbeat(&metropolis, 0, 300_000, "playing")).await;
-    expect_problem(late, 410, "erased", "a late report").await;
-    let metropolis = node.open_session("metropolis").await;
-    node.store_heartbeat(&session_heartbeat(&metropolis, 1, 700_000, "playing")).await;
-    assert_eq!(node.history_titles().await, ["metropolis", "greed"]);
-    let set = node.put("/v1/profiles/ada/resume-points/sunrise", &json!({"position_ms": 5_000})).await;
-    assert_eq!(set.status(), 204);
-    assert_eq!(node.history_titles().await, ["sunrise", "metropolis"]);
-}
-
-#[tokio::test]
-async fn quota_that_is_counted_at_random_erases_the_oldest_titles() {
-    // The node counts for one title in four. It misses the last 90 once in 10^11 runs.
-    let (_home, node) = Node::start_with_config("[limits]\ntitles_per_profile = 100\n").await;
-    for number in 0..195 {
-        node.store_position(&format!("film-{number}"), 610_000).await;
-    }
-    node.expect_no_position("film-0").await;
-    assert_eq!(node.position("film-194").await, Some(610_000));
-}
-
-#[tokio::test]
-async fn heartbeats_of_a_batch_share_the_title_quota() {
-    let (_home, node) = Node::start_with_config("[limits]\ntitles_per_profile = 2\n").await;
-    let films = ["faust", "faust", "metropolis", "nosferatu", "sunrise"];
-    let many =
-        node.post_heartbeat(&json!(films.map(|film| anonymous_heartbeat(film, 5_000, "playing")))).await;
-    assert_eq!(many.status(), 200);
-    // Within the millisecond of the batch, this title can count as the oldest.
-    let greed = anonymous_heartbeat("greed", 5_000, "playing");
-    wait_until(async || node.post_heartbeat(&greed).await.status().is_success()).await;
-    assert!(node.history_titles().await.len() <= 2);
-}
-
-#[tokio::test]
-async fn heartbeat_that_the_quota_refuses_hides_no_later_one_of_its_batch() {
-    let (_home, node) = Node::start_with_config("[limits]\ntitles_per_profile = 1\n").await;
-    // Timestamped ahead, so that the profile prefers it to the first heartbeat.
-    let ahead_ms = Clock::wall().as_ms() + 4_000;
-    let row = json!({ "profile": "ada", "content": "faust", "position_ms": 100_000, "time_ms": ahead_ms });
-    assert_eq!(node.post("/v1/import", "application/x-ndjson", row.to_string()).await.status(), 200);
-    let batch = ["playing", "paused"].map(|event| anonymous_heartbeat("greed", 100_000, event));
-    let response: Value = node.post_heartbeat(&json!(batch)).await.json().await.expect("it is JSON");
-    if response["results"][1]["result"] != "refused" {
-        assert_eq!(node.position("greed").await, Some(100_000), "{response}");
-    }
 }
 
 fn client_of(node: &HttpClient, issuer: &Issuer, subject: &str) -> HttpClient {

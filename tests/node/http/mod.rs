@@ -30,6 +30,7 @@ mod old_history;
 mod openapi;
 mod profile_copies;
 mod profiles;
+mod quota;
 mod reads_agree;
 mod responses;
 mod revalidation;

@@ -27,7 +27,7 @@ use tokio::{
 };
 
 /// A node and its server in the test's process.
-struct InProcessNode {
+pub(super) struct InProcessNode {
     _home: TempDir,
     node: playmark_node::Node,
     handle: Handle,
@@ -43,6 +43,14 @@ impl InProcessNode {
     }
 
     async fn start_with_streams(connections: usize, streams: usize) -> Self {
+        Self::start_with(connections, streams, RequestGuard::default()).await
+    }
+
+    pub(super) async fn start_with_guard(guard: RequestGuard) -> Self {
+        Self::start_with(64, server::STREAMS_MAX, guard).await
+    }
+
+    async fn start_with(connections: usize, streams: usize, guard: RequestGuard) -> Self {
         // A server opens several files per core. On a large machine, a dozen would exceed the usual limit of 1,024.
         static TURNS: Semaphore = Semaphore::const_new(2);
         let turn = TURNS.acquire().await.expect("the semaphore is never closed");
@@ -52,7 +60,7 @@ impl InProcessNode {
         let node = playmark_node::Node::start(options, Clock::start()).expect("it starts");
         let handle = node.handle();
         let keys = TokenKeys::new(&[7; 32]).expect("it is long enough");
-        let mut app = AppState::new(handle.clone(), keys, Policy::default(), RequestGuard::default());
+        let mut app = AppState::new(handle.clone(), keys, Policy::default(), guard);
         let connections = Connections::new(connections, Vec::new());
         app.streams.max = streams;
         // Only a write shows that the client of a stream is gone.
@@ -71,7 +79,7 @@ impl InProcessNode {
     }
 
     /// A client with a new connection.
-    fn client(&self) -> HttpClient {
+    pub(super) fn client(&self) -> HttpClient {
         HttpClient::new(self.address)
     }
 
@@ -81,7 +89,7 @@ impl InProcessNode {
     }
 
     /// Closes the store. RocksDB aborts a process that exits while another thread does that.
-    async fn stop(self) {
+    pub(super) async fn stop(self) {
         drop(self.stop);
         with_timeout(self.server).await.expect("it ends in order");
         with_timeout(self.node.shut_down()).await.expect("the store is sound");

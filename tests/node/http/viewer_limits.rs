@@ -290,19 +290,6 @@ async fn slow_bodies_of_one_viewer_leave_memory_for_others() {
     assert_eq!(service.post("/v1/heartbeats", "application/json", large).await.status(), 204);
 }
 
-#[tokio::test]
-async fn titles_that_were_erased_before_do_not_evade_the_quota() {
-    let (_home, node) = Node::start_with_config("limits.titles_per_profile = 2").await;
-    let films = ["faust", "greed", "metropolis", "nosferatu"];
-    for film in films {
-        assert_eq!(node.delete(&format!("/v1/profiles/ada/titles/{film}")).await.status(), 202);
-    }
-    for film in films {
-        node.store_position(film, 99_000).await;
-    }
-    assert_eq!(node.history_titles().await, ["nosferatu", "metropolis"]);
-}
-
 async fn open(client: &HttpClient, profile: &str) -> Value {
     client.post_json("/v1/sessions", &title_json(profile, "film")).await.json().await.expect("it is JSON")
 }

@@ -61,6 +61,8 @@ async fn configuration_error_names_the_key_and_the_fix() {
         ("[http]\ncors_origins = [\"tv.example\"]", "http.cors_origins", "https://tv.example"),
         ("[http]\ntrusted_proxies = [\"gateway\"]", "http.trusted_proxies", "10.0.0.0/8"),
         ("[limits]\ntitles_per_profile = -1", "limits.titles_per_profile", "from 0"),
+        ("[limits]\ntitles_per_profile = 1", "limits.titles_per_profile", "at least 10000"),
+        ("[limits]\ntitles_per_profile = 9999", "limits.titles_per_profile", "erases"),
         ("[http]\nkey = \"/dev/null\"", "http.key", "requires http.certificate"),
         ("[http]\ncertificate = \"/dev/null\"\nkey = \"/dev/null\"", "http.certificate", "/dev/null"),
         ("[http]\nunauthenticated = 7", "http.unauthenticated", "true or false"),
@@ -93,7 +95,7 @@ async fn configuration_error_names_the_key_and_the_fix() {
         ("replication.advertise = '0.0.0.0:7090'", "replication.advertise", "no peer can dial"),
         ("[admin]\ntls = true", "admin.tls", "requires http.certificate"),
         ("regoin = \"eu\"", "regoin", "did you mean region"),
-        ("[playback]\ncompleted_percent = 0", "playback.completed_percent", "from 1"),
+        ("[playback]\ncompleted_percent = 49", "playback.completed_percent", "from 50"),
         ("[htp]\nlisten = \"127.0.0.1:0\"", "htp.listen", "did you mean http.listen"),
         ("[replication]", "replication.ca", "certs"),
         // An invalid address does not hide other problems.
@@ -224,8 +226,7 @@ async fn check_reads_a_pipe_once() {
 
 #[tokio::test]
 async fn check_distinguishes_valid_and_invalid_files() {
-    let valid =
-        "# Not on the system disk.\ndata_dir = \"/srv/playmark\"\n[limits]\ntitles_per_profile = 30\n";
+    let valid = "# Not on the system disk.\ndata_dir = \"/srv/playmark\"\n[limits]\ntitles_per_profile = 0\n";
     assert_eq!(check(valid, 0).await, ["playmark.toml: valid\n", ""]);
     for (text, key, fix) in [
         ("regoin = \"eu\"", "regoin", "did you mean region"),

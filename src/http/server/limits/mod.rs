@@ -34,8 +34,8 @@ pub struct LimitOptions {
     /// Requests per second from one address: high enough for shared addresses, and low enough to
     /// hinder key guessing.
     pub address_requests_per_s: u32,
-    /// Requests per second for one token subject, that is for all devices of an account. A viewer may write ten
-    /// times as many items.
+    /// Requests per second for one token subject, that is for all devices of an account. A viewer may write three
+    /// tenths as many items.
     pub subject_requests_per_s: u32,
     /// Requests per second for one static key, that is for all players behind a gateway.
     pub key_requests_per_s: u32,
