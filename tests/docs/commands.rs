@@ -21,7 +21,7 @@ const OPERATIONS: &[&str] = &[
     "docs/operations/tls-and-keys.md",
     "docs/operations/load-balancers.md",
     CLUSTER,
-    "docs/operations/retention.md",
+    "docs/operations/purging.md",
     "docs/operations/monitoring.md",
     "docs/operations/backups.md",
 ];
@@ -63,6 +63,8 @@ const NOT_RUN: &[&str] = &[
     "redis-cli ",
     // Needs a backup from before a mistake. `tests/run migration` runs the page.
     "$PROFILE",
+    // Needs old history and a list of profiles. `tests/run migration` runs these blocks.
+    "erase_old_history.py",
     // Needs an S3 server. `tests/interop/s3/run` runs these blocks with one.
     "rclone ",
     // Needs root and systemd. `tests/node/process/systemd.rs` starts a node as the unit does.
