@@ -54,6 +54,8 @@ pub enum Bug {
     TombstoneTakenForEntry,
     /// A purge removes a title entry whose own write was pruned or overwritten.
     PrunedEntriesPurged,
+    /// An index entry gets the day of its version, not that of its write's stamp.
+    DayFromVersion,
     /// A replica continues to write under the same origin after a failed commit.
     WritesAfterFailedCommit,
     /// A replica merges registers without verifying their checksums.

@@ -29,7 +29,7 @@ pub mod transcript;
 mod writers;
 
 /// Version of the scenarios. Increase it with every change to what a seed means.
-pub const VERSION: u32 = 13;
+pub const VERSION: u32 = 14;
 
 pub use invariants::{CheckMode, Violation};
 pub use params::RunKind;

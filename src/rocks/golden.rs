@@ -7,7 +7,7 @@ use std::{fmt::Write, fs};
 
 use data_encoding::HEXLOWER;
 use playmark_core::{
-    crdt::{Dot, EntryKind, Key, Origin, Register, Slot, Stamp, TitleId, Version, WallTime},
+    crdt::{Dot, EntryKind, IndexEntry, Key, Origin, Register, Slot, Stamp, TitleId, Version, WallTime},
     store::{Batch, CommitMode, JournalEdit, Read, Record, RecordNumber, TableBatch, Tables, encode_record},
 };
 use rocksdb::IteratorMode;
@@ -15,7 +15,7 @@ use tempfile::TempDir;
 
 use super::{RocksOptions, RocksStore, family::Family};
 
-const FORMAT: &str = "playmark store 6\n";
+const FORMAT: &str = "playmark store 7\n";
 const DISK: &str = include_str!("disk.txt");
 
 const ORIGIN: Origin = Origin::from_bytes(*b"fedcba9876543210");
@@ -31,13 +31,14 @@ fn batch() -> Batch {
     let stamp =
         Stamp { time: WallTime::from_ms(1_700_000_000_000), counter: 2, writer: *b"0123456789abcdef" };
     let register = Register::new(&key, stamp, Dot { origin: ORIGIN, version }, b"42 s".as_slice().into());
-    // The journal derives the first of these entries, and the last has a binary id.
+    // The journal derives the first of these entries, and the last two have a binary id.
     let earlier = |number| Dot { origin: ORIGIN, version: Version::from_u64(number) };
     let uuid = self::key("00112233-4455-6677-8899-aabbccddeeff").title;
     let changes = vec![
-        (register.dot, Some(key.title.entry(EntryKind::Title))),
+        (register.dot, Some(IndexEntry::new(key.title.entry(EntryKind::Title), stamp))),
         (earlier(1), Some(key.clone().into())),
-        (earlier(2), Some(uuid.entry(EntryKind::WholeTitle))),
+        (earlier(2), Some(uuid.entry(EntryKind::WholeTitle).into())),
+        (earlier(4), Some(uuid.entry(EntryKind::Title).into())),
     ];
     // This register repeats the writer and the origin of the first.
     let own = key.title.key(Slot { kind: 2, id: stamp.writer });
@@ -88,8 +89,8 @@ fn store_reads_the_recorded_bytes() {
     for (key, register) in registers.iter() {
         assert_eq!(store.register(&key).expect("it is read"), *register);
     }
-    for (dot, key) in changes {
-        assert_eq!(store.change(dot).expect("it is read"), key);
+    for (dot, entry) in changes {
+        assert_eq!(store.change(dot).expect("it is read"), entry);
     }
     assert_eq!(store.vector().expect("it is read"), vector);
     for (name, value) in metadata {

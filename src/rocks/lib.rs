@@ -52,7 +52,7 @@ use std::{
 
 use playmark_core::{
     crdt::{
-        ContentId, EntryKey, Key, Origin, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector,
+        ContentId, IndexEntry, Key, Origin, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector,
     },
     store::{
         Batch, CommitMode, JournalEdit, Read, Record, RecordNumber, Store, StoreError, TableBatch, Tables,
@@ -143,8 +143,8 @@ impl RocksStore {
         for (title, registers) in &batch.titles {
             self.reader.put_title(&mut written, title, registers);
         }
-        for (dot, key) in &batch.changes {
-            self.reader.put_change(&mut written, *dot, key.as_ref());
+        for (dot, entry) in &batch.changes {
+            self.reader.put_change(&mut written, *dot, entry.as_ref());
         }
         for (&origin, &version) in &batch.vector {
             if version > self.vector.get(origin) {
@@ -224,7 +224,7 @@ impl Read for RocksStore {
         self.reader.visit_titles(shards, after, visit)
     }
 
-    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, EntryKey)>, StoreError> {
+    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, IndexEntry)>, StoreError> {
         self.reader.changes(span, limit)
     }
 

@@ -13,7 +13,9 @@ use std::{
 
 use parking_lot::Mutex;
 use playmark_core::{
-    crdt::{ContentId, Dot, EntryKey, Key, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector},
+    crdt::{
+        ContentId, Dot, IndexEntry, Key, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector,
+    },
     store::{Read, StoreError, TitleRegisters, get_slot},
 };
 use rocksdb::{
@@ -288,11 +290,11 @@ impl RocksReader {
     }
 
     /// Adds an index entry to a write batch, or its deletion if it has no key.
-    pub(super) fn put_change(&self, written: &mut WriteBatch, dot: Dot, key: Option<&EntryKey>) {
+    pub(super) fn put_change(&self, written: &mut WriteBatch, dot: Dot, entry: Option<&IndexEntry>) {
         let family = self.family(Family::Changes);
         let encoded_dot = keys::encode_change_key(dot.origin, dot.version);
-        match key {
-            Some(key) => written.put_cf(family, encoded_dot, values::encode_change(key)),
+        match entry {
+            Some(entry) => written.put_cf(family, encoded_dot, values::encode_change(entry)),
             None => written.delete_cf(family, encoded_dot),
         }
     }
@@ -365,7 +367,7 @@ impl Read for RocksReader {
         self.for_each_title(iterator, visit)
     }
 
-    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, EntryKey)>, StoreError> {
+    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, IndexEntry)>, StoreError> {
         let mut entries = Vec::new();
         if span.after < span.up_to {
             let [first, end] =

@@ -6,7 +6,9 @@ use indexmap::IndexMap;
 use quick_cache::DefaultHashBuilder;
 use smallvec::SmallVec;
 
-use crate::crdt::{Dot, EntryKey, INLINE_BYTES_MAX, Key, Monotonic, Register, Slot, TitleId, VersionVector};
+use crate::crdt::{
+    Dot, INLINE_BYTES_MAX, IndexEntry, Key, Monotonic, Register, Slot, TitleId, VersionVector,
+};
 
 /// All changes of one turn. A later change replaces an earlier one of the same key.
 #[derive(Clone, Default, Debug, PartialEq, Eq)]
@@ -14,7 +16,7 @@ pub struct Batch {
     /// Registers to store or to delete.
     pub registers: RegisterChanges,
     /// Change index entries to store, or to delete (`None`).
-    pub changes: Vec<(Dot, Option<EntryKey>)>,
+    pub changes: Vec<(Dot, Option<IndexEntry>)>,
     /// Versions to raise in the vector.
     pub vector: VersionVector,
     /// Metadata to store.

@@ -13,8 +13,8 @@ use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use crate::{
     crdt::{
-        CONTENT_BYTES_MAX, Dot, EntryKind, Key, Now, Origin, PROFILE_BYTES_MAX, Register, SHARDS, Slot, Span,
-        Stamp, TitleId, VALUE_BYTES_MAX, Version, WallTime,
+        CONTENT_BYTES_MAX, Day, Dot, EntryKind, IndexEntry, Key, Now, Origin, PROFILE_BYTES_MAX, Register,
+        SHARDS, Slot, Span, Stamp, TitleId, VALUE_BYTES_MAX, Version, WallTime,
     },
     store::{Batch, CommitMode, MemoryStore, Read, Store, StoreError, TitleRegisters},
 };
@@ -81,9 +81,10 @@ fn batch(rng: &mut SmallRng, titles: &[TitleId]) -> Batch {
     for _ in 0..rng.random_range(0..=CHANGES_MAX) {
         let Key { title, slot } = key(rng, titles);
         let kind = pick(rng, &[EntryKind::Title, EntryKind::WholeTitle, EntryKind::Register(slot)]);
-        let key = rng.random_ratio(2, 3).then(|| title.entry(kind));
+        let day = (kind == EntryKind::Title && rng.random()).then(|| Day(rng.random()));
+        let entry = rng.random_ratio(2, 3).then(|| IndexEntry { key: title.entry(kind), day });
         let dot = Dot { origin: pick(rng, &origins()), version: pick(rng, &versions()) };
-        batch.changes.push((dot, key));
+        batch.changes.push((dot, entry));
     }
     for _ in 0..rng.random_range(0..3) {
         // Includes small versions, so that most would lower the vector.

@@ -13,7 +13,7 @@ use std::{
 
 use crate::{
     crdt::{
-        ContentId, Dot, EntryKey, Key, Origin, ProfileId, Register, Slot, Span, TitleId, Version,
+        ContentId, Dot, IndexEntry, Key, Origin, ProfileId, Register, Slot, Span, TitleId, Version,
         VersionVector,
     },
     store::{
@@ -34,7 +34,7 @@ pub const UNSYNCED_BATCHES_MAX: usize = 65_536;
 #[derive(Clone, Default, Debug)]
 pub struct MemoryStore {
     registers: BTreeMap<Key, Register>,
-    changes: BTreeMap<(Origin, Version), EntryKey>,
+    changes: BTreeMap<(Origin, Version), IndexEntry>,
     vector: VersionVector,
     metadata: BTreeMap<String, Vec<u8>>,
     journal: BTreeMap<RecordNumber, Vec<u8>>,
@@ -56,7 +56,7 @@ pub enum FailedCommit {
 #[derive(Clone, Debug)]
 struct Undo {
     registers: Vec<(Key, Option<Register>)>,
-    changes: Vec<((Origin, Version), Option<EntryKey>)>,
+    changes: Vec<((Origin, Version), Option<IndexEntry>)>,
     // `None` if the batch did not change it.
     vector: Option<VersionVector>,
     metadata: Vec<(String, Option<Vec<u8>>)>,
@@ -70,8 +70,8 @@ impl MemoryStore {
     }
 
     /// All entries of the change index, ordered by origin and version.
-    pub fn entries(&self) -> impl Iterator<Item = (Origin, Version, &EntryKey)> {
-        self.changes.iter().map(|(&(origin, version), key)| (origin, version, key))
+    pub fn entries(&self) -> impl Iterator<Item = (Origin, Version, &IndexEntry)> {
+        self.changes.iter().map(|(&(origin, version), entry)| (origin, version, entry))
     }
 
     /// Number of batches that a power cut would lose.
@@ -263,7 +263,7 @@ impl Read for MemoryStore {
         Ok(())
     }
 
-    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, EntryKey)>, StoreError> {
+    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, IndexEntry)>, StoreError> {
         if span.after >= span.up_to {
             return Ok(Vec::new());
         }

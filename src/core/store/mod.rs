@@ -4,7 +4,7 @@
 //! each turn commits one [`Batch`] of registers, index entries and vector, and the store applies it
 //! atomically. No write counts as seen before it is durable, and no repair step runs at start.
 //!
-//! The change index maps (origin, version) → [`EntryKey`], and feeds read it. Unlike in a log, entries
+//! The change index maps (origin, version) → [`IndexEntry`], and feeds read it. Unlike in a log, entries
 //! have no values, so overwritten writes cost a slow receiver nothing.
 //!
 //! A node writes through the [write-back cache](CachedStore), which needs [`Tables`] with a journal.
@@ -31,7 +31,7 @@ use std::{
 };
 
 use crate::crdt::{
-    ContentId, Dot, EntryKey, Key, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector,
+    ContentId, Dot, IndexEntry, Key, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector,
 };
 
 /// A title with all of its registers, in the order of slots.
@@ -100,13 +100,13 @@ pub trait Read {
     ///
     /// During a commit, the entries that it removes may disappear before the ones that it adds
     /// appear.
-    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, EntryKey)>, StoreError>;
+    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, IndexEntry)>, StoreError>;
 
-    /// The key of one entry of the change index.
-    fn change(&self, entry: Dot) -> Result<Option<EntryKey>, StoreError> {
-        let after = Version::from_u64(entry.version.as_u64().saturating_sub(1));
-        let span = Span { origin: entry.origin, after, up_to: entry.version };
-        Ok(self.changes(span, 1)?.pop().map(|(_, key)| key))
+    /// One entry of the change index.
+    fn change(&self, dot: Dot) -> Result<Option<IndexEntry>, StoreError> {
+        let after = Version::from_u64(dot.version.as_u64().saturating_sub(1));
+        let span = Span { origin: dot.origin, after, up_to: dot.version };
+        Ok(self.changes(span, 1)?.pop().map(|(_, entry)| entry))
     }
 
     /// The version vector. It covers the effect of every commit that earlier reads have seen.

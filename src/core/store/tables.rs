@@ -6,7 +6,7 @@ use indexmap::IndexMap;
 use quick_cache::DefaultHashBuilder;
 
 use crate::{
-    crdt::{Dot, EntryKey, Origin, Register, Slot, TitleId, Version, VersionVector},
+    crdt::{Dot, IndexEntry, Origin, Register, Slot, TitleId, Version, VersionVector},
     store::{Batch, CommitMode, Read, Store, StoreError, apply_changes},
 };
 
@@ -49,7 +49,7 @@ pub struct TableBatch {
     /// Titles to replace, each with all its registers in slot order. An empty list deletes the title.
     pub titles: IndexMap<TitleId, Vec<(Slot, Register)>, DefaultHashBuilder>,
     /// Change index entries to store, or to delete (`None`).
-    pub changes: Vec<(Dot, Option<EntryKey>)>,
+    pub changes: Vec<(Dot, Option<IndexEntry>)>,
     /// Versions to raise in the vector.
     pub vector: VersionVector,
     /// Metadata to store.

@@ -9,7 +9,7 @@ use axum::{
 };
 use playmark_core::{
     cells::CellState,
-    crdt::{EntryKey, EntryKind, Origin, ProfileId, Span, TitleId, VersionVector},
+    crdt::{EntryKey, EntryKind, IndexEntry, Origin, ProfileId, Span, TitleId, VersionVector},
     playback::{ProfileState, TitleState, slot::SETTINGS},
 };
 use playmark_node::{CursorStatus, ReadError, TAIL_ENTRIES_MAX};
@@ -165,7 +165,7 @@ impl ChangePage {
             loop {
                 let entries = app.node.changes().within(span, TAIL_ENTRIES_MAX)?;
                 let is_last = entries.len() < TAIL_ENTRIES_MAX;
-                for (version, key) in entries {
+                for (version, IndexEntry { key, .. }) in entries {
                     slice.renew_if_over().await;
                     if self.is_full() {
                         return Ok(());

@@ -484,7 +484,7 @@ fn append_spans<S: Read>(log: &mut File, store: &S, spans: Vec<Span>) -> io::Res
         loop {
             let entries = store.changes(span, ENTRIES_MAX).map_err(io::Error::other)?;
             let mut lines = String::new();
-            for key in entries.iter().filter_map(|(_, key)| key.register()) {
+            for key in entries.iter().filter_map(|(_, entry)| entry.key.register()) {
                 if key.slot.kind == TOMBSTONE.kind
                     && let Some(tombstone) = store.register(&key).map_err(io::Error::other)?
                     && let Some(erasure) = LogRecord::new(&key, &tombstone)

@@ -11,7 +11,7 @@ pub use tail::TAIL_ENTRIES_MAX;
 pub(super) use tail::follow_changes;
 
 use playmark_core::{
-    crdt::{EntryKey, ProfileId, Span, Version, VersionVector},
+    crdt::{IndexEntry, ProfileId, Span, Version, VersionVector},
     playback::SessionId,
     store::Read,
 };
@@ -70,7 +70,7 @@ impl Changes<'_> {
     }
 
     /// Returns the first `limit` changes within a span, from committed state.
-    pub fn within(&self, span: Span, limit: usize) -> Result<Vec<(Version, EntryKey)>, ReadError> {
+    pub fn within(&self, span: Span, limit: usize) -> Result<Vec<(Version, IndexEntry)>, ReadError> {
         self.node.read(|store| store.changes(span, limit))
     }
 }

@@ -98,7 +98,7 @@ async fn notify_subscribers<S: Read>(
         if let Some((last, _)) = entries.last() {
             rest.after = *last;
         }
-        subscribers.notify(store, entries.iter().map(|(_, key)| key))?;
+        subscribers.notify(store, entries.iter().map(|(_, entry)| &entry.key))?;
         if is_last {
             return Ok(());
         }
@@ -144,8 +144,8 @@ mod tests {
                 dot,
                 [].as_slice().into(),
             );
+            self.batch.changes.push((dot, Some(RETAIN_RULE.entry(&key.title, key.slot, register.stamp))));
             self.batch.registers.insert(key.clone(), Some(register));
-            self.batch.changes.push((dot, Some(RETAIN_RULE.entry_key(key))));
             self.batch.vector.advance(dot.origin, dot.version);
         }
 

@@ -93,7 +93,7 @@ fn one_purge_merges_the_entry_of_a_pruned_register_with_that_of_its_whole_title(
     let mut repairs = Batch::default();
     for (version, kind) in [(1, EntryKind::WholeTitle), (2, EntryKind::Register(slot(2)))] {
         let dot = Dot { origin: net.replicas[0].origin(), version: Version::from_u64(version) };
-        repairs.changes.push((dot, Some(title().entry(kind))));
+        repairs.changes.push((dot, Some(title().entry(kind).into())));
     }
     net.replicas[0].store().clone().commit(&repairs, CommitMode::Synced).expect("memory can be written");
     net.purge(0);

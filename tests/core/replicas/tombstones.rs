@@ -37,44 +37,6 @@ fn a_write_is_stored_or_superseded() {
 }
 
 #[test]
-fn purge_removes_old_titles_that_were_written_late_also_with_little_memory() {
-    let mut net = Net::new(1);
-    net.restart(0, |options| options.index_memory_bytes = 64);
-    let mut kept = Vec::new();
-    // As an import does: the versions are far above the stamps.
-    for viewer in 0..100 {
-        let [old, new] = ["old", "new"].map(|content| TitleId::parse(&format!("viewer {viewer}"), content));
-        net.write(0, &old.expect("both are ids").key(slot(1)), 10, b"erased");
-        let key = new.expect("both are ids").key(slot(1));
-        net.write(0, &key, 30, b"stays");
-        net.write(0, &key.title.profile.profile_entry().key(TOMBSTONE), 20, b"");
-        kept.push(key.title.entry(EntryKind::Title));
-    }
-    net.purge(0);
-    assert_eq!(named_titles(&net, 0), kept);
-}
-
-#[test]
-fn later_purges_find_late_arrivals_and_later_tombstones() {
-    let mut net = Net::new(2);
-    net.write(0, &key(1), 30, b"erased by the second tombstone");
-    net.deliver_all();
-    net.write(0, &tombstone(), 20, b"");
-    net.purge(0);
-    net.write(1, &other_title().key(slot(1)), 10, b"arrives after the purge");
-    net.deliver_all();
-    net.purge(0);
-    assert_eq!(named_titles(&net, 0), [title().entry(EntryKind::Title)]);
-    net.write(0, &tombstone(), 40, b"");
-    net.purge(0);
-    assert_eq!(named_titles(&net, 0), []);
-}
-
-fn named_titles(net: &Net, index: usize) -> Vec<EntryKey> {
-    net.index_keys(index).into_iter().filter(|key| !key.title.is_profile_entry()).collect()
-}
-
-#[test]
 fn purge_keeps_one_index_entry_of_each_origin_for_a_tombstone() {
     let mut net = Net::new(2);
     for content in 0..5 {

@@ -2,13 +2,13 @@
 
 use super::*;
 use playmark_core::{
-    crdt::{EntryKey, Span, Version, VersionVector},
+    crdt::{IndexEntry, Span, Version, VersionVector},
     replica::{REISSUE_AFTER, mark_all_uncovered},
     store::{Batch, Store},
 };
 
 /// The index entries of an origin, from which a replica feeds others.
-fn index_entries(net: &Net, index: usize, origin: Origin) -> Vec<(Version, EntryKey)> {
+fn index_entries(net: &Net, index: usize, origin: Origin) -> Vec<(Version, IndexEntry)> {
     let span = Span { origin, after: Version::ZERO, up_to: Version::from_u64(u64::MAX) };
     net.replicas[index].store().changes(span, usize::MAX).expect("memory can be read")
 }
@@ -90,7 +90,7 @@ fn replica_on_a_salvaged_store_recovers_and_loses_no_other_write() {
     let readable = memory.registers().filter(|(key, _)| **key != film(7) && **key != film(8));
     for (key, register) in readable {
         vector.advance(register.dot.origin, register.dot.version);
-        salvaged.changes.push((register.dot, Some(key.title.entry(EntryKind::Title))));
+        salvaged.changes.push((register.dot, Some(key.title.entry(EntryKind::Title).into())));
         salvaged.registers.insert(key.clone(), Some(register.clone()));
     }
     let value = net.replicas[0].store().metadata("caught-up").expect("memory can be read");
@@ -118,11 +118,16 @@ fn replica_on_a_salvaged_store_recovers_and_loses_no_other_write() {
 fn writes_to_a_title_are_logged_under_the_greatest_dot_of_each_origin() {
     let dot = |bits, version| Dot { origin: origin(bits), version: Version::from_u64(version) };
     let writes = [(slot(1), dot(1, 5)), (slot(2), dot(2, 7)), (slot(3), dot(1, 10)), (TOMBSTONE, dot(1, 3))];
+    // Each write's day is its version.
+    let written_at = |dot: Dot| stamp(dot.version.as_u64() * 86_400_000);
+    let writes =
+        writes.map(|(slot, dot)| (slot, Register::new(&title().key(slot), written_at(dot), dot, [].into())));
     let entries: BTreeMap<_, _> = options(0, 1).retain_rule.entries(&title(), &writes).into_iter().collect();
+    let title_entry = |day| IndexEntry { key: title().entry(EntryKind::Title), day: Some(Day(day)) };
     let expected = [
         (dot(1, 3), title().key(TOMBSTONE).into()),
-        (dot(1, 10), title().entry(EntryKind::Title)),
-        (dot(2, 7), title().entry(EntryKind::Title)),
+        (dot(1, 10), title_entry(10)),
+        (dot(2, 7), title_entry(7)),
     ];
     assert_eq!(entries, expected.into());
 }

@@ -32,10 +32,10 @@ async fn data_directory_of_another_format_is_rejected_and_left_unchanged() {
     node.kill().await;
     let format = home.path().join("data/store/FORMAT");
     let original = fs::read_to_string(&format).expect("every store has one");
-    fs::write(&format, "playmark store 5\n").expect("it is ours");
+    fs::write(&format, "playmark store 6\n").expect("it is ours");
     let before = files(&home.path().join("data"));
     let serve = ServeCommand::new(home.path());
-    expect_rejected(&serve, 2, "its format is \"playmark store 5\\n\"").await;
+    expect_rejected(&serve, 2, "its format is \"playmark store 6\\n\"").await;
     assert_eq!(files(&home.path().join("data")), before);
     fs::write(&format, original).expect("it is ours");
     assert_eq!(serve.start().await.position("metropolis").await, Some(61_000));

@@ -67,13 +67,13 @@ fn missing_store_is_not_created_on_reopen() {
 
 #[test]
 fn store_of_another_format_is_rejected_and_left_unchanged() {
-    for format in ["playmark store 5\n", "", "playmark store 6"] {
+    for format in ["playmark store 6\n", "", "playmark store 7"] {
         let directory = tempfile::tempdir().expect("a temporary directory can be made");
         drop(open(directory.path()).expect("it is new"));
         fs::write(directory.path().join("FORMAT"), format).expect("the file can be written");
         let before = files(directory.path());
         let error = expect_cannot_open(directory.path());
-        assert!(error.contains("its format is") && error.contains("playmark store 6"), "{error}");
+        assert!(error.contains("its format is") && error.contains("playmark store 7"), "{error}");
         assert_eq!(files(directory.path()), before);
     }
 }

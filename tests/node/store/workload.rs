@@ -7,7 +7,7 @@ use std::{
 };
 
 use playmark_core::{
-    crdt::{Dot, EntryKey, Key, Origin, Register, Slot, Span, Stamp, TitleId, Version, WallTime},
+    crdt::{Dot, IndexEntry, Key, Origin, Register, Slot, Span, Stamp, TitleId, Version, WallTime},
     store::{Batch, CachedStore, CommitMode, MemoryStore, Read, Store, StoreError},
 };
 use playmark_rocks::{RocksOptions, RocksStore};
@@ -171,7 +171,7 @@ pub(super) fn titles() -> impl Iterator<Item = TitleId> {
     (0..TITLES).map(|n| key(n, 0).title)
 }
 
-fn entries(store: &dyn Read) -> Vec<(Version, EntryKey)> {
+fn entries(store: &dyn Read) -> Vec<(Version, IndexEntry)> {
     let span = Span { origin: ORIGIN, after: Version::ZERO, up_to: Version::from_u64(u64::MAX) };
     store.changes(span, usize::MAX).expect("the device is sound")
 }

@@ -24,7 +24,7 @@ impl Bootstrap {
                 core.add_uncovered_origin(origin);
                 for item in &chunk.items {
                     // Titles are copied after the index, so there is nothing to read yet.
-                    core.stage.log(Dot { origin, version: item.version }, item.key.clone(), &[]);
+                    core.stage.log(Dot { origin, version: item.version }, item.entry(), &[]);
                 }
                 Ok(())
             }

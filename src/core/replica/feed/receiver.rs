@@ -148,7 +148,7 @@ pub(in crate::replica) fn merge_delta(
         // peers. Skip covered entries: they were logged before, and may have been replaced or
         // purged since.
         if item.version > covered {
-            core.stage.log(Dot { origin: delta.origin, version: item.version }, item.key.clone(), &stored);
+            core.stage.log(Dot { origin: delta.origin, version: item.version }, item.entry(), &stored);
             if span_end.is_none() {
                 // If the span never ends, the entry must be removed: it may name an erased title.
                 core.add_uncovered_origin(delta.origin);

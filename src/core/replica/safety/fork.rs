@@ -230,7 +230,7 @@ impl ForkDetector {
                 self.unconfirmed.pop();
             }
         }
-        let keys: BTreeSet<_> = entries.into_iter().map(|(_, key)| key).collect();
+        let keys: BTreeSet<_> = entries.into_iter().map(|(_, entry)| entry.key).collect();
         for key in &keys {
             core.reissue(key, now)?;
         }

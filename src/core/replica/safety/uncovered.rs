@@ -18,7 +18,7 @@ use std::{
 };
 
 use crate::{
-    crdt::{Dot, EntryKind, Monotonic, Now, Origin, Register},
+    crdt::{Dot, EntryKind, IndexEntry, Monotonic, Now, Origin, Register},
     replica::{core::Core, peers::Peers},
     store::StoreError,
 };
@@ -96,7 +96,7 @@ impl UncoveredWrites {
 fn reissue_origin(core: &mut Core, origin: Origin, limit: usize, now: Now) -> Result<usize, StoreError> {
     let covered = core.version(origin);
     let entries = core.entries_after(Dot { origin, version: covered }, limit)?;
-    for (version, key) in &entries {
+    for (version, IndexEntry { key, .. }) in &entries {
         let uncovered = Dot { origin, version: *version };
         let is_needed =
             core.merger().title(&key.title)?.iter().any(|(slot, Register { dot, .. })| match key.kind {

@@ -1,6 +1,6 @@
 //! Items: answers to entries of the change index.
 
-use crate::crdt::{EntryKey, Key, Origin, Register, Slot, Version};
+use crate::crdt::{Day, EntryKey, IndexEntry, Key, Origin, Register, Slot, Version};
 
 /// Encoded size of a register without its value.
 const REGISTER_OVERHEAD_BYTES: usize = 104;
@@ -12,11 +12,23 @@ pub struct Item {
     pub version: Version,
     /// What was written at that version.
     pub key: EntryKey,
+    /// The entry's [day](IndexEntry::day).
+    pub day: Option<Day>,
     /// The current registers that the key stands for. Empty if the receiver already has them.
     pub registers: Vec<(Slot, Register)>,
 }
 
 impl Item {
+    /// Creates an item for an index entry, without registers.
+    pub fn new(version: Version, IndexEntry { key, day }: IndexEntry) -> Self {
+        Self { version, key, day, registers: Vec::new() }
+    }
+
+    /// The index entry that the receiver logs.
+    pub(in crate::replica) fn entry(&self) -> IndexEntry {
+        IndexEntry { key: self.key.clone(), day: self.day }
+    }
+
     /// Approximate size before compression.
     pub(in crate::replica) fn size(&self) -> usize {
         let title = &self.key.title;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    crdt::{Dot, EntryKey, Origin, Span, Version},
+    crdt::{Dot, IndexEntry, Origin, Span, Version},
     store::{RecordNumber, key_bytes},
 };
 
@@ -32,7 +32,7 @@ struct OriginEntries {
 #[derive(Clone, Debug)]
 struct DirtyEntry {
     /// Boxed, because removing an entry from the B-tree shifts its neighbours.
-    key: Box<EntryKey>,
+    entry: Box<IndexEntry>,
     /// The journal record that contains this entry.
     record: RecordNumber,
 }
@@ -69,34 +69,34 @@ impl DirtyEntries {
     }
 
     /// Adds an entry. Its origin must have been registered with [`Self::add_origin`].
-    pub(super) fn insert(&mut self, dot: Dot, key: &EntryKey, record: RecordNumber) {
+    pub(super) fn insert(&mut self, dot: Dot, entry: &IndexEntry, record: RecordNumber) {
         let known = self.origins.get_mut(&dot.origin).expect("the origin was added");
-        self.bytes += entry_bytes(key);
-        let entry = DirtyEntry { key: Box::new(key.clone()), record };
-        if let Some(replaced) = known.entries.insert(dot.version, entry) {
-            self.bytes -= entry_bytes(&replaced.key);
+        self.bytes += entry_bytes(entry);
+        let dirty = DirtyEntry { entry: Box::new(entry.clone()), record };
+        if let Some(replaced) = known.entries.insert(dot.version, dirty) {
+            self.bytes -= entry_bytes(&replaced.entry);
         }
     }
 
     /// Removes an entry, if a record before `before` has added it.
     pub(super) fn remove(&mut self, dot: Dot, before: RecordNumber) {
         let Some(known) = self.origins.get_mut(&dot.origin) else { return };
-        if let Entry::Occupied(entry) = known.entries.entry(dot.version)
-            && entry.get().record < before
+        if let Entry::Occupied(dirty) = known.entries.entry(dot.version)
+            && dirty.get().record < before
         {
-            self.bytes -= entry_bytes(&entry.remove().key);
+            self.bytes -= entry_bytes(&dirty.remove().entry);
         }
     }
 
     /// The first `limit` entries in a span.
-    pub(super) fn range(&self, span: Span, limit: usize) -> Vec<(Version, EntryKey)> {
+    pub(super) fn range(&self, span: Span, limit: usize) -> Vec<(Version, IndexEntry)> {
         let Span { origin, after, up_to } = span;
         let mut entries = Vec::new();
         if let Some(known) = self.origins.get(&origin)
             && after < up_to
         {
-            for (&version, entry) in known.entries.range((Excluded(after), Included(up_to))).take(limit) {
-                entries.push((version, EntryKey::clone(&entry.key)));
+            for (&version, dirty) in known.entries.range((Excluded(after), Included(up_to))).take(limit) {
+                entries.push((version, IndexEntry::clone(&dirty.entry)));
             }
         }
         entries
@@ -109,19 +109,19 @@ impl DirtyEntries {
         after: Dot,
         before: RecordNumber,
         mut visits: usize,
-        selected: &mut Vec<(Dot, Option<EntryKey>)>,
+        selected: &mut Vec<(Dot, Option<IndexEntry>)>,
     ) -> Option<Dot> {
         let mut last = after;
         for (&origin, known) in self.origins.range(after.origin..) {
             let after = if origin == after.origin { after.version } else { Version::ZERO };
-            for (&version, entry) in known.entries.range((Excluded(after), Unbounded)) {
+            for (&version, dirty) in known.entries.range((Excluded(after), Unbounded)) {
                 if visits == 0 {
                     return Some(last);
                 }
                 visits -= 1;
                 last = Dot { origin, version };
-                if entry.record < before {
-                    selected.push((last, Some(EntryKey::clone(&entry.key))));
+                if dirty.record < before {
+                    selected.push((last, Some(IndexEntry::clone(&dirty.entry))));
                 }
             }
         }
@@ -129,6 +129,6 @@ impl DirtyEntries {
     }
 }
 
-fn entry_bytes(key: &EntryKey) -> usize {
-    ENTRY_OVERHEAD_BYTES + key_bytes(&key.title)
+fn entry_bytes(entry: &IndexEntry) -> usize {
+    ENTRY_OVERHEAD_BYTES + key_bytes(&entry.key.title)
 }

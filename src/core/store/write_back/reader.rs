@@ -7,7 +7,7 @@ use std::{
 
 use super::{Memory, titles::CachedTitle};
 use crate::{
-    crdt::{ContentId, EntryKey, Key, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector},
+    crdt::{ContentId, IndexEntry, Key, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector},
     store::{Read, SharedRegisters, StoreError, TitleRegisters},
 };
 
@@ -95,7 +95,7 @@ impl<R: Read> Read for CachedReader<R> {
         })
     }
 
-    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, EntryKey)>, StoreError> {
+    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, IndexEntry)>, StoreError> {
         // Memory first: an entry that is flushed meanwhile is read twice, but never missed.
         let dirty = self.memory.entries.read();
         let mut entries = dirty.range(span, limit);

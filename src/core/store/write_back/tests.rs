@@ -8,8 +8,8 @@ use std::{
 use super::*;
 use crate::{
     crdt::{
-        ContentId, Dot, EntryKey, Key, Now, Origin, ProfileId, Register, SHARDS, Slot, Span, Stamp, TitleId,
-        VALUE_BYTES_MAX, Version, VersionVector, WallTime,
+        ContentId, Dot, IndexEntry, Key, Now, Origin, ProfileId, Register, SHARDS, Slot, Span, Stamp,
+        TitleId, VALUE_BYTES_MAX, Version, VersionVector, WallTime,
     },
     store::{
         Batch, CommitMode, JournalEdit, MemoryStore, Read, Record, RecordNumber, Store, StoreError,
@@ -88,7 +88,7 @@ impl Read for SlowReader<'_> {
         self.snapshot.titles_with_registers(profile, after, limit)
     }
 
-    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, EntryKey)>, StoreError> {
+    fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, IndexEntry)>, StoreError> {
         self.snapshot.changes(span, limit)
     }
 
@@ -237,7 +237,7 @@ fn recovery_in_parts_changes_no_table_if_a_later_record_is_damaged() {
     let key = TitleId::parse("ann", "film").expect("ids").key(Slot::FIRST);
     let mut tables = MemoryStore::default();
     let first = Record { number: RecordNumber::FIRST, bytes: encode_record(&batch(&key, 1)) };
-    let damaged = Record { number: first.number.next(), bytes: vec![2, 0xc1] };
+    let damaged = Record { number: first.number.next(), bytes: vec![3, 0xc1] };
     for (second, record) in [(1, first), (2, damaged)] {
         let journal = JournalEdit { append: Some(record), ..JournalEdit::default() };
         let written = TableBatch::complete(&batch(&key, second), &tables).expect(IN_MEMORY);

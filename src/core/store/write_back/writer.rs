@@ -212,8 +212,8 @@ impl<T: Tables> CachedStore<T> {
         let mut dirty = self.reader.memory.entries.write();
         let policy =
             if dirty.bytes() < self.entry_bytes_max { WritePolicy::Back } else { WritePolicy::Through };
-        for (dot, key) in &batch.changes {
-            let Some(key) = key else {
+        for (dot, entry) in &batch.changes {
+            let Some(entry) = entry else {
                 // Most removed entries never reached the table.
                 if dirty.table_may_have(*dot) {
                     for_tables.changes.push((*dot, None));
@@ -225,7 +225,7 @@ impl<T: Tables> CachedStore<T> {
             }
             if policy == WritePolicy::Through {
                 dirty.announce_in_table(*dot);
-                for_tables.changes.push((*dot, Some(key.clone())));
+                for_tables.changes.push((*dot, Some(entry.clone())));
             }
         }
         Ok(policy)
@@ -274,9 +274,9 @@ impl<T: Tables> Store for CachedStore<T> {
         let memory = &self.reader.memory;
         let mut entries = memory.entries.write();
         self.dirty_titles.apply(&memory.titles, &self.reader.tables, &titles, number)?;
-        for (dot, key) in &batch.changes {
-            match key {
-                Some(key) if entry_policy == WritePolicy::Back => entries.insert(*dot, key, number),
+        for (dot, entry) in &batch.changes {
+            match entry {
+                Some(entry) if entry_policy == WritePolicy::Back => entries.insert(*dot, entry, number),
                 Some(_) | None => entries.remove(*dot, number.next()),
             }
         }
