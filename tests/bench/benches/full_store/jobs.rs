@@ -1,4 +1,4 @@
-//! A crash, a backup and a purge, while viewers with long histories play.
+//! A crash, a backup, purges and the erasure of old history, while viewers with long histories play.
 //!
 //! The run fails if the node ends, if a request fails outside of the crash, or if the node lacks an acknowledged
 //! position at the end.
@@ -6,16 +6,20 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::Result;
+use futures_util::future::try_join_all;
 use harness::{Authority, copy_cold_store};
-use load::{Meter, wait_until_readable};
+use load::{Connection, History, Meter, Request, wait_until_readable};
 
 use crate::{
     small_node::{HABITS, SmallNode},
-    store::FilledStore,
+    store::{FilledStore, end_of_oldest_twelfth},
     viewers::{Viewers, print_table_head, time_job, time_unnoticed_job},
 };
 
 const VIEWERS: u32 = 3_000;
+
+/// Few enough to leave the viewers most of the node.
+const ERASURES_IN_FLIGHT: u32 = 2;
 
 /// Time until the crash. The journal is then as long as it gets.
 const BEFORE_CRASH: Duration = Duration::from_secs(45);
@@ -33,14 +37,36 @@ pub(crate) async fn measure(store: &FilledStore) -> Result<()> {
     let mut viewers = Viewers::open(&small, store, VIEWERS).await?;
     print_table_head();
     let jobs = async {
-        for command in ["backup", "purge"] {
-            time_unnoticed_job(command, &meter, small.run_command(&[command])).await?;
-        }
+        let purge = async |name| time_unnoticed_job(name, &meter, small.run_command(&["purge"])).await;
+        time_unnoticed_job("backup", &meter, small.run_command(&["backup"])).await?;
+        purge("first purge").await?;
+        purge("ordinary purge").await?;
+        let erasures = erase_old_history(&small, store);
+        time_unnoticed_job("erasing the oldest twelfth of each profile", &meter, erasures).await?;
+        purge("purge after that").await?;
+        purge("next purge").await?;
         Ok(())
     };
     viewers.play_during(&meter, jobs).await?;
     println!();
+    for line in small.node.log().lines().filter(|line| line.contains("lookups")) {
+        println!("{line}");
+    }
     viewers.check("The node", &small).await
+}
+
+/// Sends the requests of `docs/examples/erase_old_history.py`, as fast as the node answers them.
+async fn erase_old_history(small: &SmallNode, store: &FilledStore) -> Result<()> {
+    let erase = async |first| {
+        let mut connection = Connection::new(small.endpoint());
+        for history in (first..store.profiles).step_by(ERASURES_IN_FLIGHT as usize).map(History) {
+            let to_ms = end_of_oldest_twelfth(history).as_ms();
+            let path = format!("/v1/profiles/{}/history?to_ms={to_ms}", history.profile());
+            connection.send(&Request::delete(path)).await?;
+        }
+        Ok(())
+    };
+    try_join_all((0..ERASURES_IN_FLIGHT).map(erase)).await.map(drop)
 }
 
 async fn crash(small: &mut SmallNode, store: &FilledStore, meter: &Arc<Meter>) -> Result<()> {

@@ -59,7 +59,7 @@ enum Case {
     Capacity(capacity::Options),
     /// CPU time of viewers with a long history, and with none.
     Costs,
-    /// A crash, a backup and a purge, while viewers play.
+    /// A crash, a backup, purges and the erasure of old history, while viewers play.
     Jobs,
     /// A new node from a backup, and one from a bootstrap.
     Replace,
