@@ -128,15 +128,17 @@ def visit_all(profiles, rate, visit):
 def main():
     arguments = parse_arguments()
     service = Service(arguments.url, arguments.key_file)
-    cutoff = datetime.now(timezone.utc) - timedelta(days=arguments.keep_days)
-    cutoff_ms = int(cutoff.timestamp() * 1_000)
+    # Whole days in UTC are cheapest to purge, and a second run on the same day changes nothing.
+    today = datetime.now(timezone.utc).replace(hour=0, minute=0, second=0, microsecond=0)
+    first_kept = today - timedelta(days=arguments.keep_days)
+    cutoff_ms = int(first_kept.timestamp()) * 1_000 - 1
     try:
         # Compares the clocks before anything is erased.
         service.request("GET", "/readyz")
     except Failed as error:
         sys.exit(f"{arguments.url} is not ready: {error}")
 
-    print(f"{'erasing' if arguments.erase else 'dry run: counting'} history up to {cutoff:%Y-%m-%d %H:%M} UTC", flush=True)
+    print(f"{'erasing' if arguments.erase else 'dry run: counting'} history before {first_kept:%Y-%m-%d} UTC", flush=True)
     action = service.erase if arguments.erase else service.count_old_titles
     profiles = filter(None, (line.rstrip("\n") for line in arguments.profiles.open(encoding="utf-8-sig")))
     done = failures = old_titles = 0
