@@ -16,7 +16,7 @@ use super::{
 /// creates no file.
 pub(super) fn run(file: &Path) -> Result<(), Failure> {
     let config = Config::load(Some(file), &Flags::default()).map_err(Failure::usage)?;
-    for warning in &config.warnings {
+    for warning in config.warnings.iter().chain(&config.check_backup_dir()) {
         print_note(format_args!("playmark: warning: {warning}"));
     }
     let runtime = runtime::Builder::new_current_thread().enable_all().build()?;

@@ -3,7 +3,7 @@
 use std::{
     fmt,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -136,6 +136,12 @@ impl Handle {
         let incarnation = self.incarnation();
         let active = incarnation.active.as_ref().ok_or(ReadError::Restarting)?;
         Ok(read(&active.reader)?)
+    }
+
+    /// Returns the current store without keeping it open, for work that also waits for `backup.dir`.
+    pub(super) fn weak_reader(&self) -> Result<Weak<CachedReader<RocksReader>>, ReadError> {
+        let incarnation = self.incarnation();
+        Ok(Arc::downgrade(&incarnation.active.as_ref().ok_or(ReadError::Restarting)?.reader))
     }
 
     /// Name, region and cluster of the node.

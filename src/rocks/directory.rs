@@ -20,7 +20,10 @@ const CURRENT_FILE: &str = "CURRENT";
 /// Creates the directory if it does not exist, and checks that it contains a store of this format.
 pub(super) fn create_or_check(directory: &Path) -> Result<(), StoreError> {
     match read_or_write_format(directory) {
-        Ok(Some(format)) => check_format(directory, &format),
+        Ok(Some(format)) => {
+            check_format(directory, &format)?;
+            finish_creation(directory).map_err(|error| io_error(directory, &error))
+        }
         Ok(None) => Err(cannot_open(directory, &"the directory has a database that is not a playmark store")),
         Err(error) if is_transient(&error) => Err(io_error(directory, &error)),
         Err(error) => Err(cannot_open(directory, &error)),
@@ -41,6 +44,32 @@ fn read_or_write_format(directory: &Path) -> io::Result<Option<String>> {
         write_format(directory)?;
     }
     fs::read_to_string(&path).map(Some)
+}
+
+/// Gives a database an empty write-ahead log if its creation was interrupted before the first one. RocksDB
+/// would take the missing log for damage.
+fn finish_creation(directory: &Path) -> io::Result<()> {
+    let names = list_files(directory)?;
+    // RocksDB writes its options last, before the store can be used.
+    let was_opened = names.iter().any(|name| name.starts_with("OPTIONS-"));
+    if names.contains(CURRENT_FILE) && !was_opened && !names.iter().any(|name| is_log(name)) {
+        fs::write(directory.join("000001.log"), [])?;
+    }
+    Ok(())
+}
+
+/// The names of the files in a directory.
+pub(super) fn list_files(directory: &Path) -> io::Result<BTreeSet<String>> {
+    let mut names = BTreeSet::new();
+    for entry in fs::read_dir(directory)? {
+        names.insert(entry?.file_name().to_string_lossy().into_owned());
+    }
+    Ok(names)
+}
+
+/// Whether a file is a write-ahead log.
+pub(super) fn is_log(name: &str) -> bool {
+    Path::new(name).extension().is_some_and(|it| it == "log")
 }
 
 /// Returns whether a file system error can be temporary, such as a full disk. The others last
@@ -67,10 +96,7 @@ pub(super) fn check_is_store(directory: &Path) -> Result<(), StoreError> {
 
 /// Returns the name of a file that the next opening needs, but the directory lacks.
 pub(super) fn find_missing_file(directory: &Path, tables: &[LiveFile]) -> io::Result<Option<String>> {
-    let mut present = BTreeSet::new();
-    for entry in fs::read_dir(directory)? {
-        present.insert(entry?.file_name().to_string_lossy().into_owned());
-    }
+    let present = list_files(directory)?;
     if !present.contains(CURRENT_FILE) {
         return Ok(Some(CURRENT_FILE.to_owned()));
     }
@@ -81,7 +107,7 @@ pub(super) fn find_missing_file(directory: &Path, tables: &[LiveFile]) -> io::Re
         return Ok(Some(missing.to_owned()));
     }
     // The bindings cannot list the write-ahead logs, but an open store has at least one.
-    let has_log = present.iter().any(|name| Path::new(name).extension().is_some_and(|it| it == "log"));
+    let has_log = present.iter().any(|name| is_log(name));
     Ok((!has_log).then(|| "*.log".to_owned()))
 }
 
@@ -94,20 +120,6 @@ fn check_format(directory: &Path, format: &str) -> Result<(), StoreError> {
     let expected = FORMAT.escape_debug();
     let error = format_args!("its format is \"{found}\", but this build reads \"{expected}\"");
     Err(cannot_open(directory, &error))
-}
-
-/// Finds out whether RocksDB dropped the end of a write-ahead log. Opening succeeds then, and only
-/// the event log says so. RocksDB starts a new event log at each opening.
-pub(super) fn find_wal_damage(directory: &Path) -> Option<String> {
-    let events = fs::read_to_string(directory.join("LOG")).ok()?;
-    for line in events.lines() {
-        // A power cut can truncate the log mid-record, which does not count as damage.
-        let is_truncated = line.contains("truncated ") || line.contains("trailing data");
-        if line.contains(".log: dropping ") && !is_truncated {
-            return line.rsplit('/').next().map(str::to_owned);
-        }
-    }
-    None
 }
 
 /// Writes the `FORMAT` file of a checkpoint.
@@ -135,7 +147,7 @@ pub(super) fn open_error(directory: &Path, error: rocksdb::Error) -> StoreError 
     }
 }
 
-fn io_error(directory: &Path, error: &dyn Display) -> StoreError {
+pub(super) fn io_error(directory: &Path, error: &dyn Display) -> StoreError {
     StoreError::Io(format!("{}: {error}", directory.display()))
 }
 

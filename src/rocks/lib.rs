@@ -20,11 +20,13 @@
 //! ```
 //!
 //! One [`RocksStore`] writes, and any number of [`RocksReader`]s read committed state concurrently.
-//! A title with a wrong checksum is counted, logged, and treated as absent.
+//! A title with a wrong checksum is counted, logged, and treated as absent, unless the store is
+//! [the only copy](RocksReader::fail_on_corrupt_titles).
 
 // `println!` and `eprintln!` panic if the write fails.
 #![deny(clippy::print_stdout, clippy::print_stderr)]
 
+mod damage;
 mod directory;
 mod error;
 mod family;
@@ -39,6 +41,7 @@ mod salvage;
 mod title;
 mod values;
 
+pub use damage::DamageMarker;
 pub use directory::is_transient;
 pub use options::RocksOptions;
 pub use reader::{Backlog, RocksReader};
@@ -78,11 +81,11 @@ pub struct RocksStore {
     /// The error from the first failed write. Later writes are refused, because the stored state is
     /// unknown.
     failed: Option<String>,
-    wal_damage: Option<String>,
 }
 
 impl RocksStore {
     /// Opens the store in `directory`. Creates both if they do not exist, but never repairs them.
+    /// Leaves a [`DamageMarker`] if a damaged write-ahead log has lost writes.
     ///
     /// # Errors
     /// [`StoreError::CannotOpen`] if the directory has other content or an unknown format, or if
@@ -104,14 +107,16 @@ impl RocksStore {
     }
 
     fn open_prepared(directory: &Path, options: RocksOptions) -> Result<Self, StoreError> {
+        let io_error = |error| directory::io_error(directory, &error);
+        let torn_logs = damage::find_torn_logs(directory).map_err(io_error)?;
         let opened = report_while(
             || RocksReader::open(directory, options),
             |elapsed| tracing::info!(?elapsed, "still opening the store: replaying its write-ahead log"),
         );
         let reader = opened.map_err(|error| directory::open_error(directory, error))?;
+        damage::mark_if_log_damaged(directory, &torn_logs).map_err(io_error)?;
         let vector = reader.vector()?;
-        let wal_damage = directory::find_wal_damage(directory);
-        let mut store = Self { reader, vector, failed: None, wal_damage };
+        let mut store = Self { reader, vector, failed: None };
         let replayed = AtomicU64::new(0);
         report_while(
             || recover(&mut store, options.recovery_bytes, || _ = replayed.fetch_add(1, Relaxed)),
@@ -121,11 +126,6 @@ impl RocksStore {
             },
         )?;
         Ok(store)
-    }
-
-    /// RocksDB's message if the write-ahead log ended at a damaged record when the store opened.
-    pub fn wal_damage(&self) -> Option<&str> {
-        self.wal_damage.as_deref()
     }
 
     /// Creates a reader that sees each commit as soon as the commit returns.

@@ -130,10 +130,16 @@ const CHANGE_HINT: &str = "memtable_insert_with_hint_prefix_extractor=rocksdb.Fi
 /// A `MANIFEST` has a few hundred bytes for each table, so it is small beside a flush.
 const FRESH_MANIFEST: &str = "max_manifest_file_size=1;max_manifest_space_amp_pct=0";
 
+/// Makes each write-ahead log record the length of the one before it. A power cut can keep a later log but
+/// lose the end of an earlier one, and recovery must then stop at the gap. Otherwise it would trim the journal
+/// without the changes that had moved to the tables.
+const VERIFY_LOGS: &str = "track_and_verify_wals=true";
+
 /// Options of the database.
 pub(super) fn database_options(options: RocksOptions) -> Options {
-    let mut database =
-        Options::default().get_options_from_string(FRESH_MANIFEST).expect("RocksDB knows the options");
+    let mut database = Options::default()
+        .get_options_from_string([FRESH_MANIFEST, VERIFY_LOGS].join(";"))
+        .expect("RocksDB knows the options");
     database.create_if_missing(true);
     database.create_missing_column_families(true);
     // Replays the log up to the first incomplete record, which is what a power cut leaves. After
@@ -150,6 +156,18 @@ pub(super) fn database_options(options: RocksOptions) -> Options {
     database.set_log_level(LogLevel::Warn);
     database.enable_statistics();
     database.set_statistics_level(StatsLevel::ExceptHistogramOrTimers);
+    database
+}
+
+/// Options of a damaged database, which skip whatever cannot be read.
+pub(super) fn salvage_options(options: RocksOptions) -> Options {
+    // A repair leaves no write-ahead log, which the verification would reject.
+    let mut database = database_options(options)
+        .get_options_from_string("track_and_verify_wals=false")
+        .expect("RocksDB knows the options");
+    // With paranoid checks, one unreadable table keeps RocksDB from opening the others.
+    database.set_paranoid_checks(false);
+    database.set_wal_recovery_mode(DBRecoveryMode::SkipAnyCorruptedRecord);
     database
 }
 

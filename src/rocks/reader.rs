@@ -6,7 +6,7 @@ use std::{
     path::Path,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -49,6 +49,7 @@ struct Shared {
     // Holds the statistics that RocksDB updates.
     options: Options,
     corrupt_registers: AtomicU64,
+    fails_on_corrupt_titles: AtomicBool,
     /// Locked while a step of a rewrite runs.
     compaction: Mutex<()>,
 }
@@ -66,6 +67,7 @@ impl RocksReader {
                 db,
                 options,
                 corrupt_registers: AtomicU64::new(0),
+                fails_on_corrupt_titles: AtomicBool::new(false),
                 compaction: Mutex::default(),
             }),
         }
@@ -80,6 +82,16 @@ impl RocksReader {
     /// Number of corrupt titles read, and of corrupt registers dropped, since the store was opened.
     pub fn corrupt_registers(&self) -> u64 {
         self.shared.corrupt_registers.load(Ordering::Relaxed)
+    }
+
+    /// Makes reads of a corrupt title fail from now on, instead of treating it as absent. Use it if no peer can
+    /// restore the title, which may have held a tombstone.
+    ///
+    /// # Errors
+    /// [`StoreError::Corrupt`] if recovery has already skipped such a title.
+    pub fn fail_on_corrupt_titles(&self) -> Result<(), StoreError> {
+        self.shared.fails_on_corrupt_titles.store(true, Ordering::Relaxed);
+        if self.corrupt_registers() > 0 { Err(corrupt_title()) } else { Ok(()) }
     }
 
     /// Size of all tables and memtables in bytes, or `None` if RocksDB does not know it.
@@ -258,6 +270,9 @@ impl RocksReader {
     ) -> Result<Vec<(Slot, Register)>, StoreError> {
         let registers = values::decode_title(title, value)?;
         if registers.is_none() {
+            if self.shared.fails_on_corrupt_titles.load(Ordering::Relaxed) {
+                return Err(corrupt_title());
+            }
             self.report_corruption(title, "corrupt title ignored");
         }
         Ok(registers.unwrap_or_default())
@@ -304,6 +319,10 @@ impl RocksReader {
         // Omit the ids, because no erasure could remove them from the log.
         tracing::error!(shard = title.profile.shard(), "{message}");
     }
+}
+
+fn corrupt_title() -> StoreError {
+    StoreError::Corrupt("a title has a wrong checksum".into())
 }
 
 impl Read for RocksReader {

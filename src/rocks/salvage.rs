@@ -1,12 +1,12 @@
 //! Reads the intact data of a store with damaged files.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{collections::BTreeMap, fs, path::Path};
 
 use playmark_core::{
     crdt::{Key, Register},
     store::{StoreError, TitleRegisters, decode_record},
 };
-use rocksdb::{DB, DBRawIterator, DBRecoveryMode, ErrorKind};
+use rocksdb::{DB, DBRawIterator, ErrorKind};
 
 use crate::{
     RocksOptions, RocksReader, directory, error::store_error, family::Family, keys, options, values,
@@ -23,10 +23,7 @@ impl RocksReader {
     pub fn open_corrupt(directory: &Path, options: RocksOptions) -> Result<Self, StoreError> {
         // A missing disk is not an empty store.
         directory::check_is_store(directory)?;
-        let mut database = options::database_options(options);
-        // With paranoid checks, one unreadable table keeps RocksDB from opening the others.
-        database.set_paranoid_checks(false);
-        database.set_wal_recovery_mode(DBRecoveryMode::SkipAnyCorruptedRecord);
+        let database = options::salvage_options(options);
         let mut opened = DB::open_cf_descriptors(&database, directory, options::family_descriptors(options));
         let needs_repair = match &opened {
             Ok(db) => Family::ALL.iter().any(|family| has_unreadable_table(db, *family)),
@@ -39,6 +36,14 @@ impl RocksReader {
             opened = DB::open_cf_descriptors(&database, directory, options::family_descriptors(options));
         }
         Ok(Self::new(opened.map_err(|error| directory::open_error(directory, error))?, database))
+    }
+
+    /// The names of the tables that a repair has left out.
+    pub fn dropped_tables(&self) -> Vec<String> {
+        // RocksDB moves them to this directory, which exists only after a repair.
+        let entries = fs::read_dir(self.db().path().join("lost")).into_iter().flatten().flatten();
+        let tables = entries.filter(|entry| entry.path().extension().is_some_and(|it| it == "sst"));
+        tables.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
     }
 
     /// Visits the readable titles of a shard. Returns whether the shard is complete.

@@ -16,12 +16,15 @@
 //! same names. With a fixed name, the upload of its empty log would replace the only copy of the old one.
 //!
 //! A log belongs to one cluster ID. A node whose store has another ID starts another log.
+//!
+//! `backup.dir` may be on a volume that hangs. So the log holds the store only during single reads, and never keeps a
+//! failed one from being reopened.
 
 use std::{
     fs::{self, File},
     io::{self, BufRead as _, BufReader, BufWriter, Read as _, Seek as _, SeekFrom, Write as _},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::Weak,
     time::Duration,
 };
 
@@ -29,20 +32,15 @@ use parking_lot::Mutex;
 use playmark_core::{
     cells::CellDescriptor,
     crdt::{
-        ContentId, Dot, Key, Monotonic, Now, ProfileId, Register, Span, Stamp, TitleId, VersionVector,
-        WallTime, decode, encode,
+        ContentId, Dot, IndexEntry, Key, Monotonic, Now, ProfileId, Register, Span, Stamp, TitleId, Version,
+        VersionVector, WallTime, decode, encode,
     },
     membership::ClusterId,
     playback::{Deletion, DeletionScope, Tombstone, Write, slot::TOMBSTONE},
     store::{Read, StoreError},
 };
-use playmark_util::durable;
+use playmark_util::{clock::Clock, durable};
 use serde::{Deserialize, Serialize};
-use tokio::{
-    sync::watch,
-    task::spawn_blocking,
-    time::{sleep, timeout},
-};
 
 use crate::identity;
 
@@ -58,14 +56,11 @@ const ENTRIES_MAX: usize = 4_096;
 /// Maximum length of a line, from the limits of its ids.
 const LINE_BYTES_MAX: u64 = 4_096;
 
-/// How long changes are collected before a scan. Erasures are rare, and a backup takes longer.
-const LINGER: Duration = Duration::from_secs(1);
-
-/// Pause after a failed write.
-const RETRY_DELAY: Duration = Duration::from_secs(10);
-
 /// Interval between two watermarks while nothing is erased.
-const WATERMARK_INTERVAL: Duration = Duration::from_mins(1);
+pub(super) const WATERMARK_INTERVAL: Duration = Duration::from_mins(1);
+
+/// Time without progress after which an update counts as hanging. A usual one takes milliseconds.
+const HANG_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Size below which only a purge compacts a log.
 const COMPACTED_BYTES_MIN: u64 = 16 * 1024;
@@ -82,6 +77,9 @@ pub(crate) struct ErasureLog {
     watermarked_at: Mutex<Option<Monotonic>>,
     /// Why the last attempt to write the log failed.
     error: Mutex<Option<String>>,
+    clock: Clock,
+    /// When the running update began or last read the store; `None` between updates.
+    progressed_at: Mutex<Option<Monotonic>>,
 }
 
 /// Whether an update of the log ends with a watermark.
@@ -239,55 +237,9 @@ fn complete_len(bytes: &[u8]) -> usize {
     bytes.iter().rposition(|&byte| byte == b'\n').map_or(0, |last| last + 1)
 }
 
-/// Maintains the log until the driver has ended. `current_time` returns `None` while the node may lack erasures of
-/// its peers.
-pub(crate) async fn log_erasures<S: Read + Clone + Send + 'static>(
-    log: Arc<ErasureLog>,
-    store: S,
-    mut vector: watch::Receiver<VersionVector>,
-    current_time: impl Fn() -> Option<Now>,
-) {
-    let mut compacted_bytes = None;
-    loop {
-        // The time first, so that the vector covers everything before it.
-        let watermarking = current_time().map_or(Watermarking::Never, Watermarking::IfDue);
-        let up_to = vector.borrow_and_update().clone();
-        let writer = Arc::clone(&log);
-        let reader = store.clone();
-        let update = move || {
-            // If the file is lost while the node runs, an empty one would replace the uploaded copy.
-            let (file, _) = writer.file(&reader)?;
-            let is_early = watermarking == Watermarking::Never && !file.exists();
-            if !is_early {
-                writer.update(&reader, &up_to, watermarking)?;
-            }
-            match compacted_bytes {
-                Some(bytes) => writer.compact_if_doubled(&reader, bytes),
-                None => writer.bytes(&reader),
-            }
-        };
-        let Ok(result) = spawn_blocking(update).await else { return };
-        *log.error.lock() = result.as_ref().err().map(ToString::to_string);
-        match result {
-            Ok(bytes) => compacted_bytes = Some(bytes),
-            Err(error) => {
-                tracing::error!(directory = %log.directory.display(), %error, "cannot write erasure log");
-                sleep(RETRY_DELAY).await;
-                continue;
-            }
-        }
-        sleep(LINGER).await;
-        // Without a commit, a node can still catch up.
-        let patience = if watermarking == Watermarking::Never { Duration::ZERO } else { WATERMARK_INTERVAL };
-        if let Ok(Err(_)) = timeout(patience, vector.changed()).await {
-            return;
-        }
-    }
-}
-
 impl ErasureLog {
     /// Creates the log of a node, without touching the directory yet.
-    pub(crate) fn new(directory: &Path, node: &str, cluster: &str) -> Self {
+    pub(crate) fn new(directory: &Path, node: &str, cluster: &str, clock: Clock) -> Self {
         Self {
             directory: directory.to_owned(),
             node: node.to_owned(),
@@ -295,18 +247,62 @@ impl ErasureLog {
             current: Mutex::default(),
             watermarked_at: Mutex::default(),
             error: Mutex::default(),
+            clock,
+            progressed_at: Mutex::default(),
         }
     }
 
     /// Why the log cannot be written. An idle node finds out with its next watermark.
     pub(crate) fn error(&self) -> Option<String> {
+        let progressed_at = *self.progressed_at.lock();
+        let waited = progressed_at.map_or(Duration::ZERO, |at| self.clock.now().mono.since(at));
+        if waited >= HANG_TIMEOUT {
+            return Some(format!("no response for {} s", waited.as_secs()));
+        }
         self.error.lock().clone()
+    }
+
+    /// Updates the log, compacts it if it has doubled, and records the result for [`Self::error`]. Takes and returns
+    /// its size after the last compaction.
+    pub(super) fn maintain(
+        &self,
+        store: &Weak<impl Read>,
+        up_to: &VersionVector,
+        watermarking: Watermarking,
+        compacted_bytes: Option<u64>,
+    ) -> io::Result<u64> {
+        *self.progressed_at.lock() = Some(self.clock.now().mono);
+        let result = self.file(store).and_then(|(file, _)| {
+            // If the file is lost while the node runs, an empty one would replace the uploaded copy.
+            if watermarking != Watermarking::Never || file.exists() {
+                self.update(store, up_to, watermarking)?;
+            }
+            match compacted_bytes {
+                Some(bytes) => self.compact_if_doubled(store, bytes),
+                None => self.bytes(store),
+            }
+        });
+        *self.progressed_at.lock() = None;
+        // The end of an incarnation says nothing about the directory.
+        if store.strong_count() > 0 {
+            *self.error.lock() = result.as_ref().err().map(ToString::to_string);
+        }
+        result
+    }
+
+    /// Reads the store, which stays open only during the call.
+    fn read<S, T>(&self, store: &Weak<S>, read: impl FnOnce(&S) -> Result<T, StoreError>) -> io::Result<T> {
+        if let Some(progressed_at) = &mut *self.progressed_at.lock() {
+            *progressed_at = self.clock.now().mono;
+        }
+        let store = store.upgrade().ok_or_else(|| io::Error::other("the store was closed"))?;
+        read(&store).map_err(io::Error::other)
     }
 
     /// Logs the missing tombstones up to a vector, then saves the vector.
     pub(crate) fn update(
         &self,
-        store: &impl Read,
+        store: &Weak<impl Read>,
         up_to: &VersionVector,
         watermarking: Watermarking,
     ) -> io::Result<()> {
@@ -329,7 +325,7 @@ impl ErasureLog {
         let mut log = open_log(file)?;
         let end = log.stream_position()?;
         // The next attempt logs the same again.
-        append_spans(&mut log, store, missing).inspect_err(|_| drop(log.set_len(end)))?;
+        self.append_spans(&mut log, store, missing).inspect_err(|_| drop(log.set_len(end)))?;
         let has_erasures = log.stream_position()? > end;
         let watermark = match watermarking {
             Watermarking::Never => None,
@@ -342,7 +338,7 @@ impl ErasureLog {
         // A time from before the last watermark has waited for the lock.
         if let Some(now) = watermark.filter(|now| Some(now.mono) >= *watermarked_at) {
             let CellDescriptor { predecessors, successors, .. } =
-                CellDescriptor::read(store).map_err(io::Error::other)?;
+                self.read(store, |store| CellDescriptor::read(store))?;
             let watermark = Watermark {
                 cluster: self.cluster.clone(),
                 cluster_id,
@@ -366,11 +362,25 @@ impl ErasureLog {
         fs::rename(unfinished, target)
     }
 
+    fn append_spans(&self, log: &mut File, store: &Weak<impl Read>, spans: Vec<Span>) -> io::Result<()> {
+        for mut span in spans {
+            loop {
+                let entries = self.read(store, |store| store.changes(span, ENTRIES_MAX))?;
+                log.write_all(self.read(store, |store| encode_erasures(store, &entries))?.as_bytes())?;
+                match entries.last() {
+                    Some((last, _)) if entries.len() == ENTRIES_MAX => span.after = *last,
+                    Some(_) | None => break,
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the path of the log for the store's cluster, and that cluster's ID. Continues the log that the
     /// node has in its directory, or chooses the name of a new one.
-    fn file(&self, store: &impl Read) -> io::Result<(PathBuf, ClusterId)> {
+    fn file(&self, store: &Weak<impl Read>) -> io::Result<(PathBuf, ClusterId)> {
         let mut current = self.current.lock();
-        let cluster_id = identity::read_cluster(store).map_err(io::Error::other)?.id;
+        let cluster_id = self.read(store, |store| identity::read_cluster(store))?.id;
         current.take_if(|(_, id)| *id != cluster_id);
         let file = current.get_or_insert_with(|| {
             let Self { directory, node, cluster, .. } = self;
@@ -380,14 +390,14 @@ impl ErasureLog {
         Ok(file.clone())
     }
 
-    fn bytes(&self, store: &impl Read) -> io::Result<u64> {
+    fn bytes(&self, store: &Weak<impl Read>) -> io::Result<u64> {
         let (file, _) = self.file(store)?;
         Ok(fs::metadata(file).map_or(0, |file| file.len()))
     }
 
     /// Keeps a viewer from filling the disk by repeating one erasure. Takes and returns the size after the
     /// last compaction.
-    fn compact_if_doubled(&self, store: &impl Read, compacted_bytes: u64) -> io::Result<u64> {
+    fn compact_if_doubled(&self, store: &Weak<impl Read>, compacted_bytes: u64) -> io::Result<u64> {
         if self.bytes(store)? < COMPACTED_BYTES_MIN.max(2 * compacted_bytes) {
             return Ok(compacted_bytes);
         }
@@ -397,8 +407,8 @@ impl ErasureLog {
 
     /// Removes the lines that a later erasure of their whole profile makes obsolete, because they name its titles
     /// and series. Also removes erasures that were repeated later, and all watermarks but the last.
-    pub(crate) fn compact(&self, store: &impl Read) -> io::Result<()> {
-        let logged = store.vector().map_err(io::Error::other)?;
+    pub(crate) fn compact(&self, store: &Weak<impl Read>) -> io::Result<()> {
+        let logged = self.read(store, Read::vector)?;
         self.update(store, &logged, Watermarking::Never)?;
         let _only_writer = self.watermarked_at.lock();
         let (file, _) = self.file(store)?;
@@ -417,14 +427,7 @@ impl ErasureLog {
                     return Ok(());
                 }
             };
-            let Write { key, stamp, .. } = &write;
-            let profile_key = key.title.profile.profile_entry().key(TOMBSTONE);
-            let tombstone = store.register(&profile_key).map_err(io::Error::other)?;
-            // Only if the log has the line of that tombstone.
-            let is_obsolete = *key != profile_key
-                && tombstone
-                    .is_some_and(|tombstone| tombstone.stamp >= *stamp && logged.covers(tombstone.dot));
-            if is_obsolete || is_repeated(&write, store, &logged).map_err(io::Error::other)? {
+            if self.read(store, |store| is_obsolete(&write, store, &logged))? {
                 return Ok(());
             }
             compacted.write_all(text)
@@ -438,8 +441,16 @@ impl ErasureLog {
 }
 
 /// Whether the log has a later erasure that covers all of this one.
-fn is_repeated(erasure: &Write, store: &impl Read, logged: &VersionVector) -> Result<bool, StoreError> {
+fn is_obsolete(erasure: &Write, store: &impl Read, logged: &VersionVector) -> Result<bool, StoreError> {
     let Write { key, stamp, value } = erasure;
+    let profile_key = key.title.profile.profile_entry().key(TOMBSTONE);
+    if *key != profile_key
+        && let Some(tombstone) = store.register(&profile_key)?
+        && tombstone.stamp >= *stamp
+        && logged.covers(tombstone.dot)
+    {
+        return Ok(true);
+    }
     let erasure = Register::new(key, *stamp, Dot::default(), value.clone());
     if let Some(Deletion { scope: DeletionScope::Span(from_ms, to_ms), .. }) =
         Deletion::decode(key.slot, &erasure)
@@ -479,27 +490,18 @@ fn is_of_cluster(log: &Path, cluster: &str, cluster_id: ClusterId) -> bool {
     is_own
 }
 
-fn append_spans<S: Read>(log: &mut File, store: &S, spans: Vec<Span>) -> io::Result<()> {
-    for mut span in spans {
-        loop {
-            let entries = store.changes(span, ENTRIES_MAX).map_err(io::Error::other)?;
-            let mut lines = String::new();
-            for key in entries.iter().filter_map(|(_, entry)| entry.key.register()) {
-                if key.slot.kind == TOMBSTONE.kind
-                    && let Some(tombstone) = store.register(&key).map_err(io::Error::other)?
-                    && let Some(erasure) = LogRecord::new(&key, &tombstone)
-                {
-                    lines += &encode_line(&JsonLine::Erasure(erasure));
-                }
-            }
-            log.write_all(lines.as_bytes())?;
-            match entries.last() {
-                Some((last, _)) if entries.len() == ENTRIES_MAX => span.after = *last,
-                Some(_) | None => break,
-            }
+/// Encodes the erasures among some index entries as lines.
+fn encode_erasures(store: &impl Read, entries: &[(Version, IndexEntry)]) -> Result<String, StoreError> {
+    let mut lines = String::new();
+    for key in entries.iter().filter_map(|(_, entry)| entry.key.register()) {
+        if key.slot.kind == TOMBSTONE.kind
+            && let Some(tombstone) = store.register(&key)?
+            && let Some(erasure) = LogRecord::new(&key, &tombstone)
+        {
+            lines += &encode_line(&JsonLine::Erasure(erasure));
         }
     }
-    Ok(())
+    Ok(lines)
 }
 
 /// Opens a log at its end. Removes an incomplete last line that a power cut has left.
@@ -523,8 +525,10 @@ fn progress_path(file: &Path) -> PathBuf {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use playmark_core::{
-        crdt::{Dot, Origin, Version},
+        crdt::Origin,
         playback::Series,
         store::{Batch, CommitMode, MemoryStore, Store},
     };
@@ -549,6 +553,12 @@ mod tests {
 
     fn register(write: &Write, dot: Dot) -> Register {
         Register::new(&write.key, write.stamp, dot, write.value.clone())
+    }
+
+    fn new_store() -> Arc<MemoryStore> {
+        let mut store = MemoryStore::default();
+        identity::load_cluster(&mut store, WallTime::default()).unwrap();
+        Arc::new(store)
     }
 
     fn read(file: &Path) -> io::Result<Vec<Write>> {
@@ -601,10 +611,9 @@ mod tests {
     #[test]
     fn log_does_not_grow_with_the_repetitions_of_an_erasure() {
         let directory = tempfile::TempDir::new().expect("a directory can be made");
-        let log = ErasureLog::new(directory.path(), "eu-1", "demo");
-        let mut store = MemoryStore::default();
-        identity::load_cluster(&mut store, WallTime::default()).expect("memory can be written");
-        let (file, _) = log.file(&store).expect("memory can be read");
+        let log = ErasureLog::new(directory.path(), "eu-1", "demo", Clock::start());
+        let mut store = new_store();
+        let (file, _) = log.file(&Arc::downgrade(&store)).expect("memory can be read");
         let mut compacted_bytes = 0;
         let content = "x".repeat(256);
         let profile = ProfileId::parse(&"y".repeat(100)).expect("it is an id");
@@ -621,11 +630,13 @@ mod tests {
             batch.registers.insert(write.key.clone(), Some(register(&write, dot)));
             batch.changes.push((dot, Some(write.key.clone().into())));
             batch.vector.advance(dot.origin, dot.version);
-            store.commit(&batch, CommitMode::Synced).expect("memory can be written");
-            log.update(&store, &batch.vector, Watermarking::Never).expect("the disk can be written");
-            compacted_bytes =
-                log.compact_if_doubled(&store, compacted_bytes).expect("the disk can be written");
-            assert!(log.bytes(&store).expect("memory can be read") < COMPACTED_BYTES_MIN);
+            Arc::get_mut(&mut store).unwrap().commit(&batch, CommitMode::Synced).unwrap();
+            log.update(&Arc::downgrade(&store), &batch.vector, Watermarking::Never)
+                .expect("the disk can be written");
+            compacted_bytes = log
+                .compact_if_doubled(&Arc::downgrade(&store), compacted_bytes)
+                .expect("the disk can be written");
+            assert!(log.bytes(&Arc::downgrade(&store)).expect("memory can be read") < COMPACTED_BYTES_MIN);
             assert_eq!(read(&file).expect("it is there").last(), Some(&write));
         }
     }
@@ -633,10 +644,9 @@ mod tests {
     #[test]
     fn log_has_each_tombstone_once_and_ignores_a_torn_line() {
         let directory = tempfile::TempDir::new().expect("a directory can be made");
-        let log = ErasureLog::new(&directory.path().join("backups"), "eu-1", "demo");
-        let mut store = MemoryStore::default();
-        identity::load_cluster(&mut store, WallTime::default()).expect("memory can be written");
-        let (file, _) = log.file(&store).expect("memory can be read");
+        let log = ErasureLog::new(&directory.path().join("backups"), "eu-1", "demo", Clock::start());
+        let mut store = new_store();
+        let (file, _) = log.file(&Arc::downgrade(&store)).expect("memory can be read");
         let tombstones =
             [tombstone("ada", Some("film"), 5), tombstone("bob", None, 6), series_deletion("bob")];
         for (version, write) in (1..).zip(&tombstones) {
@@ -649,14 +659,15 @@ mod tests {
             }
             batch.changes.push((dot, Some(write.key.clone().into())));
             batch.vector.advance(dot.origin, dot.version);
-            store.commit(&batch, CommitMode::Synced).expect("memory can be written");
+            Arc::get_mut(&mut store).unwrap().commit(&batch, CommitMode::Synced).unwrap();
             let up_to = store.vector().expect("memory can be read");
-            log.update(&store, &up_to, Watermarking::Never).expect("the disk can be written");
+            log.update(&Arc::downgrade(&store), &up_to, Watermarking::Never)
+                .expect("the disk can be written");
         }
         assert_eq!(read(&file).expect("it is there"), tombstones, "each of them once");
         fs::remove_file(&file).expect("it is ours");
         let up_to = store.vector().expect("memory can be read");
-        log.update(&store, &up_to, Watermarking::Never).expect("the disk can be written");
+        log.update(&Arc::downgrade(&store), &up_to, Watermarking::Never).expect("the disk can be written");
         assert_eq!(read(&file).expect("it is there"), tombstones, "a log that was moved away starts again");
 
         let torn = fs::read_to_string(&file).expect("it is there") + "{\"profile\":\"ada\",\"time";

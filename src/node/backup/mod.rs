@@ -2,10 +2,14 @@
 //! one.
 //!
 //! ```text
-//! NAME.partial/store/…            the store's files, hard-linked if possible
+//! DATA/store.checkpoint/…         hard links to the store's files, until they are moved or copied to
+//! NAME.partial/store/…
 //! NAME.partial/manifest.json      the node that it is from, and the checksum of each file
 //! NAME/                           the same, once it is complete
 //! ```
+//!
+//! RocksDB cannot close a store during a checkpoint. So the checkpoint goes to the store's own disk first, and a
+//! hanging `backup.dir` never keeps a failed store from being reopened.
 //!
 //! An old copy claims to know everything up to its time, and has the ID of a replica that may still
 //! run. So a restored node gets a new replica ID and a new origin. It must catch up with a peer
@@ -16,6 +20,7 @@
 //! they may lack erasures, unless it is forced.
 
 mod erasure_log;
+mod log_task;
 mod restore;
 mod retention;
 mod schedule;
@@ -25,7 +30,10 @@ use std::{
     fs::{self, File},
     io::{self, BufRead as _, BufReader},
     path::{Path, PathBuf},
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    sync::{
+        Weak,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
 };
 
 use anyhow::{Context, anyhow};
@@ -35,7 +43,8 @@ use ring::digest::{Context as Digest, SHA256};
 use serde::{Deserialize, Serialize};
 
 use erasure_log::ERASURES_EXTENSION;
-pub(super) use erasure_log::{ErasureLog, Watermarking, log_erasures};
+pub(super) use erasure_log::{ErasureLog, Watermarking};
+pub(super) use log_task::log_erasures;
 pub use restore::{
     ErasuresUnknown, MissingErasures, RestoreMode, RestoreOptions, Restored, TargetCluster, restore,
 };
@@ -52,7 +61,7 @@ use playmark_transport::NodeName;
 use playmark_util::durable;
 
 use self::retention::{remove_old_backups, remove_partial_backups};
-use crate::lifecycle::cluster_name;
+use crate::lifecycle::{cluster_name, context::NodeContext};
 
 /// Format version of the manifest.
 const FORMAT: u32 = 3;
@@ -155,7 +164,7 @@ impl Backup {
     }
 
     /// Creates the backup. With a schedule, removes old ones. Removes its files if it fails.
-    pub(super) fn create(&self, reader: CachedReader<RocksReader>, erasures: Option<&ErasureLog>) {
+    pub(super) fn create(&self, reader: &Weak<CachedReader<RocksReader>>, context: &NodeContext) {
         let partial = self.path.with_added_extension("partial");
         // Remove interrupted backups first, because they may have filled the disk.
         match remove_partial_backups(&self.options.dir, &self.manifest.node, &self.manifest.cluster) {
@@ -164,7 +173,8 @@ impl Backup {
             }
             Ok(()) | Err(_) => {}
         }
-        let made = self.write(&partial, reader, erasures);
+        let made = self.write(&partial, reader, context);
+        remove_checkpoint(&context.checkpoint);
         if made.is_err() {
             // If this fails, the next backup removes it.
             let _ = fs::remove_dir_all(&partial);
@@ -185,20 +195,21 @@ impl Backup {
     fn write(
         &self,
         partial: &Path,
-        reader: CachedReader<RocksReader>,
-        erasures: Option<&ErasureLog>,
+        reader: &Weak<CachedReader<RocksReader>>,
+        context: &NodeContext,
     ) -> anyhow::Result<()> {
         fs::create_dir_all(partial).map_err(file_error(partial))?;
-        let store = partial.join(STORE);
-        reader.tables().checkpoint(&store)?;
-        cluster_name::name_copy(&store, &self.manifest.cluster)?;
-        if let Some(log) = erasures {
+        let open = reader.upgrade().context("the store was closed")?;
+        open.tables().checkpoint(&context.checkpoint)?;
+        let vector = open.vector()?;
+        drop(open);
+        cluster_name::name_copy(&context.checkpoint, &self.manifest.cluster)?;
+        if let Some(log) = &context.erasures {
             // A restore requires a log that is at least as new as the backup.
-            log.update(&reader, &reader.vector()?, Watermarking::Always(self.made_at))
-                .context("erasure log")?;
+            log.update(reader, &vector, Watermarking::Always(self.made_at)).context("erasure log")?;
         }
-        // The rest reads the copy, and need not keep the store open.
-        drop(reader);
+        let store = partial.join(STORE);
+        move_or_copy(&context.checkpoint, &store)?;
         let mut files = Vec::new();
         for path in list_directory(&store)? {
             let bytes = path.metadata().map_err(file_error(&path))?.len();
@@ -217,6 +228,38 @@ impl Backup {
         durable::replace(&path, &text).map_err(file_error(&path))?;
         durable::rename(partial, &self.path).map_err(file_error(&self.path))
     }
+}
+
+/// Removes a checkpoint that was copied or interrupted. No purge reaches the erased data in it.
+pub(super) fn remove_checkpoint(checkpoint: &Path) {
+    // RocksDB builds a checkpoint under the second name.
+    for directory in [checkpoint, &checkpoint.with_added_extension("tmp")] {
+        if let Err(error) = fs::remove_dir_all(directory)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(%error, directory = %directory.display(), "cannot remove the checkpoint of a backup");
+        }
+    }
+}
+
+/// Moves a directory of files durably, or copies it if the target is on another file system.
+fn move_or_copy(from: &Path, to: &Path) -> anyhow::Result<()> {
+    match durable::rename(from, to) {
+        Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {}
+        moved => return moved.map_err(file_error(to)),
+    }
+    fs::create_dir(to).map_err(file_error(to))?;
+    for source in list_directory(from)? {
+        let target = to.join(source.file_name().unwrap_or_default());
+        copy_synced(&source, &target)?;
+    }
+    File::open(to).and_then(|directory| directory.sync_all()).map_err(file_error(to))
+}
+
+fn copy_synced(from: &Path, to: &Path) -> anyhow::Result<()> {
+    let mut original = File::open(from).map_err(file_error(from))?;
+    let mut copy = File::create_new(to).map_err(file_error(to))?;
+    io::copy(&mut original, &mut copy).and_then(|_| copy.sync_all()).map_err(file_error(to))
 }
 
 /// Returns the paths in a directory, sorted by name.

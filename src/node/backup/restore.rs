@@ -2,8 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs::{self, File},
-    io,
+    fs, io,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -20,7 +19,7 @@ use playmark_rocks::{RocksOptions, RocksStore};
 use playmark_util::{clock::Clock, durable};
 
 use super::{
-    ERASURES_EXTENSION, Manifest, STORE,
+    ERASURES_EXTENSION, Manifest, STORE, copy_synced,
     erasure_log::{LogLine, Watermark, visit_lines},
     file_error, hash_file, list_directory, read_manifest,
 };
@@ -157,8 +156,8 @@ fn restore_into(
     for entry in &manifest.files {
         let source = from.join(STORE).join(&entry.name);
         let target = copy.join(&entry.name);
-        let original = File::open(&source).map_err(file_error(&source))?;
-        if copy_synced(original, &target).map_err(file_error(&target))? != entry.sha256 {
+        copy_synced(&source, &target)?;
+        if hash_file(&target).map_err(file_error(&target))? != entry.sha256 {
             return Err(file_error(&source)("wrong checksum: the backup is damaged"));
         }
         done += entry.bytes;
@@ -373,14 +372,6 @@ fn apply_erasures(mut store: RocksStore, logs: &[LogFile]) -> anyhow::Result<usi
     }
     replica.commit(CommitMode::Synced, now)?;
     Ok(applied)
-}
-
-/// Copies a file, and returns the checksum of the copy.
-fn copy_synced(mut original: File, path: &Path) -> io::Result<String> {
-    let mut copy = File::create_new(path)?;
-    io::copy(&mut original, &mut copy)?;
-    copy.sync_all()?;
-    hash_file(path)
 }
 
 #[cfg(test)]

@@ -71,11 +71,11 @@ impl Backups {
         if started.as_ref().is_some_and(|backup| backup.result().is_none()) {
             return Ok(None);
         }
-        let reader = node.read(|store| Ok(store.clone()))?;
-        let erasures = node.shared.context.erasures.clone();
+        let reader = node.weak_reader()?;
+        let context = Arc::clone(&node.shared.context);
         let backup = Backup::new(options, node.name(), node.cluster_id(), node.replica(), node.now());
         let running = Arc::clone(started.insert(Arc::new(backup)));
-        spawn_blocking(move || running.create(reader, erasures.as_deref()));
+        spawn_blocking(move || running.create(&reader, &context));
         Ok(started.clone())
     }
 

@@ -1,6 +1,6 @@
 //! What outlives the incarnations of a node.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
@@ -33,6 +33,8 @@ pub(crate) struct NodeContext {
     pub(crate) damage: DamageNotice,
     /// `None` without a directory for backups.
     pub(crate) erasures: Option<Arc<ErasureLog>>,
+    /// Where a backup links the store's files before it moves them to `backup.dir`.
+    pub(crate) checkpoint: PathBuf,
     pub(crate) large_reads: LargeReads,
     /// Locked while the quota counts or erases the titles of a profile.
     pub(crate) quota_locks: KeyedMutex<ProfileId>,

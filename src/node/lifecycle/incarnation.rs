@@ -7,7 +7,7 @@ use playmark_core::{
     cells::CellDescriptor,
     crdt::{ReplicaId, Version, VersionVector},
     membership::Members,
-    replica::{Readiness, Replica, StartMode, forget_origin, is_restored},
+    replica::{Replica, StartMode, forget_origin, is_restored},
     store::{Batch, CachedReader, CachedStore, CommitMode, Store, StoreError},
 };
 use playmark_rocks::{RocksReader, RocksStore};
@@ -20,7 +20,6 @@ use tokio::{
 
 use crate::{
     ExitReason, Options,
-    backup::log_erasures,
     changes::follow_changes,
     health::{StoreFiles, arrivals::newest_write},
     identity,
@@ -58,7 +57,7 @@ pub(crate) struct Incarnation {
 /// Resources that exist only while an incarnation runs.
 #[derive(Clone)]
 pub(crate) struct ActiveResources {
-    pub(crate) reader: CachedReader<RocksReader>,
+    pub(crate) reader: Arc<CachedReader<RocksReader>>,
     /// The driver's queue. After its last sender is dropped, the driver shuts down.
     pub(crate) inbox: mpsc::Sender<Command>,
     /// The links to the peers; `None` once they are closed.
@@ -90,24 +89,26 @@ impl RunningIncarnation {
         // Only the first incarnation may create the store.
         let open = if previous.is_none() { RocksStore::open } else { RocksStore::reopen };
         let store = open(&options.store, options.rocks)?;
-        let wal_damage = store.wal_damage().map(str::to_owned);
         let mut store = CachedStore::new(store, options.title_cache_bytes)?;
         cluster_name::adopt(options, store.reader())?;
         let members = match previous {
             Some(previous) => previous.members.clone(),
             None => members::read(&options.members),
         };
+        let is_alone = options.replication.is_none() || options.other_members(&members).is_empty();
+        if is_alone {
+            damage::refuse_if_marked(&options.store)?;
+            store.tables().share_reader().fail_on_corrupt_titles()?;
+        } else {
+            damage::accept_if_marked(&options.store, &mut store, &context.damage)?;
+        }
         // The disk may be a snapshot from before the first peer joined. No member could reveal that.
-        let has_unknown_peers = options.replication.is_some() && options.other_members(&members).is_empty();
-        if wal_damage.is_some() || previous.is_some() || has_unknown_peers {
+        let has_unknown_peers = is_alone && options.replication.is_some();
+        if previous.is_some() || has_unknown_peers {
             // The store may have lost writes that peers hold.
             let mut batch = Batch::default();
             forget_origin(&mut batch);
             store.commit(&batch, CommitMode::Synced)?;
-        }
-        // After a failed write, the log ends with an incomplete record. That is expected.
-        if let (Some(lost), None) = (wal_damage, previous) {
-            context.damage.report_lost_log(&lost);
         }
         let mut cluster = identity::load_cluster(&mut store, context.clock.now().wall)?;
         let id = identity::load_replica_id(&mut store)?;
@@ -169,16 +170,8 @@ impl RunningIncarnation {
         }
         let subscribers = Arc::clone(&context.subscribers);
         tasks.spawn(follow_changes(subscribers, reader.clone(), published.clone()));
-        if let Some(log) = context.erasures.clone() {
-            let context = Arc::clone(context);
-            let current_time = move || {
-                let now = context.clock.now();
-                let is_caught_up = context.health.flags().readiness.is_some_and(Readiness::is_caught_up);
-                (is_caught_up && !context.health.is_stale(now.mono)).then_some(now)
-            };
-            tasks.spawn(log_erasures(log, reader.clone(), published.clone(), current_time));
-        }
         context.counters.incarnations.add(1);
+        let reader = Arc::new(reader);
         let active = Some(ActiveResources { reader, inbox, links: Arc::new(Mutex::new(transport)) });
         let incarnation = Incarnation { replica: id, vector: published, active };
         Ok(Self { incarnation: Arc::new(incarnation), tasks, exit_reason })

@@ -30,7 +30,7 @@ use tokio::{
 
 use crate::{
     ExitReason, Handle, Options, StartError,
-    backup::ErasureLog,
+    backup::{ErasureLog, log_erasures, remove_checkpoint},
     cell::descriptor::PublishedDescriptor,
     deferral::{Deferrals, run_backpressure, run_sweeps},
     health::{
@@ -77,10 +77,10 @@ impl Node {
             counters: Arc::default(),
             health: Arc::default(),
             damage: DamageNotice::new(&options.store),
-            erasures: options
-                .erasures
-                .as_ref()
-                .map(|dir| Arc::new(ErasureLog::new(dir, options.name.name(), options.name.cluster()))),
+            erasures: options.erasures.as_ref().map(|dir| {
+                Arc::new(ErasureLog::new(dir, options.name.name(), options.name.cluster(), clock))
+            }),
+            checkpoint: options.store.with_extension("checkpoint"),
             large_reads: LargeReads::new(options.large_reads_bytes),
             quota_locks: KeyedMutex::default(),
             arrivals: Arrivals::default(),
@@ -98,11 +98,13 @@ impl Node {
         let running = match RunningIncarnation::start(&options, &context, None) {
             Err(error) if error.is_store_damaged() => {
                 tracing::error!(%error, "store damaged: replacing it");
-                damage::replace_store(&options, &members::read(&options.members), &context.damage)?;
+                damage::replace_store(&options, &members::read(&options.members))?;
                 RunningIncarnation::start(&options, &context, None)?
             }
             result => result?,
         };
+        // Only now, because the store's lock proves that no other process is making a backup.
+        remove_checkpoint(&context.checkpoint);
         report_while(
             || context.deferrals.replay(running.incarnation.replica, clock.now().mono),
             |elapsed| {
@@ -128,6 +130,9 @@ impl Node {
         if options.replication.is_some() {
             let file = options.members.with_extension("unreachable");
             tasks.spawn(watch_regions(handle.clone(), Arc::clone(&context), file));
+        }
+        if let Some(log) = context.erasures.clone() {
+            tasks.spawn(log_erasures(handle.clone(), log));
         }
         tasks.spawn(probe_slow_disk(handle.clone()));
         tasks.spawn(run_sweeps(handle.clone()));
@@ -263,7 +268,7 @@ impl Supervisor {
             let before = Arc::clone(&previous);
             let result = spawn_blocking(move || {
                 if is_damaged {
-                    damage::replace_store(&options, &before.members, &context.damage)?;
+                    damage::replace_store(&options, &before.members)?;
                 }
                 RunningIncarnation::start(&options, &context, Some(&before))
             });

@@ -10,6 +10,8 @@ mod data_directory;
 #[cfg(target_os = "linux")]
 mod durability;
 mod file_reload;
+#[cfg(target_os = "linux")]
+mod hanging_backups;
 mod kills;
 mod lost_files;
 mod machine;

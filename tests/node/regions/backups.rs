@@ -15,18 +15,18 @@ use tempfile::TempDir;
 use tokio::process::Command;
 
 /// Makes a backup, and returns its path.
-pub(super) async fn create_backup(node: &Node) -> PathBuf {
+pub(crate) async fn create_backup(node: &Node) -> PathBuf {
     let output = node.run_command(&["backup"]).await.expect_success();
     PathBuf::from(output.split_once(": ").expect("it says where it is, and how much").0)
 }
 
-pub(super) async fn restore(from: &Path, data: &Path, extra_args: &[&str]) -> CommandOutput {
+pub(crate) async fn restore(from: &Path, data: &Path, extra_args: &[&str]) -> CommandOutput {
     let [from, data] = [from, data].map(|path| path.to_str().expect("a plain name"));
     playmark([&["restore", "--from", from, "--data-dir", data], extra_args].concat()).await
 }
 
 /// Returns the only erasure log in a directory.
-pub(super) fn erasure_log(directory: &Path) -> PathBuf {
+pub(crate) fn erasure_log(directory: &Path) -> PathBuf {
     let files = fs::read_dir(directory).expect("it is there").flatten().map(|entry| entry.path());
     let mut logs: Vec<_> = files.filter(|file| file.extension().is_some_and(|it| it == "erasures")).collect();
     assert_eq!(logs.len(), 1, "{logs:?}");
@@ -103,6 +103,26 @@ async fn cluster_recovers_from_one_backup_and_resent_heartbeats() {
         assert_eq!(node.position("film 19").await, Some(61_019));
     }
     assert_ne!(eu.status_view().await.replica, replica, "the original replica may still run");
+}
+
+#[tokio::test]
+#[cfg(target_os = "linux")]
+async fn backup_on_another_file_system_is_restored_and_leaves_no_checkpoint() {
+    let home = TempDir::new().unwrap();
+    let backups = TempDir::new_in("/dev/shm").unwrap();
+    let serve = ServeCommand::new(home.path()).with_setting("backup.dir", backups.path());
+    // As if a crash had interrupted a backup.
+    let checkpoint = serve.store().with_extension("checkpoint");
+    fs::create_dir_all(&checkpoint).unwrap();
+    let node = serve.start().await;
+    assert!(!checkpoint.exists());
+    node.store_position("film", 61_000).await;
+    let backup = create_backup(&node).await;
+    assert!(!checkpoint.exists(), "no purge would reach it");
+
+    let other = TempDir::new().unwrap();
+    restore(&backup, &other.path().join("data"), &["--last-copy"]).await.expect_success();
+    assert_eq!(Node::start_in(other.path()).await.position("film").await, Some(61_000));
 }
 
 #[tokio::test]

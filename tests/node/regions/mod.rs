@@ -1,7 +1,7 @@
 //! Clusters of several nodes, mostly three in three regions, with certificates of one authority.
 
 mod anti_entropy;
-mod backups;
+pub(crate) mod backups;
 mod catch_up;
 mod change_pages;
 mod change_streams;

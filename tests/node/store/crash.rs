@@ -14,7 +14,7 @@ use std::{
 };
 
 use playmark_core::store::{CachedStore, CommitMode, Store, StoreError};
-use playmark_rocks::{RocksOptions, RocksStore};
+use playmark_rocks::{DamageMarker, RocksOptions, RocksStore};
 use rand::{RngExt, rngs::SmallRng};
 
 use crate::store::{
@@ -161,4 +161,5 @@ pub(super) fn compare_after_crash(directory: &Path, model: &mut Model, acknowled
     model.advance_to(last_batch);
     model.assert_matches(&store);
     assert_eq!(store.share_reader().corrupt_registers(), 0);
+    assert_eq!(DamageMarker::of(directory).read().unwrap(), None, "a standalone node would refuse to start");
 }

@@ -19,6 +19,7 @@
 //   CUT_SWITCH         a path. Once it exists, the next operation cuts the power
 //   CUT_AT_EXIT        cuts the power when the process exits
 //   SLOW_SWITCH        a path. Once it exists, each sync takes a second
+//   HANG_SWITCH        a path. While it exists, no file of the store completes a sync
 //
 //   FAIL_OPERATION     the kind of operation that fails, such as "read"
 //   FAIL_AFTER         number of such operations before the first error
@@ -79,6 +80,7 @@ static const char *store;
 static const char *saved_dir;
 static const char *cut_switch;
 static const char *slow_switch;
+static const char *hang_switch;
 static long left;
 static long sync_us;
 static int lies;
@@ -106,6 +108,7 @@ __attribute__((constructor)) static void start(void) {
   saved_dir = getenv("CUT_SAVED");
   cut_switch = getenv("CUT_SWITCH");
   slow_switch = getenv("SLOW_SWITCH");
+  hang_switch = getenv("HANG_SWITCH");
   left = read_number("CUT_AFTER");
   sync_us = read_number("CUT_SYNC_US");
   lies = getenv("CUT_LIES") != NULL;
@@ -268,6 +271,7 @@ static int sync_file(int (*next)(int), int fd) {
   struct stat status;
   if (fstat(fd, &status) != 0) return next(fd);
   if (is_on(slow_switch)) sleep(1);
+  while (is_on(hang_switch) && is_open_in_store(fd)) usleep(10000);
   if (sync_us > 0) usleep((useconds_t)sync_us);
   pthread_mutex_lock(&lock);
   int result = change_fails(S_ISDIR(status.st_mode) ? "sync directory" : "sync") ? -1 : next(fd);

@@ -44,6 +44,11 @@ impl Disk {
         fs::write(self.home.path().join("slow"), []).unwrap();
     }
 
+    /// The file that makes syncs hang for as long as it exists.
+    pub(crate) fn hang_switch(&self) -> PathBuf {
+        self.home.path().join("hang")
+    }
+
     /// Cuts the power at the next operation. Everything that is not synced is lost.
     pub(crate) fn cut_power(&self) {
         fs::write(self.home.path().join("cut"), []).unwrap();
@@ -58,6 +63,7 @@ impl Disk {
         for (variable, name) in [("CUT_SAVED", "saved"), ("CUT_SWITCH", "cut"), ("SLOW_SWITCH", "slow")] {
             wrapper.push(format!("{variable}={}", self.home.path().join(name).display()));
         }
+        wrapper.push(format!("HANG_SWITCH={}", self.hang_switch().display()));
         wrapper.extend_from_slice(faults);
         wrapper
     }

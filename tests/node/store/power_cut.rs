@@ -9,12 +9,19 @@
 )]
 
 use std::{
-    env, fs,
+    env,
+    fs::{self, File},
+    os::unix::process::CommandExt,
+    path::Path,
+    process::Command,
     time::{Duration, Instant},
 };
 
-use playmark_core::store::{Batch, CommitMode, Store, StoreError};
-use playmark_rocks::{RocksReader, RocksStore};
+use playmark_core::store::{
+    Batch, CommitMode, JournalEdit, Record, RecordNumber, Store, StoreError, TableBatch, Tables,
+    encode_record,
+};
+use playmark_rocks::{DamageMarker, RocksReader, RocksStore};
 use playmark_util::durable;
 use rand::{RngExt, rngs::SmallRng};
 
@@ -70,7 +77,7 @@ fn synced_batches_survive_a_power_cut_at_any_operation() {
     let mut rng = rand::make_rng::<SmallRng>();
     let mut cuts = 0;
     let mut repaired = 0;
-    let mut holes = 0;
+    let mut marked = 0;
     while cuts < requested.unwrap_or(CUTS) {
         if requested.is_none() && cuts >= CUTS_MIN && started_at.elapsed() > CUTS_TIME {
             break;
@@ -90,21 +97,77 @@ fn synced_batches_survive_a_power_cut_at_any_operation() {
         let last = workload::last(&store);
         let expected = model.last().max(last_synced(acknowledged));
         assert!(last >= expected, "batch {expected} was synced, but {last} is the last one in the store");
-        let synced = model.last().max(last_synced(acknowledged));
         model.advance_to(last);
-        cuts += 1;
-        if !model.matches(&store) {
-            workload::assert_has_synced_batches(&store, synced, last);
-            // Peers would repair it. Here, the next cut gets a new store.
-            holes += 1;
-            drop(store);
-            fs::remove_dir_all(disk.store()).expect("it is closed");
-            model = Model::default();
-            continue;
-        }
         model.assert_matches(&store);
+        cuts += 1;
+        let marker = DamageMarker::of(&disk.store());
+        if let Some(damage) = marker.read().unwrap() {
+            // A record that is torn in its last few bytes cannot be told from a flipped bit.
+            assert!(damage.contains("checksum mismatch"), "{damage}");
+            fs::remove_file(marker.path()).unwrap();
+            marked += 1;
+        }
     }
-    println!("{cuts} power cuts, {repaired} repaired stores, {holes} without some unsynced batches");
+    println!("{cuts} power cuts, {repaired} repaired stores, {marked} logs that looked damaged");
+}
+
+/// A synced batch is only in the journal. While syncs hang, one log gets its move to the tables, and the next log
+/// its removal from the journal. The disk then keeps the later log, but only the synced part of the earlier one.
+#[test]
+fn synced_batch_survives_hanging_syncs_and_a_power_cut() {
+    if let Some(directory) = child::directory() {
+        return move_to_tables_while_syncs_hang(&directory);
+    }
+    // The earlier log ends after a record, or within one.
+    for unsynced_bytes in [0, 10] {
+        let disk = Disk::new();
+        let test = "store::power_cut::synced_batch_survives_hanging_syncs_and_a_power_cut";
+        let synced_bytes = disk.run(test, &[]).unwrap();
+        let (earlier_log, _) = workload::files(&disk.store(), "log").into_iter().min().unwrap();
+        File::options()
+            .write(true)
+            .open(earlier_log)
+            .unwrap()
+            .set_len(synced_bytes + unsynced_bytes)
+            .unwrap();
+
+        let store = RocksStore::open(&disk.store(), workload::small_buffers()).unwrap();
+        let mut model = Model::default();
+        model.advance_to(1);
+        model.assert_matches(&store);
+        assert_eq!(
+            DamageMarker::of(&disk.store()).read().unwrap(),
+            None,
+            "a standalone node would not start"
+        );
+    }
+}
+
+/// Acknowledges the synced length of the first log.
+fn move_to_tables_while_syncs_hang(directory: &Path) {
+    let mut store = RocksStore::open(directory, workload::small_buffers()).unwrap();
+    let batch = Model::default().next_batch();
+    let untitled =
+        Batch { vector: batch.vector.clone(), metadata: batch.metadata.clone(), ..Batch::default() };
+    let record = Record { number: RecordNumber::FIRST, bytes: encode_record(&batch) };
+    let append = JournalEdit { append: Some(record), remove_before: None };
+    let untitled = TableBatch::complete(&untitled, &store).unwrap();
+    store.commit_with_journal(&untitled, &append, CommitMode::Synced).unwrap();
+    let [(_, synced_bytes)] = workload::files(directory, "log")[..] else {
+        panic!("a new store has one log")
+    };
+
+    fs::write(directory.with_file_name("hang"), []).unwrap();
+    store.commit(&batch, CommitMode::Buffered).unwrap();
+    let filler = Batch { metadata: [("filler".into(), vec![1; 4_096])].into(), ..Batch::default() };
+    while workload::files(directory, "log").len() == 1 {
+        store.commit(&filler, CommitMode::Buffered).unwrap();
+    }
+    let trim = JournalEdit { append: None, remove_before: Some(RecordNumber::FIRST.next()) };
+    store.commit_with_journal(&TableBatch::default(), &trim, CommitMode::Buffered).unwrap();
+    child::acknowledge(synced_bytes);
+    // Closing the store, or running the C library's exit handlers, would wait for the hanging flush.
+    let _ = Command::new("true").exec();
 }
 
 /// Otherwise the other test would prove nothing.

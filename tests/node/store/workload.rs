@@ -1,7 +1,6 @@
 //! Deterministic batches for crash tests, and a model to compare the store with.
 
 use std::{
-    collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
 };
@@ -124,12 +123,6 @@ impl Model {
         read(&self.store, title)
     }
 
-    /// Whether registers and index match the model.
-    pub(super) fn matches(&self, store: &dyn Read) -> bool {
-        titles().all(|title| read(store, &title) == self.title(&title))
-            && entries(store) == entries(&self.store)
-    }
-
     /// Panics unless registers, index, vector and metadata match the model.
     pub(super) fn assert_matches(&self, store: &dyn Read) {
         for title in titles() {
@@ -140,30 +133,6 @@ impl Model {
         assert_eq!(store.vector().expect("the device is sound"), expected);
         assert_eq!(last(store), self.last());
     }
-}
-
-/// Panics unless each register is what one of the batches from `synced` to `last` has left.
-///
-/// A disk may keep a later log, but not the end of the one before it. Then batches are missing in the
-/// middle, but none that was synced.
-pub(super) fn assert_has_synced_batches(store: &dyn Read, synced: u64, last: u64) {
-    let mut model = Model::default();
-    let mut possible = BTreeMap::<Key, Vec<Option<Register>>>::new();
-    for number in synced..=last {
-        model.advance_to(number);
-        for key in keys() {
-            let register = model.store.register(&key).expect("memory does not fail");
-            possible.entry(key).or_default().push(register);
-        }
-    }
-    for (key, possible) in possible {
-        let register = store.register(&key).expect("the device is sound");
-        assert!(possible.contains(&register), "{key:?} after {synced} to {last}: {register:?}");
-    }
-}
-
-fn keys() -> impl Iterator<Item = Key> {
-    (0..TITLES).flat_map(|title| (0..SLOTS).map(move |slot| key(title, slot)))
 }
 
 /// Every title that the batches use.

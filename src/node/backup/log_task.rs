@@ -1,0 +1,58 @@
+//! The task that keeps the erasure log up to date.
+
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use tokio::{
+    task::spawn_blocking,
+    time::{sleep, timeout},
+};
+
+use super::erasure_log::{ErasureLog, WATERMARK_INTERVAL, Watermarking};
+use crate::{Handle, Readiness};
+
+/// How long changes are collected before a scan. Erasures are rare, and a backup takes longer.
+const LINGER: Duration = Duration::from_secs(1);
+
+/// Pause after a failed write.
+const RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// Maintains the log until the task is dropped. One task serves all incarnations, so a hanging directory blocks
+/// only one thread.
+pub(crate) async fn log_erasures(node: Handle, log: Arc<ErasureLog>) {
+    let mut compacted_bytes = None;
+    loop {
+        // The store before the vector: if another incarnation starts between the two, the update fails.
+        let Ok(store) = node.weak_reader() else {
+            sleep(LINGER).await;
+            continue;
+        };
+        let mut commits = node.commits();
+        // The time before the vector, so that the vector covers everything before it.
+        let now = node.now();
+        let is_current = node.health().readiness.is_some_and(Readiness::is_caught_up) && !node.is_behind();
+        let watermarking = if is_current { Watermarking::IfDue(now) } else { Watermarking::Never };
+        let up_to = commits.borrow_and_update().clone();
+        let writer = Arc::clone(&log);
+        let reader = Weak::clone(&store);
+        let maintain = move || writer.maintain(&reader, &up_to, watermarking, compacted_bytes);
+        let Ok(result) = spawn_blocking(maintain).await else { return };
+        match result {
+            Ok(bytes) => compacted_bytes = Some(bytes),
+            // The incarnation has ended, so the next one's store takes over.
+            Err(_) if store.strong_count() == 0 => continue,
+            Err(error) => {
+                tracing::error!(%error, "cannot write erasure log: check backup.dir");
+                sleep(RETRY_DELAY).await;
+                continue;
+            }
+        }
+        sleep(LINGER).await;
+        // A node that is behind can catch up without a commit, so it does not wait for one.
+        if is_current {
+            let _ = timeout(WATERMARK_INTERVAL, commits.changed()).await;
+        }
+    }
+}
