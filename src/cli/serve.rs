@@ -334,7 +334,8 @@ async fn wait_until_caught_up(node: &Handle) {
                 } else {
                     tracing::warn!(
                         "node is empty, and no reachable peer has caught up: for a new cluster, run \
-                         `playmark init` for exactly one node; otherwise check why the peers are unreachable"
+                         `playmark init` on exactly one node; if every node has lost its data, restore a backup \
+                         instead (docs/operations/recovery.md); otherwise check why the peers are unreachable"
                     );
                 }
                 notify_systemd(NotifyState::Ready);

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::{
-    refusal::Refusal,
+    refusal::{REFUSED_BY_PEER_REMEDY, Refusal},
     status::{PeerStatusView, StatusView, collect_status},
 };
 use crate::server::{App, metrics::RequestMetrics};
@@ -150,7 +150,16 @@ pub(super) fn list_members(
     peers: &[PeerStatus],
 ) -> Vec<MemberView> {
     let mut health = own_health(app, status, refusal);
-    health.alarms.extend(isolation_alarm(status));
+    let is_isolated = !status.peers.iter().any(PeerStatusView::is_reachable);
+    match app.node.operator().refusal().filter(|_| is_isolated) {
+        // The node's first alarm says so already.
+        Some(_) if matches!(refusal, Some(Refusal::RefusedByPeer(_))) => {}
+        Some(reason) => {
+            let text = format!("reaches no other node: a peer has refused it: {reason}");
+            health.alarms.insert(0, Alarm::critical(&text, REFUSED_BY_PEER_REMEDY));
+        }
+        None => health.alarms.extend(isolation_alarm(status)),
+    }
     health.alarms.sort_by_key(|alarm| !alarm.is_critical);
     let mut members = vec![MemberView { name: status.name.clone(), region: status.region.clone(), health }];
     for peer in peers {
@@ -330,7 +339,9 @@ fn service_warnings(app: &App, status: &StatusView, health: &HealthView) -> Vec<
     }
     if let Some(error) = app.node.operator().erasure_log_error() {
         let text = format!("cannot write its erasure log, which a restore needs: {error}");
-        alarms.push(Alarm::warning(&text, "Check that backup.dir is writable and has free space."));
+        let remedy =
+            "Check that backup.dir responds, has free space and is writable (`ReadWritePaths=` in systemd).";
+        alarms.push(Alarm::warning(&text, remedy));
     }
     let now = UNIX_EPOCH + Duration::from_millis(status.now_ms);
     let uploaded_at = app.backups.as_ref().and_then(|backups| backups.uploaded_at());

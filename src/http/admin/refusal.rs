@@ -10,6 +10,11 @@ use playmark_node::{ReadError, Readiness, WriteError};
 
 use crate::{problems::Problem, server::App};
 
+/// What to do about a node that its peers refuse.
+pub(super) const REFUSED_BY_PEER_REMEDY: &str = "Check its name and its certificate. If the cluster IDs differ, \
+    find the node with the wrong data and move that aside. Only to merge both clusters for good, restore a backup of \
+    one with --join-other-cluster.";
+
 /// Why a node is not ready.
 #[derive(Clone, Debug)]
 pub(super) enum Refusal {
@@ -144,7 +149,7 @@ impl Refusal {
     /// Says what the operator should do.
     pub(super) fn remedy(&self) -> &'static str {
         match self {
-            Self::RefusedByPeer(_) => "Check its name, its certificate and where its data is from.",
+            Self::RefusedByPeer(_) => REFUSED_BY_PEER_REMEDY,
             Self::NotCaughtUp(Readiness::CatchingUp | Readiness::CaughtUp) => {
                 "Wait until it has copied the data."
             }
@@ -152,7 +157,8 @@ impl Refusal {
                 "Check its network and the other nodes."
             }
             Self::NotCaughtUp(Readiness::Uninitialized) => {
-                "For a new cluster, run `playmark init` on one node. Otherwise check its network."
+                "For a new cluster, run `playmark init` on one node. If every node has lost its data, restore a \
+                 backup instead (docs/operations/recovery.md). Otherwise check its network."
             }
             Self::Reopening => "Check its disk.",
             Self::WrongCells(_) => "Correct its cells_file.",

@@ -68,10 +68,7 @@ pub enum LinkRejection {
         theirs: String,
     },
     /// The peer's data belongs to another cluster with the same name.
-    #[error(
-        "the cluster IDs differ. Find out which node has the wrong data, and move that aside. Only to merge \
-         both clusters for good, restore a backup of one with --join-other-cluster"
-    )]
+    #[error("the cluster IDs differ")]
     ClusterId,
     /// The name in the hello is not the dialled one, or not in the certificate.
     #[error("the peer's name {claimed} does not match {expected}")]

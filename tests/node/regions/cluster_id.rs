@@ -95,6 +95,9 @@ async fn backup_of_another_cluster_is_refused_before_any_data_is_exchanged() {
     for flags in [&[][..], &["--last-copy", "--force"]] {
         let us = machines.seed_us(&staging, flags).await;
         expect_refusal(&us).await;
+        let [status, _] = us.run_command(&["status"]).await.expect_code(1);
+        assert!(status.lines().next().unwrap().contains("the cluster IDs differ"), "{status}");
+        assert_eq!(status.matches(OVERRIDE).count(), 1, "{status}");
         assert_eq!(eu.position("film").await, Some(61_000), "{flags:?}");
     }
     let us = machines.seed_us(&create_backup(&eu).await, &[]).await;
@@ -122,6 +125,9 @@ async fn volume_of_another_cluster_is_refused_and_its_erasure_log_does_no_harm()
     expect_refusal(&us).await;
     // Once it serves alone, the node logs the other cluster's erasures into this one's directory.
     us.wait_until_ready().await;
+    let [status, _] = us.run_command(&["status"]).await.expect_code(1);
+    assert!(status.lines().next().unwrap().contains("the cluster IDs differ"), "{status}");
+    assert_eq!(status.matches(OVERRIDE).count(), 1, "{status}");
     erase(&us, "bob/account").await;
     us.kill().await;
 
@@ -302,6 +308,16 @@ async fn node_that_catches_up_over_a_link_from_before_init_keeps_its_id() {
     let _ap = start_new_peer("ap", 1);
     us.wait_until_logged(&["link up", "ap-1"]).await;
     assert_eq!(us.status_view().await.cluster_id, cluster_id);
+}
+
+#[tokio::test]
+async fn empty_node_without_a_link_mentions_restoring() {
+    let machines = Machines::prepare().await;
+    machines.eu.start().await.kill().await;
+    let us = machines.start_us().await;
+    us.wait_until_logged(&["WARN", "no reachable peer", "restore"]).await;
+    let [status, _] = us.run_command(&["status"]).await.expect_code(1);
+    assert!(status.contains("restore a backup"), "{status}");
 }
 
 #[tokio::test]
