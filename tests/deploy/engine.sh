@@ -38,9 +38,9 @@ explain() {
 
 # wait_until COMMAND…: repeats a command until it succeeds. Only a failing test reaches the limit.
 wait_until() {
-  local deadline=$((SECONDS + 300))
-  until "$@" >"$work/attempt" 2>&1; do
-    [ $SECONDS -lt $deadline ] || { cat "$work/attempt" >&2; fail "never succeeded: $*"; }
+  local deadline=$((SECONDS + 300)) attempt=$work/attempt.$BASHPID
+  until "$@" >"$attempt" 2>&1; do
+    [ $SECONDS -lt $deadline ] || { cat "$attempt" >&2; fail "never succeeded: $*"; }
     sleep 0.2
   done
 }

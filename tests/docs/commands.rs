@@ -30,7 +30,8 @@ const OPERATIONS: &[&str] = &[
 const CLUSTER: &str = "docs/operations/cluster.md";
 
 /// The pages that need three machines. `tests/run tutorial` runs all their commands.
-const ON_MACHINES: &[&str] = &["docs/operations/tutorial.md", "docs/operations/nodes.md"];
+const ON_MACHINES: &[&str] =
+    &["docs/operations/tutorial.md", "docs/operations/nodes.md", "docs/operations/recovery.md"];
 
 /// The tests skip a block that contains one of these.
 const NOT_RUN: &[&str] = &[
