@@ -1,4 +1,5 @@
-# Runs the lints and `tests/run` for each change.
+# What each change and each release must pass, in parallel jobs: the lints, `tests/run`, the slow tests, the tests
+# of the clients, and the check for breaking changes of the API.
 #
 # actionlint accepts this file, but it has not run on GitHub yet.
 name: CI
@@ -47,3 +48,67 @@ jobs:
           init-shell: none
       - run: tests/run scripts crates
         if: matrix.runner == 'ubuntu-24.04'
+
+  slow:
+    strategy:
+      fail-fast: false
+      matrix:
+        steps: [slow upgrade, seeds planted]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          # The step `upgrade` builds an earlier commit.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+        with:
+          cache: slow-${{ strategy.job-index }}
+      - run: tests/run ${{ matrix.steps }}
+
+  sdk:
+    strategy:
+      fail-fast: false
+      matrix:
+        steps: [browser, clients]
+    runs-on: ubuntu-24.04
+    # These steps install Debian's packages, such as Chromium.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged
+    timeout-minutes: 90
+    env:
+      # The clone belongs to the runner's user, and the job runs as root.
+      GIT_CONFIG_PARAMETERS: "'safe.directory=*'"
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+        with:
+          cache: debian
+          save: ${{ strategy.job-index == 0 }}
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
+      # The step `browser` needs at least Node 20.19, and Debian 12 has 18.
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 22
+      - run: tests/run ${{ matrix.steps }}
+
+  compatibility:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          # The check reads the OpenAPI document of an earlier commit.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 22
+      # Not through `tests/run`, which would let a skipped check pass.
+      - run: tests/interop/contract/compatibility/run

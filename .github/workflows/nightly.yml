@@ -20,17 +20,14 @@ jobs:
   basic:
     uses: ./.github/workflows/ci.yml
 
-  slow:
-    uses: ./.github/workflows/slow.yml
-
   programs:
     strategy:
       fail-fast: false
       matrix:
         steps:
           - rivals interop contract copies migration openid s3 docs
-          - browser console wrong_cell
-          - clients full_window swift
+          - console wrong_cell
+          - full_window swift
     runs-on: ubuntu-24.04
     # These steps install Debian's packages. Some trace processes or mount file systems.
     container:
@@ -40,15 +37,18 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with:
+          # The step `contract` reads the OpenAPI document of an earlier commit.
+          fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare
         with:
           cache: debian
-          save: ${{ strategy.job-index == 0 }}
+          # The job `sdk` of ci.yml saves it.
+          save: "false"
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      # The step `browser` needs at least Node 20.19, and Debian 12 has 18.
+      # The browser tests need at least Node 20.19, and Debian 12 has 18.
       - uses: actions/setup-node@v7
         with:
           node-version: 22

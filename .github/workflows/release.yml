@@ -31,11 +31,6 @@ jobs:
     needs: check
     uses: ./.github/workflows/ci.yml
 
-  slow:
-    if: github.event_name == 'push'
-    needs: check
-    uses: ./.github/workflows/slow.yml
-
   build:
     needs: check
     strategy:
@@ -68,7 +63,7 @@ jobs:
 
   publish:
     if: github.event_name == 'push'
-    needs: [test, slow, build]
+    needs: [test, build]
     runs-on: ubuntu-24.04
     container:
       image: rust:1.95-bookworm

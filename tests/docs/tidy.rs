@@ -434,17 +434,32 @@ fn nightly_workflow_runs_every_step() {
         let (steps, _) = rest.split_once(')').expect("the list ends");
         missing.extend(steps.split_whitespace().filter(|name| !name.contains("basic_steps")));
     }
-    let workflows =
-        ["nightly", "ci", "slow"].map(|name| read(format!(".github/workflows/{name}.yml"))).concat();
+    let workflows = ["nightly", "ci"].map(|name| read(format!(".github/workflows/{name}.yml"))).concat();
     // Without arguments, the script runs the basic steps.
     assert!(workflows.contains("run: tests/run\n"));
-    for line in workflows.lines().map(str::trim_start) {
-        let is_in_matrix = line.starts_with("- ") && !line.contains(':');
-        if is_in_matrix || line.starts_with("- run: ") {
-            missing.retain(|step| !line.split(' ').any(|word| word == *step));
-        }
-    }
+    missing.retain(|step| !runs_step(&workflows, step));
     assert!(missing.is_empty(), "add these steps to .github/workflows/nightly.yml: {missing:?}");
+}
+
+#[test]
+fn pull_requests_and_releases_run_what_guards_data_and_the_api() {
+    let ci = read(".github/workflows/ci.yml");
+    assert!(ci.contains("\n  pull_request:"));
+    for step in ["slow", "browser", "clients"] {
+        assert!(runs_step(&ci, step), "{step}");
+    }
+    let (_, job) = ci.split_once("\n  compatibility:").expect("a job checks the API");
+    assert!(job.contains("fetch-depth: 0") && job.contains("run: tests/interop/contract/compatibility/run"));
+    let release = read(".github/workflows/release.yml");
+    assert!(release.contains("uses: ./.github/workflows/ci.yml") && release.contains("needs: [test, build]"));
+}
+
+/// Whether a command or a matrix of a workflow names a step of `tests/run`.
+fn runs_step(workflow: &str, step: &str) -> bool {
+    workflow.lines().map(str::trim_start).any(|line| {
+        let is_in_matrix = line.starts_with("steps: [") || (line.starts_with("- ") && !line.contains(':'));
+        (is_in_matrix || line.starts_with("- run: ")) && line.split(is_separator).any(|word| word == step)
+    })
 }
 
 #[test]
