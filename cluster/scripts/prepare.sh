@@ -240,6 +240,18 @@ prepare_rust_tool() {
 # prepare_component COMMAND COMPONENT: adds a component to a minimal toolchain, if cargo lacks its command.
 prepare_component() { cargo "$1" --version >/dev/null 2>&1 || rustup component add "$2"; }
 
+# find_llvm_tool NAME: prints the path of a program such as llvm-cov for rustc's version of LLVM, and installs it if
+# necessary.
+find_llvm_tool() {
+  local major bundled
+  major=$(rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p')
+  bundled=$(rustc --print sysroot)/lib/rustlib/$(rustc --print host-tuple)/bin/$1
+  command -v "$bundled" || command -v "$1-$major" || {
+    rustup component add llvm-tools >&2 || install_packages "llvm-$major"
+    command -v "$bundled" || command -v "$1-$major"
+  }
+}
+
 # Installs cargo-deny, which checks dependencies.
 prepare_cargo_deny() { prepare_rust_tool cargo-deny 0.19.0; }
 
