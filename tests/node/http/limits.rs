@@ -1,7 +1,8 @@
 //! Rate limits.
 
 use harness::{
-    HttpClient, Issuer, Node, ServeCommand, ada_claims, expect_problem, session_heartbeat, title_json,
+    HttpClient, Issuer, KeyFile, Node, ServeCommand, ada_claims, expect_problem, session_heartbeat,
+    title_json, wait_until,
 };
 use reqwest::{Response, header};
 use serde_json::json;
@@ -42,6 +43,19 @@ async fn address_over_its_rate_limit_gets_429_with_retry_after() {
     for _ in 0..4 * BURST_S {
         assert_eq!(node.get("/v1/profiles/ada/settings").await.status(), 200, "the proxy itself");
     }
+}
+
+#[tokio::test]
+async fn key_over_its_rate_limit_gets_429_and_others_do_not() {
+    let home = TempDir::new().unwrap();
+    let keys = KeyFile::empty(home.path());
+    let greedy = keys.add_key("greedy", &["read"], &["*"]).await;
+    let modest = keys.add_key("modest", &["read"], &["*"]).await;
+    let serve = ServeCommand::with_config(home.path(), "limits.key_requests_per_s = 1");
+    let node = serve.with_setting("auth.keys_file", &keys.file).start().await;
+    let status = async |key| node.with_bearer(key).get("/v1/profiles/ada/settings").await.status();
+    wait_until(async || status(&greedy).await == 429).await;
+    assert_eq!(status(&modest).await, 200);
 }
 
 #[tokio::test]
