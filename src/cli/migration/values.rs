@@ -164,6 +164,7 @@ mod tests {
             (json!("61.5"), Some(Unit::S), 61_500),
             (json!("24670000000"), Some(Unit::Ticks), 2_467_000),
             (json!(61_000_000), Some(Unit::Us), 61_000),
+            (json!(61_000_000_000_u64), Some(Unit::Ns), 61_000),
             (json!("1:02:03"), None, 3_723_000),
             (json!("00:01:01.5"), Some(Unit::Ms), 61_500),
         ] {

@@ -337,19 +337,58 @@ fn find_keys(metadata: &[u8], issuer: &str) -> Result<JwksUrl, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::{
+        io::{BufRead, BufReader, Write},
+        net::TcpListener,
+        thread,
+    };
+
+    use tokio::time::Instant;
+
     use super::*;
 
-    /// Verified access tokens are remembered until the count changes.
-    #[test]
-    fn only_a_fetch_of_other_keys_counts_as_a_change() {
-        let one_key = r#"{"keys": [{"kty": "RSA", "n": "AQAB", "e": "AQAB"}]}"#;
-        let withdrawn = r#"{"keys": []}"#;
-        let location = JwksLocation::discover("https://id.example").expect("it is a URL");
-        let client = JwksClient::new(location, None).expect("the system has CA certificates");
-        for (text, expected) in [(one_key, 1), (one_key, 1), (withdrawn, 2), (withdrawn, 2), (one_key, 3)] {
-            client.publish(Some(KeySet::parse(text.as_bytes()).expect("it is a key set")), None);
-            assert_eq!(client.revision(), expected, "{text}");
+    /// Verified access tokens are remembered until the revision changes.
+    #[tokio::test(start_paused = true)]
+    async fn keys_are_fetched_again_in_time_and_stay_until_the_issuer_withdraws_them() {
+        const ONE_KEY: &str = r#"{"keys": [{"kty": "RSA", "n": "AQAB", "e": "AQAB"}]}"#;
+        const WITHDRAWN: &str = r#"{"keys": []}"#;
+        // Each response of the issuer, and then the revision and whether the node has a key.
+        let fetches = [
+            (ONE_KEY, 1, true),
+            (ONE_KEY, 1, true),
+            ("down", 1, true),
+            (WITHDRAWN, 2, false),
+            (ONE_KEY, 3, true),
+        ];
+        let url = serve_in_turn(fetches.map(|(body, ..)| body).into());
+        let client = Arc::new(JwksClient::new(JwksLocation::Url(url), None).unwrap());
+        let mut state = client.state.subscribe();
+        let running = Arc::clone(&client);
+        tokio::spawn(async move { running.run(Path::new("/dev/null/unsaved")).await });
+        for (body, revision, has_key) in fetches {
+            let before = Instant::now();
+            timeout(2 * JWKS_LIFETIME, state.changed()).await.unwrap().unwrap();
+            assert!(before.elapsed() <= JWKS_LIFETIME);
+            assert_eq!(
+                (client.revision(), !client.current().unwrap().is_empty()),
+                (revision, has_key),
+                "{body}"
+            );
         }
+    }
+
+    /// Starts a server that answers one request with each body.
+    fn serve_in_turn(bodies: Vec<&'static str>) -> JwksUrl {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}/", listener.local_addr().unwrap());
+        thread::spawn(move || {
+            for body in bodies {
+                let (mut stream, _) = listener.accept().unwrap();
+                BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
+                write!(stream, "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{body}").unwrap();
+            }
+        });
+        url.parse().unwrap()
     }
 
     #[test]

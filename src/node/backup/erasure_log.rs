@@ -625,13 +625,8 @@ mod tests {
             };
             let write =
                 if time < 200 { tombstone("ada", Some(&content), time) } else { span.to_write(&profile) };
-            let dot = Dot { origin: Origin::from_random(1), version: Version::from_u64(time) };
-            let mut batch = Batch::default();
-            batch.registers.insert(write.key.clone(), Some(register(&write, dot)));
-            batch.changes.push((dot, Some(write.key.clone().into())));
-            batch.vector.advance(dot.origin, dot.version);
-            Arc::get_mut(&mut store).unwrap().commit(&batch, CommitMode::Synced).unwrap();
-            log.update(&Arc::downgrade(&store), &batch.vector, Watermarking::Never)
+            let up_to = commit(&mut store, &write, time);
+            log.update(&Arc::downgrade(&store), &up_to, Watermarking::Never)
                 .expect("the disk can be written");
             compacted_bytes = log
                 .compact_if_doubled(&Arc::downgrade(&store), compacted_bytes)
@@ -639,6 +634,48 @@ mod tests {
             assert!(log.bytes(&Arc::downgrade(&store)).expect("memory can be read") < COMPACTED_BYTES_MIN);
             assert_eq!(read(&file).expect("it is there").last(), Some(&write));
         }
+    }
+
+    #[test]
+    fn compaction_drops_an_erasure_only_for_a_later_one_that_covers_all_of_it() {
+        let span = |from_ms, to_ms, time| {
+            let Write { key, stamp, .. } = tombstone("ada", None, time);
+            let scope = DeletionScope::Span(from_ms, to_ms);
+            Deletion { scope, tombstone: Tombstone::at(stamp) }.to_write(&key.title.profile)
+        };
+        let film = tombstone("ada", Some("film"), 500);
+        for (first, second, is_dropped) in [
+            (span(10, 20, 500), span(10, 21, 600), true),
+            (span(10, 20, 500), span(9, 20, 600), true),
+            (span(10, 20, 500), span(11, 30, 600), false),
+            (span(10, 20, 500), span(5, 19, 600), false),
+            (film.clone(), tombstone("ada", None, 500), true),
+            // An erasure up to an earlier date.
+            (film.clone(), tombstone("ada", None, 499), false),
+            (film.clone(), tombstone("bob", None, 600), false),
+            (film, tombstone("ada", Some("other"), 600), false),
+        ] {
+            let directory = tempfile::TempDir::new().unwrap();
+            let log = ErasureLog::new(directory.path(), "eu-1", "demo", Clock::start());
+            let mut store = new_store();
+            commit(&mut store, &first, 1);
+            commit(&mut store, &second, 2);
+            let store = Arc::downgrade(&store);
+            log.compact(&store).unwrap();
+            let kept = read(&log.file(&store).unwrap().0).unwrap();
+            assert_eq!(kept, if is_dropped { vec![second] } else { vec![first, second] });
+        }
+    }
+
+    /// Commits a write with its index entry, and returns the new vector.
+    fn commit(store: &mut Arc<MemoryStore>, write: &Write, version: u64) -> VersionVector {
+        let dot = Dot { origin: Origin::from_random(1), version: Version::from_u64(version) };
+        let mut batch = Batch::default();
+        batch.registers.insert(write.key.clone(), Some(register(write, dot)));
+        batch.changes.push((dot, Some(write.key.clone().into())));
+        batch.vector.advance(dot.origin, dot.version);
+        Arc::get_mut(store).unwrap().commit(&batch, CommitMode::Synced).unwrap();
+        batch.vector
     }
 
     #[test]

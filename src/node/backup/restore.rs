@@ -404,6 +404,16 @@ mod tests {
         }
     }
 
+    #[test]
+    fn logs_are_only_as_complete_as_the_one_that_ends_first() {
+        let mut lineage = Lineage::default();
+        lineage.add(watermark("old", 10, &["a", "b", "c"]));
+        for (cell, end_ms) in [("a", 40), ("b", 20), ("c", 30)] {
+            lineage.add(watermark(cell, end_ms, &[]));
+        }
+        assert_eq!(lineage.complete_up_to("old"), Ok(WallTime::from_ms(20)));
+    }
+
     fn watermark(cluster: &str, complete_ms: u64, successors: &[&str]) -> Watermark {
         Watermark {
             cluster: cluster.to_owned(),

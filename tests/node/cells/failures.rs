@@ -50,6 +50,27 @@ async fn frozen_cell_fails_only_its_own_viewers() {
 }
 
 #[tokio::test]
+async fn request_for_several_cells_does_not_succeed_while_one_is_down() {
+    let mut service = Service::start(TWO_CELLS).await;
+    let profiles = ["a", "b"].map(|name| service.cell(name).profile());
+    service.cell_mut("b").nodes.remove(0).kill().await;
+    let node = service.cell("a");
+
+    let response = node.post_heartbeat(&json!(profiles.each_ref().map(|it| heartbeat(it, 70_000)))).await;
+    assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
+    let problem: Value = response.json().await.unwrap();
+    assert_eq!(problem["results"][0]["result"], "stored", "{problem}");
+    assert_eq!(problem["results"][1]["problem"]["status"], 503, "a gateway must repeat it: {problem}");
+
+    let rows = profiles.map(|profile| {
+        json!({"profile": profile, "content": "old", "position_ms": 300_000, "time_ms": 1_700_000_000_000_u64})
+            .to_string()
+    });
+    let response = node.post("/v1/import", "application/x-ndjson", rows.join("\n")).await;
+    assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
+}
+
+#[tokio::test]
 async fn request_tries_the_next_node_of_a_cell() {
     let mut service = Service::start(TWO_CELLS).await;
     service.add_node("b", service.cell("b").commands[0].replication_address()).await;

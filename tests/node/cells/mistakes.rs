@@ -114,7 +114,6 @@ async fn stranger_that_takes_an_address_between_two_health_checks_gets_no_reques
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn split_refuses_a_new_cell_that_has_served_without_the_old_one() {
     let mut service = Service::start("demo=0-4095").await;
     service.cell("demo").store_heartbeat(&heartbeat("ada", 70_000)).await;
@@ -141,7 +140,6 @@ async fn split_refuses_a_new_cell_that_has_served_without_the_old_one() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn split_names_a_removed_node_and_loses_nothing_if_that_returns() {
     let mut service = Service::start("demo=0-4095").await;
     let link = WanEmulator::bind().await;

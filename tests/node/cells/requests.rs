@@ -22,7 +22,6 @@ use tokio::{
 use super::{TWO_CELLS, heartbeat, position, stored_profiles};
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn mixed_batch_is_stored_in_the_cell_of_each_profile() {
     let service = Service::start("a=0-1023 b=1024-2047 c=2048-3071 d=3072-4095").await;
     let profiles: Vec<_> = (0..200).map(|number| format!("viewer-{number}")).collect();

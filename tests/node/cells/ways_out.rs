@@ -14,7 +14,6 @@ use super::{TWO_CELLS, heartbeat, position, reshard::copy_and_retire};
 const RESHARD: [&str; 3] = ["reshard", "--from", "demo"];
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn cell_with_full_disks_is_split() {
     let mut service = Service::start("demo=0-4095").await;
     let first = service.cell("demo").commands[0].replication_address();
@@ -34,7 +33,6 @@ async fn cell_with_full_disks_is_split() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn split_waits_for_a_new_node_with_a_full_disk_and_names_it() {
     let mut service = Service::start("demo=0-4095").await;
     service.cell("demo").store_position("film", 70_000).await;
@@ -78,7 +76,6 @@ async fn new_cell_that_is_lost_after_the_change_is_restored() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn lost_new_cell_is_filled_again_before_and_after_the_switch() {
     let mut service = Service::start("demo=0-4095").await;
     service.add_cells(TWO_CELLS).await;
@@ -133,7 +130,6 @@ async fn old_cell_that_is_lost_before_the_switch_is_restored() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn backup_from_before_a_split_gets_the_erasures_of_the_new_cells() {
     let (backups, mut service) = start_with_backups().await;
     service.add_cells(TWO_CELLS).await;

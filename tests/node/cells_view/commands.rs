@@ -116,7 +116,6 @@ async fn init_and_backup_say_what_a_new_cell_lacks() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn import_compare_and_export_work_through_any_node() {
     let service = Service::start(TWO_CELLS).await;
     let [a, b] = ["a", "b"].map(|name| service.cell(name));

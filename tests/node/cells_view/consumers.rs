@@ -6,7 +6,6 @@ use harness::{HttpClient, Node, Service, expect_problem};
 use super::{TWO_CELLS, heartbeat};
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn new_cell_lists_no_changes_before_it_has_all_data() {
     let mut service = Service::start("demo=0-4095").await;
     service.cell("demo").store_heartbeat(&heartbeat("ada")).await;

@@ -57,7 +57,6 @@ async fn heartbeat_that_is_timestamped_after_an_erasure_at_another_node_does_not
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn change_of_cells_copies_the_deferred_heartbeats_of_every_member() {
     let mut service = Service::start_with_config("demo=0-4095", "playback.deferral_window_s = 10").await;
     service.add_node("demo", service.cell("demo").commands[0].replication_address()).await;

@@ -4,8 +4,8 @@ use std::fs;
 
 use harness::{
     HttpClient, Issuer, KeyFile, Node, RawConnection, ServeCommand, ada_claims, anonymous_heartbeat,
-    expect_problem, parse_problem, resume_point_path, session_heartbeat, split_response, title_json,
-    title_path, wait_until,
+    expect_problem, parse_problem, raw_request, resume_point_path, session_heartbeat, split_response,
+    title_json, title_path, wait_until,
 };
 use reqwest::{StatusCode, header};
 use serde_json::{Value, json};
@@ -54,6 +54,11 @@ async fn every_request_needs_a_valid_credential_except_health_checks() {
         assert!(challenge.contains("invalid_token"), "{value}: {challenge}");
         expect_problem(response, 401, "unauthenticated", value).await;
     }
+    // A gateway may have checked the other header.
+    let twice = format!("Authorization: Bearer {key}\r\nAuthorization: Bearer other\r\n");
+    let mut connection = RawConnection::connect(&node).await;
+    connection.send(raw_request("GET /v1/profiles/ada/history", &twice, "")).await;
+    assert_eq!(split_response(&connection.read_to_end().await).0, 401);
     for value in [format!("Bearer {key}"), format!("bearer   {key} ")] {
         assert_eq!(
             node.with_authorization(&value).get("/v1/admin/status").await.status(),

@@ -2,6 +2,7 @@
 
 use futures_util::future::join_all;
 use harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat, wait_for, wait_until};
+use playmark_http::api::IMPORT_ROWS_MAX;
 use playmark_util::clock::Clock;
 use reqwest::Response;
 use serde_json::{Value, json};
@@ -52,6 +53,38 @@ async fn erased_series_stays_erased_when_a_device_reports_later() {
     let again = open_episode(&node, "episode-2").await;
     node.store_heartbeat(&session_heartbeat(&again, 1, 5_000, "playing")).await;
     assert_eq!(node.history_titles().await, ["episode-2", "metropolis"]);
+}
+
+/// The profile takes several scans and several writes. A title without a tombstone of its own would only be hidden,
+/// and would return once 128 later erasures have displaced that of the series.
+#[tokio::test]
+async fn each_title_of_a_long_series_gets_its_own_tombstone() {
+    const EPISODES: usize = 1_300;
+    let (_home, node) = Node::start_in_temp_dir().await;
+    let row =
+        |content: &str| json!({"profile": "ada", "content": content, "time_ms": DAY_MS, "watched": true});
+    // The films keep a step of the scan from ending exactly with a write of tombstones.
+    let films = ["a film", "another film", "episode-less film"];
+    let mut rows = Vec::from(films.map(row));
+    rows.push(row("a finale that names no series"));
+    for number in 0..EPISODES {
+        let mut episode = row(&format!("episode {number}"));
+        episode["series"] = json!("long");
+        rows.push(episode);
+    }
+    rows[films.len() + 1]["next"] = json!("a finale that names no series");
+    for rows in rows.chunks(IMPORT_ROWS_MAX) {
+        let lines: Vec<_> = rows.iter().map(Value::to_string).collect();
+        node.post("/v1/import", "application/x-ndjson", lines.join("\n")).await.error_for_status().unwrap();
+    }
+
+    expect_erasure(&node, node.delete("/v1/profiles/ada/series/long").await).await;
+    let mut left = node.history_titles().await;
+    left.sort();
+    assert_eq!(left, films);
+    let export = node.get_text("/v1/profiles/ada/export").await;
+    let erased = export.lines().filter(|line| line.contains("\"episode ") && line.contains("\"tombstone\""));
+    assert_eq!(erased.count(), EPISODES);
 }
 
 #[tokio::test]
@@ -122,7 +155,6 @@ async fn span_that_ends_now_erases_a_report_that_is_ahead() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn more_concurrent_erasures_than_a_profile_keeps_are_all_accepted() {
     let (_home, node) = Node::start_in_temp_dir().await;
     node.store_films(40).await;

@@ -1,12 +1,21 @@
 //! Moving from another store: `playmark import` and its endpoint.
 
-use std::{fs, path::Path, process::Stdio};
+use std::{
+    fs,
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
-use harness::{HttpClient, KeyFile, Node, binary, expect_problem, title_path, wait_until, with_timeout};
+use axum::{Router, extract::State, routing::post};
+use harness::{HttpClient, KeyFile, Node, expect_problem, title_path};
+use playmark_http::api::IMPORT_ROWS_MAX;
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::process::Command;
+use tokio::net::TcpListener;
 
 const TABLE: &str = "\
 profile,content,position_ms,duration,time,watched,series
@@ -129,25 +138,53 @@ async fn import_stops_at_an_export_that_was_cut() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
-async fn interrupted_import_continues() {
-    const ROWS: usize = 8_000;
+async fn interrupted_import_continues_with_the_next_row_and_only_at_the_same_address() {
     let (home, node) = Node::start_in_temp_dir().await;
     let table: String = (0..ROWS).map(csv_row).collect();
     let file = write(&home, "old.csv", &("profile,content,position_s,time\n".to_owned() + &table));
-    let mut command = Command::new(binary());
-    command.args(["import", &file, "--admin", &node.admin_address.to_string()]);
-    let mut process = command.stdout(Stdio::null()).kill_on_drop(true).spawn().expect("it can be started");
+    let (is_broken, proxy) = start_proxy(&node).await;
+    proxy.run_command(&["import", &file]).await.expect_failure(1);
     let progress = format!("{file}.progress");
-    wait_until(async || Path::new(&progress).exists()).await;
-    with_timeout(process.kill()).await.expect("it is our child");
-    assert!(Path::new(&progress).exists(), "the import was complete before it was killed");
+    let saved = fs::read(&progress).expect("the first requests were stored");
 
-    let [summary, messages] = node.run_command(&["import", &file]).await.expect_code(0);
+    is_broken.store(false, Relaxed);
+    let [_, messages] = proxy.run_command(&["import", &file]).await.expect_code(0);
     assert!(messages.starts_with("playmark: continuing after "), "{messages}");
-    assert!(summary.contains(&format!("{ROWS} rows: ")) && summary.ends_with(" 0 rejected\n"), "{summary}");
-    let path = title_path("resume-points", "viewer-79", "film-7999");
-    assert_eq!(node.get_json(&path).await["position_ms"], 95_000);
+    expect_all_rows(&node).await;
+
+    fs::write(progress, saved).unwrap();
+    let (_other_home, other) = Node::start_in_temp_dir().await;
+    import(&other, &file).await;
+    expect_all_rows(&other).await;
+}
+
+/// A few more rows than the command sends at once, in four requests.
+const ROWS: usize = 4 * IMPORT_ROWS_MAX + 10;
+
+/// Starts a proxy for imports, which refuses the last row while it is broken.
+async fn start_proxy(node: &HttpClient) -> (Arc<AtomicBool>, HttpClient) {
+    let is_broken = Arc::new(AtomicBool::new(true));
+    let state = (Arc::clone(&is_broken), node.clone());
+    let forward = async |State((is_broken, node)): State<(Arc<AtomicBool>, HttpClient)>, body: String| {
+        if is_broken.load(Relaxed) && body.contains(&format!("film-{}", ROWS - 1)) {
+            return (StatusCode::BAD_REQUEST, String::new());
+        }
+        let response = node.post("/v1/import", "application/x-ndjson", body).await;
+        (response.status(), response.text().await.unwrap())
+    };
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let proxy = HttpClient::new(listener.local_addr().unwrap());
+    let router = Router::new().route("/v1/import", post(forward)).with_state(state);
+    tokio::spawn(axum::serve(listener, router).into_future());
+    (is_broken, proxy)
+}
+
+/// Checks the viewers of the first rows, and of those around the interruption.
+async fn expect_all_rows(node: &HttpClient) {
+    for (viewer, titles) in [(0, 100), (ROWS / 100, ROWS % 100)] {
+        let export = node.get_text(&format!("/v1/profiles/viewer-{viewer}/export")).await;
+        assert_eq!(export.lines().filter(|line| line.contains("\"film-")).count(), titles, "viewer-{viewer}");
+    }
 }
 
 #[tokio::test]
@@ -178,7 +215,7 @@ async fn each_row_of_a_request_is_checked_alone() {
     .await;
     expect_problem(post_import(&node, &writer, "application/json", &body).await, 422, "invalid", "JSON")
         .await;
-    let many = "{}\n".repeat(playmark_http::api::IMPORT_ROWS_MAX + 1);
+    let many = "{}\n".repeat(IMPORT_ROWS_MAX + 1);
     expect_problem(
         post_import(&node, &writer, "application/x-ndjson", &many).await,
         413,

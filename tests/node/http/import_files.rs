@@ -19,6 +19,8 @@ async fn streams_and_compressed_files_need_no_progress_file() {
         "playmark import /dev/stdin <old.csv",
         "playmark import <(cat old.csv)",
         "gzip <old.csv | playmark import -",
+        // Several members, as bgzip and many exports write them.
+        "(head -n 1 old.csv | gzip; tail -n 1 old.csv | gzip) | playmark import -",
         "gzip old.csv && playmark import old.csv.gz && rm old.csv.gz",
     ];
     for (number, script) in scripts.into_iter().enumerate() {

@@ -64,6 +64,25 @@ async fn bearer_tokens_are_verified_by_secret_or_public_key() {
 }
 
 #[tokio::test]
+async fn remembered_token_is_rejected_once_its_key_or_secret_is_withdrawn() {
+    let [issuer, next] = [Issuer::new(), Issuer::new()];
+    let home = TempDir::new().unwrap();
+    let keys = home.path().join("jwks.json");
+    fs::write(&keys, issuer.keys("one", "two").to_string()).unwrap();
+    let node = issuer.serve(home.path()).with_setting("auth.jwks_file", &keys).start().await;
+    let [by_key, by_secret] = [("EdDSA", "one"), ("HS256", "")]
+        .map(|(alg, key)| node.with_bearer(&issuer.sign(alg, key, &ada_claims())));
+
+    assert_eq!(open(&by_key, "ada").await.status(), StatusCode::CREATED);
+    fs::write(&keys, next.keys("one", "two").to_string()).unwrap();
+    wait_until(async || open(&by_key, "ada").await.status() == 401).await;
+
+    assert_eq!(open(&by_secret, "ada").await.status(), StatusCode::CREATED);
+    fs::write(issuer.secret_file(home.path()), "another secret of more than thirty-two bytes").unwrap();
+    wait_until(async || open(&by_secret, "ada").await.status() == 401).await;
+}
+
+#[tokio::test]
 async fn all_rsa_algorithms_and_es384_are_verified() {
     let issuer = Issuer::new();
     let rsa = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"];

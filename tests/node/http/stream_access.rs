@@ -16,22 +16,26 @@ use tempfile::TempDir;
 const LEEWAY_S: u64 = 30;
 
 #[tokio::test]
-async fn stream_ends_when_its_key_is_revoked_and_others_continue() {
+async fn stream_ends_when_its_key_is_revoked_or_restricted_and_others_continue() {
     let home = TempDir::new().expect("a directory can be made");
     let keys = KeyFile::empty(home.path());
     let gateway = keys.add_key("gateway", &["play", "events"], &["*"]).await;
-    let without_others = fs::read_to_string(&keys.file).expect("it is there");
+    let partner = keys.add_key("partner", &["events"], &["ada"]).await;
+    let without_others = fs::read_to_string(&keys.file).expect("it is there").replace("\"ada\"", "\"bob\"");
     let sold = keys.add_key("sold", &["events"], &["ada"]).await;
     let operator = keys.add_key("operator", &["admin"], &[]).await;
     let node = keys.start_node(home.path()).await;
     let [gateway, sold, operator] = [gateway, sold, operator].map(|key| node.with_bearer(&key));
     let mut kept = EventStream::open(&gateway, "").await;
     let revoked = follow(&sold, "ada").await;
+    let restricted = follow(&node.with_bearer(&partner), "ada").await;
+    assert_eq!(restricted.status(), StatusCode::OK);
     let overview = operator.get("/v1/admin/overview/events").await;
     assert_eq!(overview.status(), StatusCode::OK);
 
     node.reload(&keys.file, &without_others, "file reloaded").await;
     expect_end(revoked, &sold, &gateway).await;
+    assert!(!with_timeout(restricted.text()).await.unwrap().contains("secret"));
     with_timeout(overview.text()).await.expect("it ends in order");
     kept.expect_event("secret").await;
 }

@@ -10,7 +10,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::{
     Request,
     body::{Bytes, Incoming},
-    client::conn::http2,
+    client::conn::{http1, http2},
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls_pki_types::ServerName;
@@ -188,4 +188,21 @@ async fn send(
     let builder = Request::builder().method(method).uri(uri).header("content-type", "application/json");
     let request = builder.body(Full::<Bytes>::from(body)).expect("it is one");
     with_timeout(page.clone().send_request(request)).await.expect("it answers")
+}
+
+#[tokio::test]
+async fn request_is_forwarded_to_another_cell_over_tls() {
+    let home = TempDir::new().unwrap();
+    let certificate = Certificate::create(home.path());
+    let serve = ServeCommand::new(home.path()).with_setting("http.certificate", &certificate.chain);
+    let node = serve.with_setting("http.key", &certificate.key).start_behind_entry().await;
+    let entry = connect(node.address, &certificate.chain).await.unwrap();
+    let (mut sender, connection) = http1::handshake(TokioIo::new(entry)).await.unwrap();
+    tokio::spawn(connection);
+    let request = Request::get("/v1/profiles/ada/history").header("host", "localhost");
+    let response = sender.send_request(request.body(Full::<Bytes>::default()).unwrap()).await.unwrap();
+    assert_eq!(
+        (response.status().as_u16(), response.headers()["playmark-cell"].as_bytes()),
+        (200, &b"local"[..])
+    );
 }

@@ -108,7 +108,6 @@ async fn corrupt_closing_stops_the_node_instead_of_reopening_the_account() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn operator_can_serve_the_rest_of_a_corrupt_table() {
     let (home, node) = Node::start_in_temp_dir().await;
     for viewers in [0..VIEWERS / 2, VIEWERS / 2..VIEWERS] {

@@ -48,7 +48,6 @@ async fn node_with_little_memory_declines_huge_pages() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn profile_that_takes_several_commits_to_delete_is_erased_with_the_response() {
     let (_home, node) = Node::start_in_temp_dir().await;
     for batch in 0..10 {

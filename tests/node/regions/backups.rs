@@ -226,6 +226,13 @@ async fn restore_rejects_corrupt_backups_and_existing_data() {
     let output = restore(&backups.path().join("nowhere"), &target, &[]).await.expect_failure(1);
     assert!(output.contains("manifest.json"), "{output}");
 
+    let manifest = fs::read_to_string(backup.join("manifest.json")).unwrap();
+    for (old, new) in [("\"format\": ", "\"format\": 9"), ("\"CURRENT\"", "\"../store/CURRENT\"")] {
+        fs::write(backup.join("manifest.json"), manifest.replace(old, new)).unwrap();
+        restore(&backup, &target, &[]).await.expect_failure(1);
+    }
+    fs::write(backup.join("manifest.json"), manifest).unwrap();
+
     let store = backup.join("store");
     let files = fs::read_dir(&store).expect("it is there").map(|entry| entry.expect("it is there").path());
     let found = files.max_by_key(|path| fs::metadata(path).expect("it is there").len());
@@ -263,7 +270,8 @@ async fn node_backs_itself_up_and_removes_old_backups() {
         "node-1000000000000/manifest.json",
         "node-1100000000000/manifest.json",
         "node-1200000000000.partial/store",
-        "eu-1-1000/x",
+        // Of another node, whose name begins with this one's.
+        "node-0-1000/manifest.json",
     ] {
         let file = backups.path().join(name);
         fs::create_dir(file.parent().expect("it is in a directory")).expect("it is ours");
@@ -275,12 +283,11 @@ async fn node_backs_itself_up_and_removes_old_backups() {
         let entries = fs::read_dir(backups.path()).expect("it is there").flatten();
         let mut names: Vec<_> = entries.map(|entry| entry.file_name().into_string().expect("text")).collect();
         names.sort();
-        // There are also four just before the backup begins.
-        (names.len() == 4 && !names.contains(&"node-1000000000000".into())).then_some(names)
+        (!names.contains(&"node-1000000000000".into())).then_some(names)
     })
     .await;
     let [other, old, new, erasures] = &names[..] else { panic!("{names:?}") };
-    assert_eq!([other, old], ["eu-1-1000", "node-1100000000000"]);
+    assert_eq!([other, old], ["node-0-1000", "node-1100000000000"]);
     assert!(erasures.ends_with(".erasures"), "{erasures}");
     let made_at_ms: u64 = new.strip_prefix("node-").expect("its own").parse().expect("a time");
     wait_for(async || {
@@ -413,6 +420,10 @@ async fn upload_of_a_new_cluster_does_not_replace_the_erasure_log_of_a_lost_one(
     };
     let serve = ServeCommand::new(home.path()).with_setting("backup.dir", backups.path());
     let node = serve.start().await;
+    create_backup(&node).await;
+    upload_log(&backups);
+    let uploaded = erasure_log(bucket.path());
+    let from_before_the_backup = fs::read(&uploaded).unwrap();
     node.store_position("film", 61_000).await;
     let backup = bucket.path().join("backup");
     copy_directory(&create_backup(&node).await, &backup).await;
@@ -430,6 +441,12 @@ async fn upload_of_a_new_cluster_does_not_replace_the_erasure_log_of_a_lost_one(
     upload_log(&new_backups);
     let output = restore(&backup, &bucket.path().join("data"), &[]).await.expect_success();
     assert!(output.contains("from 2 log(s)") && !output.contains("applied 0"), "{output}");
+
+    // The new cluster's log is current, but knows nothing of the closing.
+    fs::write(&uploaded, from_before_the_backup).unwrap();
+    restore(&backup, &bucket.path().join("other"), &[]).await.expect_failure(2);
+    fs::remove_file(uploaded).unwrap();
+    restore(&backup, &bucket.path().join("other"), &[]).await.expect_failure(2);
 }
 
 #[tokio::test]
@@ -498,4 +515,5 @@ async fn unreadable_directory_is_reported_and_not_taken_for_an_empty_one() {
     let node = serve.with_setting("backup.interval_h", "1").start().await;
     node.wait_until_logged(&["cannot list backups"]).await;
     assert!(!node.log().contains("backup failed"));
+    node.run_command(&["backup"]).await.expect_failure(1);
 }

@@ -155,7 +155,6 @@ async fn erasures_of_a_renamed_clone_do_not_reach_the_original() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn restore_of_a_cell_ignores_a_rehearsal_of_the_cluster_that_it_replaces() {
     let backups = TempDir::new().expect("a directory can be made");
     let lines = format!("backup.dir = {:?}", backups.path());

@@ -5,7 +5,6 @@ use harness::{Authority, ThreeRegions, corrupt_log, corrupt_table, wait_for, wai
 use crate::store::corruption::corrupt_titles;
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn writes_lost_to_a_corrupt_log_are_recovered_from_peers() {
     let mut cluster = ThreeRegions::start().await;
     cluster.ap.store_films(200).await;
@@ -28,7 +27,6 @@ async fn writes_lost_to_a_corrupt_log_are_recovered_from_peers() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn node_with_a_corrupt_table_is_repaired_from_its_peers() {
     let mut cluster = ThreeRegions::start().await;
     cluster.ap.store_films(200).await;

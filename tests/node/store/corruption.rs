@@ -7,7 +7,7 @@ use std::{
 
 use playmark_core::{
     crdt::{Register, Version, VersionVector},
-    store::{Batch, CommitMode, Read, Store, StoreError},
+    store::{Batch, CachedStore, CommitMode, Read, Store, StoreError, TITLE_CACHE_BYTES},
 };
 use playmark_rocks::{RocksOptions, RocksReader, RocksStore};
 
@@ -96,10 +96,25 @@ fn flipped_bit_in_a_table_never_changes_a_result() {
     assert!(detected > FLIPS / 2, "{detected} of {FLIPS} flipped bits were met");
 }
 
+/// A salvage must not prefer an older position, or one that a later record of the journal has erased.
+#[test]
+fn salvage_reads_the_latest_of_several_records_of_a_register() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut store = CachedStore::new(open(directory.path()), TITLE_CACHE_BYTES).unwrap();
+    let key = key(0, 0);
+    let versions = [1, 2].map(|version| register(&key, Version::from_u64(version), vec![7]));
+    for version in &versions {
+        let batch = Batch { registers: [(key.clone(), Some(version.clone()))].into(), ..Batch::default() };
+        store.commit(&batch, CommitMode::Synced).unwrap();
+    }
+    drop(store);
+    let damaged = RocksReader::open_corrupt(directory.path(), RocksOptions::default()).unwrap();
+    assert_eq!(damaged.readable_journal().unwrap().get(&key), versions.last());
+}
+
 /// A power cut can leave this, in one of some thousand cases. The node then repairs the store at its
 /// next start.
 #[test]
-#[ignore = "slow"]
 fn store_with_a_torn_list_of_files_is_repaired_without_a_loss() {
     let directory = tempfile::tempdir().expect("a temporary directory can be made");
     let mut store = RocksStore::open(directory.path(), workload::small_buffers()).expect("it is new");
@@ -167,22 +182,30 @@ fn restore_format(directory: &Path, family: &str) {
 
 /// Replaces the format byte of every value in a column family.
 fn change_formats(directory: &Path, family: &str, format: u8) {
-    change_values(directory, family, |value| value[0] = format);
+    change_values(directory, family, |_, value| value[0] = format);
 }
 
 /// Damages the checksum of every title in a closed store. RocksDB's own checksums stay valid.
 pub(crate) fn corrupt_titles(directory: &Path) {
-    change_values(directory, "titles", |value| value[1] ^= 1);
+    change_values(directory, "titles", |_, value| value[1] ^= 1);
 }
 
-fn change_values(directory: &Path, family: &str, change: impl Fn(&mut [u8])) {
+/// Like [`corrupt_titles`], but only for one profile.
+pub(crate) fn corrupt_titles_of(directory: &Path, profile: &str) {
+    change_values(directory, "titles", |key, value| {
+        // A key begins with the shard, in two bytes.
+        value[1] ^= u8::from(key[2..].starts_with(profile.as_bytes()));
+    });
+}
+
+fn change_values(directory: &Path, family: &str, change: impl Fn(&[u8], &mut [u8])) {
     let families = rocksdb::DB::list_cf(&rocksdb::Options::default(), directory).expect("it is a database");
     let db = rocksdb::DB::open_cf(&rocksdb::Options::default(), directory, families)
         .expect("no process has it open");
     let handle = db.cf_handle(family).expect("the family is there");
     for entry in db.iterator_cf(handle, rocksdb::IteratorMode::Start) {
         let (key, mut value) = entry.expect("the device is sound");
-        change(&mut value);
+        change(&key, &mut value);
         db.put_cf(handle, key, value).expect("the device is sound");
     }
 }

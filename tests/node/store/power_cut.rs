@@ -77,7 +77,7 @@ fn synced_batches_survive_a_power_cut_at_any_operation() {
     let mut rng = rand::make_rng::<SmallRng>();
     let mut cuts = 0;
     let mut repaired = 0;
-    let mut marked = 0;
+    let mut false_alarms = 0;
     while cuts < requested.unwrap_or(CUTS) {
         if requested.is_none() && cuts >= CUTS_MIN && started_at.elapsed() > CUTS_TIME {
             break;
@@ -105,10 +105,10 @@ fn synced_batches_survive_a_power_cut_at_any_operation() {
             // A record that is torn in its last few bytes cannot be told from a flipped bit.
             assert!(damage.contains("checksum mismatch"), "{damage}");
             fs::remove_file(marker.path()).unwrap();
-            marked += 1;
+            false_alarms += 1;
         }
     }
-    println!("{cuts} power cuts, {repaired} repaired stores, {marked} logs that looked damaged");
+    println!("{cuts} power cuts, {repaired} repaired stores, {false_alarms} logs that looked damaged");
 }
 
 /// A synced batch is only in the journal. While syncs hang, one log gets its move to the tables, and the next log

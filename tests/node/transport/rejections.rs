@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use harness::{wait_for, with_timeout};
+use harness::{wait_for, wait_until, with_timeout};
 use playmark_core::crdt::{Version, WallTime};
 use playmark_transport::{
     CloseReason, HANDSHAKES_MAX, IDLE_TIMEOUT, LinkEvent, PeerState, ProtocolViolation, Transport,
@@ -23,6 +23,23 @@ async fn certificate_of_another_ca_is_rejected_and_reported_by_both_sides() {
     let (a, b, _emulators) = pair(demo.options("a", 1), other_ca.options("b", 2)).await;
     a.wait_for_error(&demo.name("b"), &["handshake", "UnknownIssuer"]).await;
     b.wait_for_error(&demo.name("a"), &["handshake", "UnknownIssuer"]).await;
+}
+
+/// The stranger accepts our certificate, so only our own check keeps the data from it.
+#[tokio::test]
+async fn stranger_at_an_address_to_join_gets_no_link() {
+    let demo = Authority::new("demo");
+    let other_ca = Authority::new("demo");
+    let mut with_other_ca = other_ca.options("b", 2);
+    with_other_ca.identity.ca = create_directory().join("both.crt");
+    fs::write(&with_other_ca.identity.ca, pem(&demo) + &pem(&other_ca)).unwrap();
+    let with_our_name = demo.options("a", 3);
+    for stranger in [with_other_ca, with_our_name].map(Node::start) {
+        let join = vec![stranger.address().to_string()];
+        let mut a = Node::start(TransportOptions { join, ..demo.options("a", 1) });
+        wait_until(async || !a.transport.join_errors().is_empty() || !a.events.is_empty()).await;
+        assert!(a.events.try_recv().is_err(), "a link came up");
+    }
 }
 
 #[tokio::test]
