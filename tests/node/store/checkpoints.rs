@@ -4,9 +4,12 @@ use std::{fs, path::Path, thread};
 
 use harness::wait_until;
 use playmark_core::store::{Batch, CommitMode, Store};
-use playmark_rocks::{RocksOptions, RocksStore};
+use playmark_rocks::{DamageMarker, RocksOptions, RocksStore};
 
-use crate::store::workload;
+use crate::store::workload::{self, Model};
+
+/// Limits the writes during checkpoints on a slow disk, because the model repeats them.
+const BATCHES_MAX: u64 = 300;
 
 /// A flush that had begun took the checkpoint's request for its own. The last write buffer then waited for
 /// a second one, which a quiet node never fills.
@@ -31,6 +34,28 @@ async fn checkpoint_that_begins_during_a_flush_ends_without_further_writes() {
         let checkpoint = thread::spawn(move || reader.checkpoint(&copy));
         wait_until(async || checkpoint.is_finished()).await;
         checkpoint.join().expect("it does not panic").expect("the disk is sound");
+    }
+}
+
+/// RocksDB verifies that a store has all its logs, so a checkpoint must not lack one while they rotate.
+#[test]
+fn checkpoint_of_a_busy_store_is_complete_and_not_taken_for_damage() {
+    let home = tempfile::tempdir().unwrap();
+    let mut store = RocksStore::open(&home.path().join("store"), workload::small_buffers()).unwrap();
+    let reader = store.share_reader();
+    let copies: Vec<_> = (0..8).map(|number| home.path().join(number.to_string())).collect();
+    thread::scope(|scope| {
+        let copying = scope.spawn(|| copies.iter().for_each(|copy| reader.checkpoint(copy).unwrap()));
+        for number in (1..=BATCHES_MAX).take_while(|_| !copying.is_finished()) {
+            store.commit(&workload::batch(&store, number), CommitMode::Buffered).unwrap();
+        }
+    });
+    let mut model = Model::default();
+    for copy in &copies {
+        let store = RocksStore::open(copy, workload::small_buffers()).unwrap();
+        assert_eq!(DamageMarker::of(copy).read().unwrap(), None);
+        model.advance_to(workload::last(&store));
+        model.assert_matches(&store);
     }
 }
 
