@@ -90,7 +90,7 @@ rocksdb_version() {
 
 # The defines are those of the crate's build script on Linux. Debug information would grow the
 # library from 45 MB to 1.5 GB, all of which every link reads.
-rocksdb_flags=(-std=c++20 -include cstdint -fPIC -ffunction-sections -fdata-sections -w -DLZ4=1 -DZSTD=1 -DNDEBUG=1
+rocksdb_flags=(-std=c++20 -include cstdint -fPIC -ffunction-sections -fdata-sections -w -DZSTD=1 -DNDEBUG=1
   -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION -DOS_LINUX -DROCKSDB_PLATFORM_POSIX -DROCKSDB_LIB_IO_POSIX
   -DROCKSDB_SCHED_GETCPU_PRESENT -DROCKSDB_AUXV_GETAUXVAL_PRESENT -DROCKSDB_FALLOCATE_PRESENT -DROCKSDB_RANGESYNC_PRESENT)
 
@@ -114,12 +114,11 @@ ROCKSDB_FILES_PER_CHUNK=16
 # compile_rocksdb HOME STAMP FLAG…: compiles the sources of the locked crate. Writes the stamp last,
 # so that an interrupted build never looks complete.
 compile_rocksdb() {
-  local home=$1 stamp=$2 build=$PLAYMARK_CACHE/rocksdb-build log=$PLAYMARK_CACHE/rocksdb-build.log sources lz4 zstd part
+  local home=$1 stamp=$2 build=$PLAYMARK_CACHE/rocksdb-build log=$PLAYMARK_CACHE/rocksdb-build.log sources zstd part
   shift 2
   say "compiling RocksDB, once for this user: 4 to 10 minutes on two cores"
   cargo_here fetch --locked --quiet || return
   sources=$(crate_folder librocksdb-sys)
-  lz4=$(crate_folder lz4-sys)
   zstd=$(crate_folder zstd-sys)
   rm -rf "$build"
   mkdir -p "$home" "$build"
@@ -134,7 +133,7 @@ compile_rocksdb() {
     # The caller's `set -e` has no effect here, and a library without some parts would count as complete.
     cd "$build" || exit
     printf '%s\n' *.cc | xargs -P "$(compilers /)" -I{} "${CXX:-c++}" "${rocksdb_flags[@]}" "$@" \
-      -I"$sources/rocksdb/include" -I"$sources/rocksdb" -I"$sources" -I"$lz4/liblz4/lib" -I"$zstd/zstd/lib" \
+      -I"$sources/rocksdb/include" -I"$sources/rocksdb" -I"$sources" -I"$zstd/zstd/lib" \
       -c {} -o {}.o || exit
     ar crs librocksdb.a ./*.o
   ) >"$log" 2>&1 &
