@@ -1,9 +1,12 @@
 // A React hook that follows a media element. The package exports this file as it is, as `playmark/react`.
 //
-// A *viewing* lasts until the component unmounts, or gets another `Playmark` or title. It takes a new session
-// if React replaces the element or reruns the effects, or if `incognito` changes.
+// A *viewing* lasts until the component unmounts, gets another `Playmark` or title, or closes its player. It takes
+// a new session if React replaces the element or reruns the effects, or if `incognito` changes.
 
 import { useEffect, useLayoutEffect, useRef, useState } from "react";
+
+/** A player that lacks its element or title for longer than this was closed, rather than moved. */
+const HANDOVER_MS = 3_000;
 
 // After a layout effect, React renders again synchronously, so the component gets its session before any
 // of the session's events. React 18 warns about layout effects on a server.
@@ -18,7 +21,9 @@ export function usePlaymark(playmark, content, options) {
 
   useCommitEffect(() => {
     if (!playmark || !content) return undefined;
-    if (!isOfTitle(viewing.current, playmark, content)) viewing.current = { playmark, content, applied: {} };
+    const previous = isOfTitle(viewing.current, playmark, content) ? viewing.current : null;
+    const isReopened = previous !== null && wasClosed(previous, media);
+    if (!previous || isReopened) viewing.current = { playmark, content, applied: {} };
     if (!media) return undefined;
     const { current } = viewing;
     // The handover keeps a new session from going back to `start_ms`, or to an older `state`.
@@ -26,10 +31,15 @@ export function usePlaymark(playmark, content, options) {
     const merged = Object.assign({}, wanted, handover && handover.options, takeChanges(current, wanted));
     const session = playmark.attach(media, content, merged);
     if (handover) session.takeOver(handover);
+    // A session expects its title to start at 0, but an element that stayed loaded is where the viewer left it.
+    const resumes = merged.resume !== false && !Number.isFinite(merged.start_ms);
+    if (isReopened && resumes && media === previous.left.media && media.currentTime > 0) session.seekTo(0);
     current.session = session;
     setAttached({ playmark, content, session });
     return () => {
       current.handover = session.handover;
+      // By the wall clock, because the device may sleep before the player returns.
+      current.left = { media, position_s: media.currentTime, at_ms: Date.now() };
       current.session = null;
       session.detach();
       setAttached(null);
@@ -49,6 +59,14 @@ export function usePlaymark(playmark, content, options) {
 
 function isOfTitle(record, playmark, content) {
   return record !== null && record.playmark === playmark && record.content === content;
+}
+
+/** Whether the viewer closed the player after the viewing's last session. */
+function wasClosed({ left }, media) {
+  if (!left) return false;
+  // The title may be missing for a long time during playback, while the app refetches its catalogue.
+  const hasPlayedOn = media === left.media && !media.paused && media.currentTime > left.position_s + 1;
+  return !hasPlayedOn && Math.abs(Date.now() - left.at_ms) > HANDOVER_MS;
 }
 
 /** Returns the options that have changed since the last call. A removed option is `undefined`. */

@@ -7,7 +7,7 @@ import { usePlaymark } from "playmark/react";
 
 export { play as playWithHls } from "../../../docs/examples/web/hls.js";
 
-/** Mounts a component that plays the page's title with the hook. `render` returns its element. */
+/** Mounts a component that plays the page's title with the hook. `render` returns its element, if it has attributes. */
 export function mountPlayer(page) {
   const container = document.body.appendChild(document.createElement("div"));
   const root = createRoot(container);
@@ -27,5 +27,5 @@ function Player({ page, options, attributes }) {
     page.session = session;
     session?.addEventListener("resume", ({ detail }) => page.resumes.push(detail));
   }, [session]);
-  return createElement("video", { ref, muted: true, preload: "auto", ...attributes });
+  return attributes ? createElement("video", { ref, muted: true, preload: "auto", ...attributes }) : null;
 }

@@ -5,6 +5,7 @@
 
 import { Playmark } from "/package/playmark.js";
 
+const WAYS_TO_CLOSE = ["element", "title", "both"];
 const FILM = "/film.webm";
 
 const scenarios = {
@@ -504,6 +505,71 @@ const scenarios = {
     page.unmount();
   },
 
+  async hookContinuesAfterAShortGapOrWhileItPlays(page) {
+    const options = { start_ms: 30_000 };
+    await page.render(options);
+    await page.arriveAt(30);
+    await page.seek(60);
+    page.renderWithout("element", options);
+    await page.render(options, "mini player");
+    await page.arriveAt(60);
+
+    await page.video.play();
+    page.renderWithout("title", options, "mini player");
+    const left_s = page.video.currentTime;
+    await until("it plays on", () => page.video.currentTime > left_s + 1.5);
+    passLongPause();
+    await page.render(options, "mini player");
+    check(page.video.currentTime >= 60, page.video.currentTime);
+    page.unmount();
+  },
+
+  async hookReopensAFinishedFilmAtItsBeginning(page) {
+    const options = { credits_ms: 90_000 };
+    for (const missing of WAYS_TO_CLOSE) {
+      page.content = missing;
+      await page.render(options);
+      await page.seek(100);
+      await page.closePlayer(missing, options);
+      await page.render(options);
+      check(page.video.currentTime < 1, { missing, position_s: page.video.currentTime });
+      page.unmount();
+    }
+  },
+
+  async hookReopensWhereAnotherDeviceLeftOff(page) {
+    for (const missing of WAYS_TO_CLOSE) {
+      page.content = missing;
+      await page.render({});
+      await page.seek(40);
+      await page.closePlayer(missing, {});
+      await page.store(70_000);
+      await page.render({});
+      await page.arriveAt(70);
+
+      await page.closePlayer(missing, {});
+      await page.request("PUT", `watched/${page.content}`, { watched: true });
+      await page.render({});
+      const sample = await page.playUntilSample(({ event }) => event === "playing");
+      check(sample.position_ms < 40_000 && !sample.deliberate, { missing, sample });
+      await page.expect({ completed: true });
+      page.unmount();
+    }
+  },
+
+  async hookReopensAtTheChosenStart(page) {
+    const options = { start_ms: 0 };
+    for (const missing of WAYS_TO_CLOSE) {
+      page.content = missing;
+      await page.render(options);
+      await page.seek(60);
+      await page.closePlayer(missing, options);
+      await page.render(options);
+      check(page.video.currentTime < 1, { missing, position_s: page.video.currentTime });
+      page.unmount();
+    }
+  },
+
   // Seeks of the SDK
 
   async seekThatCannotSucceedIsAProblemAndKeepsHerPlace(page) {
@@ -976,6 +1042,21 @@ class Page {
     this.video = this.#component.render(options, { key, src: FILM });
     await until("the session opens", () => !this.content || this.session?.id);
     await this.loaded();
+  }
+
+  /** Keeps the hook's component mounted, but takes away its "element", its "title" or "both". */
+  renderWithout(missing, options, key) {
+    const { content } = this;
+    if (missing !== "element") this.content = null;
+    this.#component.render(options, missing === "title" ? { key, src: FILM } : null);
+    this.content = content;
+  }
+
+  /** Like `renderWithout`, and the viewer stays away for a few seconds. */
+  async closePlayer(missing, options) {
+    this.renderWithout(missing, options);
+    await this.sendAll();
+    passLongPause();
   }
 
   unmount() {

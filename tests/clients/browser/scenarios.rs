@@ -89,6 +89,10 @@ async fn hook_follows_its_options_and_its_element() {
         "hookContinuesInAReplacedElement",
         "hookContinuesInTheCreditsAndAfterAMissingTitle",
         "hookKeepsAPrivateViewingPrivate",
+        "hookContinuesAfterAShortGapOrWhileItPlays",
+        "hookReopensAFinishedFilmAtItsBeginning",
+        "hookReopensWhereAnotherDeviceLeftOff",
+        "hookReopensAtTheChosenStart",
     ])
     .await;
 }
