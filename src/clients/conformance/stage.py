@@ -13,7 +13,7 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from urllib.parse import quote
 
@@ -24,7 +24,7 @@ GUIDE = "docs/guides/players.md"
 PARTS_GUIDE = "docs/guides/player-parts.md"
 # The parts of a client, and their sections. Those of the core are in `GUIDE`.
 PARTS = {
-    "core": ("asking-for-the-resume-point", "samples", "sending", "tokens", "retries"),
+    "core": ("asking-for-the-resume-point", "samples", "sending", "tokens", "sleep", "retries"),
     "offline": ("offline-use",),
     "regions": ("other-regions",),
     "marks": ("continue-watching", "episodes-and-short-titles", "audio-and-subtitles", "marks-and-dismissals"),
@@ -44,6 +44,8 @@ TICK_MS = 500
 WAIT_S = 2
 # A viewing counts after 3 s of playing.
 WHILE_S = 5
+# A sleeping device sleeps this long before the phone plays. Clients must notice a gap of 10 s.
+SLEEP_S = 15
 
 # The slash and the accent must be encoded in a path.
 FILM = "films/métropolis"
@@ -323,6 +325,21 @@ class Television:
         self._clock_offset_ms = offset_ms
         if self.is_running:
             self.send("clock", offset_ms)
+
+    @contextmanager
+    def asleep(self, clock_stops=False):
+        """Suspends the app without warning, as closing a laptop does. The block runs just before it wakes."""
+        self._stage.pass_time(TICK_MS / 1_000)
+        if clock_stops:
+            self.send("clock-stops")
+        self._stage.log("the device sleeps")
+        os.killpg(self._process.pid, signal.SIGSTOP)
+        self._stage.pass_time(SLEEP_S)
+        yield
+        self._stage.log("the device wakes")
+        os.killpg(self._process.pid, signal.SIGCONT)
+        if clock_stops:
+            self.send("clock-runs")
 
     def expect_at(self, noticed, position_ms, up_to_ms=None):
         allowed = range(position_ms, (up_to_ms or position_ms) + 1)

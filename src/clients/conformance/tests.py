@@ -109,6 +109,86 @@ def closed_during_a_long_outage(stage, tv):
     stage.expect_position("A few seconds at an old position have replaced the viewer's place.", 2_400_000)
 
 
+def wake_after_the_phone(stage, tv, clock_stops):
+    continue_film(stage, tv)
+    with tv.asleep(clock_stops):
+        stage.phone_stops_at(2_400)
+    tv.expect_move("The TV wakes and repeats what the viewer saw on the phone.", 2_400_000)
+    tv.play(WHILE_S)
+    tv.stop()
+    stage.expect_position("What the viewer watched after waking is lost.", tv.position_ms)
+
+
+@test("sleep")
+def sleeps_while_playing(stage, tv):
+    """The TV sleeps without pausing, the viewer continues on the phone, and the TV wakes up playing."""
+    wake_after_the_phone(stage, tv, clock_stops=False)
+
+
+@test("sleep")
+def clock_stops_during_sleep(stage, tv):
+    """The TV sleeps without pausing, and its monotonic clock stops. The viewer continues on the phone meanwhile."""
+    wake_after_the_phone(stage, tv, clock_stops=True)
+
+
+@test("sleep")
+def closed_on_waking(stage, tv):
+    """The TV sleeps while the viewer continues on the phone. On waking, it pauses a few frames later and closes."""
+    continue_film(stage, tv)
+    with tv.asleep():
+        stage.phone_stops_at(2_400)
+    tv.report("paused", tv.position_ms + TICK_MS)
+    tv.stop()
+    stage.wait_for_queue()
+    stage.expect_position("The film jumps back to where the TV fell asleep.", 2_400_000)
+
+
+@test("sleep")
+def wakes_offline(stage, tv):
+    """The TV wakes while no node responds, and keeps playing. No other device has played."""
+    continue_film(stage, tv)
+    with tv.asleep(clock_stops=True):
+        stage.network.set_all(stage.network.hanging)
+    began = time.monotonic()
+    tv.report("playing", tv.position_ms + TICK_MS)
+    if (seconds := time.monotonic() - began) >= WAIT_S:
+        raise Failure("The app freezes on waking.", f"a report waited {seconds:.1f} s for the nodes")
+    stage.go_offline()
+    tv.play(WHILE_S)
+    tv.stop()
+    stage.go_online()
+    stage.expect_position("What the viewer watched after waking is lost.", tv.position_ms)
+
+
+@test("sleep")
+def seek_on_waking(stage, tv):
+    """The TV's clock stops during sleep, while the phone plays. The TV wakes offline, and the viewer picks a scene."""
+    continue_film(stage, tv)
+    with tv.asleep(clock_stops=True):
+        stage.phone_stops_at(2_400)
+        stage.go_offline()
+    tv.seek(3_000)
+    tv.play(2)
+    tv.stop()
+    stage.go_online()
+    stage.expect_position("The scene that the viewer picked after waking is lost.", tv.position_ms)
+
+
+@test("sleep")
+def offline_before_sleep(stage, tv):
+    """The viewer watches offline. The TV's clock stops during sleep, while the phone plays. The TV wakes online."""
+    stage.go_offline()
+    tv.load()
+    tv.seek(1_200)
+    tv.pause()
+    with tv.asleep(clock_stops=True):
+        stage.phone_stops_at(2_400)
+        stage.pass_time(LATER_S)
+    stage.go_online()
+    stage.expect_arrival("What the viewer watched offline is lost.", 1_200_000)
+    stage.expect_position("The film jumps back to where the TV fell asleep.", 2_400_000)
+
+
 @test("retries")
 def network_returns(stage, tv):
     """The viewer seeks offline. When the retry delay has grown, the system says that the network is back."""

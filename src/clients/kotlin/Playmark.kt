@@ -43,6 +43,7 @@ private const val CREDENTIAL_TIMEOUT_MS = 10_000L // the app may have to ask its
 private const val WAIT_MAX_MS = 2_000L // a film waits this long for its resume point, and then plays without it
 private const val QUESTION_MS = 60_000 // after playing this long, the viewer evidently wants to stay here
 private const val QUESTIONS_MAX = 8 // sessions that wait for their resume point
+private const val SLEEP_MIN_MS = 10_000 // a longer gap in playback may be sleep, during which another device played
 private const val BACKOFF_MIN_MS = 1_000L
 private const val BACKOFF_MAX_MS = 60_000L
 private const val DRAG_GAP_MS = 400L // closer seeks are a drag of the slider. Its last position waits this long
@@ -88,7 +89,7 @@ data class SeriesProgress(val upNext: Title?, val titles: List<Title>)
  *
  * @param servers the URLs of nodes, of which the client finds the nearest
  * @param credential returns the viewer's current bearer token. It may block and throw
- * @param monotonicMs a clock that is never set, and counts while the device sleeps
+ * @param monotonicMs a clock that is never set, and preferably counts while the device sleeps
  * @param regions a URL for each region's name, in case the regions are partitioned
  * @param wallMs the milliseconds since 1970, which may be wrong
  */
@@ -189,6 +190,8 @@ class Playmark(
         private var isRewound = false // whether the player has seeked to 0, and has not played from there
         private var ownState: String? = null // the app's text
         private var storedState: String? = null // the title's text in the latest answer
+        private var awakeMs = monotonicMs() // when the player was last known to be awake
+        private var awakeWallMs = wallMs()
 
         /**
          * Up to 1 KiB of text, such as the audio and the subtitles. See "Audio and subtitles".
@@ -212,7 +215,8 @@ class Playmark(
          * Takes a sample. Call it every second while the title plays, and on each other event. A [durationMs]
          * below 1, such as Media3's `C.TIME_UNSET`, means that the length is unknown.
          *
-         * Returns where to seek, if a node has answered after [open] or [unpause] had returned.
+         * Returns where to seek, if the answer to [open] or [unpause] was late, or if another device played while
+         * this one slept.
          */
         fun report(event: Event, positionMs: Long, durationMs: Long = 0, live: Boolean = false): Long? =
             synchronized(lock) {
@@ -237,22 +241,45 @@ class Playmark(
             keepPosition()
             // With the position, the player can run on for a moment without undoing the mark.
             val mark = JSONObject().put("watched", true).put("position_ms", lastPositionMs)
-            enqueueCommand(timeline.successor ?: timeline, ++seq, mark.put("series", series).put("next", next))
+            enqueueCommand(currentTimeline(), ++seq, mark.put("series", series).put("next", next))
         }
 
         private fun ask(homeMs: Long): Long? {
             val mayPlay = CountDownLatch(1)
-            synchronized(lock) {
-                if (question?.isWaiting == false) question?.close()
-                val current = question?.takeIf { it.isOpen } ?: Question(seq, playedMs, homeMs, lastPositionMs)
-                current.mayPlay = mayPlay
-                question = current
-                asking[current] = this
-                if (asking.size > QUESTIONS_MAX) asking -= asking.keys.first().apply { close() }
-                sendSoon()
-            }
+            synchronized(lock) { openQuestion(homeMs).mayPlay = mayPlay }
             mayPlay.await(WAIT_MAX_MS, TimeUnit.MILLISECONDS)
             return synchronized(lock) { takeMove() }
+        }
+
+        private fun openQuestion(homeMs: Long): Question {
+            if (question?.isWaiting == false) question?.close()
+            val current = question?.takeIf { it.isOpen } ?: Question(seq, playedMs, homeMs, lastPositionMs)
+            question = current
+            asking[current] = this
+            if (asking.size > QUESTIONS_MAX) asking -= asking.keys.first().apply { close() }
+            noteAwake()
+            sendSoon()
+            return current
+        }
+
+        /** Asks again, without waiting, after a gap in the reports that playback does not explain. See "Sleep". */
+        private fun askAfterSleep(playedStepMs: Long) {
+            val gapMs = maxOf(monotonicMs() - awakeMs, wallMs() - awakeWallMs)
+            if (gapMs - playedStepMs > SLEEP_MIN_MS) openQuestion(lastPositionMs)
+            noteAwake()
+        }
+
+        private fun noteAwake() {
+            awakeMs = monotonicMs()
+            awakeWallMs = wallMs()
+        }
+
+        /** Returns the timeline for new activity. One whose clock stopped during sleep would backdate it. */
+        private fun currentTimeline(): Timeline {
+            val latest = timeline.successor ?: timeline
+            val missedMs = wallMs() - latest.wallStartMs - checkNotNull(latest.elapsedMs(monotonicMs()))
+            if (missedMs <= SLEEP_MIN_MS) return latest
+            return newTimeline(content, latest.session, null, monotonicMs()).also { timeline.successor = it }
         }
 
         /** Requests a session, for its resume point and its token. See "Asking for the resume point". */
@@ -323,6 +350,7 @@ class Playmark(
         private fun keepPosition() {
             question?.close()
             moveMs = null
+            noteAwake()
         }
 
         /** Returns the length to report. It does not shrink if a stream breaks off. */
@@ -344,14 +372,16 @@ class Playmark(
             when {
                 isChoice -> deliberate = true
                 stepMs < -DRIFT_MAX_MS -> deliberate = false // the player has fallen back, for example to 0
-                stepMs in 1..STEP_MAX_MS -> playedMs += stepMs
             }
+            val playedStepMs = if (stepMs in 1..STEP_MAX_MS && !isChoice) stepMs else 0
+            playedMs += playedStepMs
             question?.takeIf { playedMs - it.playedMs >= QUESTION_MS }?.close()
 
             // Only activity gets a new time. Otherwise a paused television would win over the phone.
             val isActivity = isChoice || stepMs != 0L || seq == 0
+            if (isActivity || event == Event.PLAYING) askAfterSleep(playedStepMs)
             if (isActivity) {
-                timeline = timeline.successor ?: timeline
+                timeline = currentTimeline()
                 elapsedMs = checkNotNull(timeline.elapsedMs(monotonicMs()))
             } else if (event == Event.PLAYING) {
                 return // the player is stalled
@@ -549,8 +579,8 @@ class Playmark(
     }
 
     private fun describe(timeline: Timeline): JSONObject {
-        // Only the wall clock reaches back to an earlier run.
-        val startedAgoMs = timeline.elapsedMs(monotonicMs()) ?: (wallMs() - timeline.wallStartMs).coerceAtLeast(0)
+        // The monotonic clock misses an earlier run and may miss sleep, and the wall clock may have been set back.
+        val startedAgoMs = maxOf(timeline.elapsedMs(monotonicMs()) ?: 0, wallMs() - timeline.wallStartMs)
         val moments = timeline.samples.map { it.elapsedMs } + timeline.commands.map { it.getLong("elapsed_ms") }
         return JSONObject()
             .put("content", timeline.content)

@@ -38,6 +38,7 @@ CREDENTIAL_TIMEOUT_S = 10  # the app may have to ask its identity provider
 WAIT_MAX_S = 2  # a film waits this long for its resume point, and then plays without it
 QUESTION_MS = 60_000  # after playing this long, the viewer evidently wants to stay here
 QUESTIONS_MAX = 8  # sessions that wait for their resume point
+SLEEP_MIN_MS = 10_000  # a longer gap in playback may be sleep, during which another device played
 BACKOFF_MIN_MS = 1_000
 BACKOFF_MAX_MS = 60_000
 DRAG_GAP_MS = 400  # seeks that are closer together are a drag of the slider. Its last position waits this long
@@ -241,6 +242,11 @@ class Playmark:
     def _wall_ms(self) -> int:
         return round(self._wall_clock() * 1_000)
 
+    def _age_ms(self, start_ms: int | None, wall_start_ms: int) -> int:
+        """Returns the time since both clocks were read. One may stop during sleep, and the other be set back."""
+        elapsed_ms = 0 if start_ms is None else monotonic_ms() - start_ms
+        return max(elapsed_ms, self._wall_ms() - wall_start_ms)
+
     def _enqueue(self, timeline: "_Timeline", sample: dict, is_activity: bool) -> None:
         """Queues a sample, and plans its request. See "Sending" and "Less traffic"."""
         with self._lock:
@@ -351,9 +357,7 @@ class Playmark:
             return
 
         def describe(timeline):
-            started_ago_ms = timeline.elapsed_ms
-            if started_ago_ms is None:  # only the wall clock reaches back to an earlier run
-                started_ago_ms = max(0, self._wall_ms() - timeline.wall_start_ms)
+            started_ago_ms = self._age_ms(timeline.start_ms, timeline.wall_start_ms)
             return {
                 "content": timeline.content,
                 "session": timeline.session,
@@ -409,6 +413,7 @@ class Session:
         self._is_rewound = False  # whether the player has seeked to 0, and has not played from there
         self._state: str | None = None  # the app's text
         self._stored_state: str | None = None  # the title's text in the latest answer
+        self._note_awake()
 
     @property
     def state(self) -> str | None:
@@ -435,7 +440,8 @@ class Session:
     def report(self, event: Event, position_ms: int, duration_ms: int | None = None, live: bool = False) -> int | None:
         """Takes a sample. Call it every second while the title plays, and on each other event.
 
-        Returns where to seek, if a node has answered after `open` or `unpause` had returned.
+        Returns where to seek, if the answer to `open` or `unpause` was late, or if another device
+        played while this one slept.
         """
         with self._playmark._lock:
             # Apps also rewind to stop a player. So a seek to 0 counts only once the title plays from there.
@@ -463,21 +469,45 @@ class Session:
             # With the position, the player can run on for a moment without undoing the mark.
             mark = {"watched": True, "position_ms": self._position_ms}
             mark |= {"series": self._details["series"], "next": self._details["next"]}
-            self._playmark._enqueue_command(self._timeline.successor or self._timeline, self._seq, mark)
+            self._playmark._enqueue_command(self._current_timeline(), self._seq, mark)
 
     def _ask(self, home_ms: int) -> int | None:
         with self._playmark._lock:
-            if not (self._question and self._question.is_waiting):
-                if self._question:
-                    self._question.close()
-                self._question = _Question(self, self._seq, self._played_ms, home_ms, self._position_ms)
-                self._playmark._add_question(self._question)
+            self._open_question(home_ms)
             may_play = self._question.may_play
             may_play.clear()
-            self._playmark._send_soon()
         may_play.wait(WAIT_MAX_S)
         with self._playmark._lock:
             return self._take_move()
+
+    def _open_question(self, home_ms: int) -> None:
+        if not (self._question and self._question.is_waiting):
+            if self._question:
+                self._question.close()
+            self._question = _Question(self, self._seq, self._played_ms, home_ms, self._position_ms)
+            self._playmark._add_question(self._question)
+        self._note_awake()
+        self._playmark._send_soon()
+
+    def _ask_after_sleep(self, played_ms: int) -> None:
+        """Asks again, without waiting, after a gap in the reports that playback does not explain. See "Sleep"."""
+        gap_ms = self._playmark._age_ms(self._awake_ms, self._awake_wall_ms)
+        if gap_ms - played_ms > SLEEP_MIN_MS:
+            self._open_question(self._position_ms)
+        self._note_awake()
+
+    def _note_awake(self) -> None:
+        self._awake_ms = monotonic_ms()
+        self._awake_wall_ms = self._playmark._wall_ms()
+
+    def _current_timeline(self) -> "_Timeline":
+        """Returns the timeline for new activity. One whose clock stopped during sleep would backdate it."""
+        timeline = self._timeline.successor or self._timeline
+        missed_ms = self._playmark._wall_ms() - timeline.wall_start_ms - timeline.elapsed_ms
+        if missed_ms > SLEEP_MIN_MS:
+            timeline = self._playmark._new_timeline(self._content, timeline.session, monotonic_ms())
+            self._timeline.successor = timeline
+        return timeline
 
     def _handle_answer(self, question: "_Question", reply: "_Reply") -> None:
         """Moves the film if the answer is later, and the viewer has not chosen a position since the question."""
@@ -519,6 +549,7 @@ class Session:
         if self._question:
             self._question.close()
         self._move_ms = None
+        self._note_awake()
 
     def _full_length(self, position_ms: int, duration_ms: int | None) -> int | None:
         """Returns the length to report. It does not shrink if a stream breaks off."""
@@ -537,17 +568,19 @@ class Session:
             position_ms = self._position_ms
             step_ms = 0
         is_choice = event in ("seeked", "restarted")
+        played_ms = step_ms if 0 < step_ms <= STEP_MAX_MS and not is_choice else 0
+        self._played_ms += played_ms
         if is_choice:
             self._deliberate = True
         elif step_ms < -DRIFT_MAX_MS:
             self._deliberate = False  # the player has fallen back, for example to 0 after an error
-        elif 0 < step_ms <= STEP_MAX_MS:
-            self._played_ms += step_ms
 
         # Only activity gets a new time. Otherwise a paused television would win over the phone.
         is_activity = is_choice or step_ms != 0 or self._seq == 0
+        if is_activity or event == "playing":
+            self._ask_after_sleep(played_ms)
         if is_activity:
-            self._timeline = self._timeline.successor or self._timeline
+            self._timeline = self._current_timeline()
             self._elapsed_ms = self._timeline.elapsed_ms
         elif event == "playing":
             return  # the player is stalled

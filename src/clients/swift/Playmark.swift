@@ -175,6 +175,7 @@ public final class Playmark {
         private var isRewound = false  // whether the player has seeked to 0, and has not played from there
         private var ownState: String?  // the app's text
         private var storedState: String?  // the title's text in the latest answer
+        private var awake = ContinuousClock.now  // when the player was last known to be awake. This clock counts sleep
 
         /// Up to 1 KiB of text, such as the audio and the subtitles. See "Audio and subtitles".
         ///
@@ -204,7 +205,8 @@ public final class Playmark {
 
         /// Takes a sample. Call it every second while the title plays, and on each other event.
         ///
-        /// Returns where to seek, if a node has answered after `open` or `unpause` had returned.
+        /// Returns where to seek, if the answer to `open` or `unpause` was late, or if another device played while
+        /// this one slept.
         @discardableResult
         public func report(_ event: Event, positionMs: Int64, durationMs: Int64? = nil, live: Bool = false) -> Int64? {
             // Apps also rewind to stop a player. So a seek to 0 counts only once the title plays from there.
@@ -233,6 +235,12 @@ public final class Playmark {
         }
 
         private func ask(homeMs: Int64) async -> Int64? {
+            openQuestion(homeMs: homeMs)
+            await question?.mayPlay.wait(atMost: Limit.wait)
+            return takeMove()
+        }
+
+        private func openQuestion(homeMs: Int64) {
             if question?.isWaiting != true {
                 question?.close()
                 let asked = Question(after: sample, homeMs: homeMs)
@@ -240,9 +248,14 @@ public final class Playmark {
                 playmark.asking.append((self, asked))
                 if playmark.asking.count > Limit.questions { playmark.asking.removeFirst().question.close() }
             }
+            awake = .now
             playmark.sendSoon()
-            await question?.mayPlay.wait(atMost: Limit.wait)
-            return takeMove()
+        }
+
+        /// Asks again, without waiting, after a gap in the reports that playback does not explain. See "Sleep".
+        private func askAfterSleep(playedMs: Int64) {
+            if awake.millisecondsAgo - playedMs > Limit.sleepMs { openQuestion(homeMs: sample.positionMs) }
+            awake = .now
         }
 
         /// Requests a session, for its resume point and its token. See "Asking for the resume point".
@@ -324,6 +337,7 @@ public final class Playmark {
         private func keepPosition() {
             question?.close()
             moveMs = nil
+            awake = .now
         }
 
         /// Returns the length to report. It does not shrink if a stream breaks off.
@@ -346,13 +360,14 @@ public final class Playmark {
                 sample.deliberate = true
             } else if stepMs < -Limit.driftMs {
                 sample.deliberate = false  // the player has fallen back, for example to 0 after an error
-            } else if stepMs > 0, stepMs <= Limit.stepMs {
-                sample.playedMs += stepMs
             }
+            let playedMs = (1...Limit.stepMs).contains(stepMs) && !isChoice ? stepMs : 0
+            sample.playedMs += playedMs
             if let question, sample.playedMs - question.playedMs >= Limit.questionMs { question.close() }
 
             // Only activity gets a new time. Otherwise a paused television would win over the phone.
             let isActivity = isChoice || stepMs != 0 || sample.seq == 0
+            if isActivity || event == .playing { askAfterSleep(playedMs: playedMs) }
             if isActivity {
                 timeline = timeline.successor ?? timeline
                 sample.elapsedMs = timeline.elapsedMs ?? 0
@@ -554,6 +569,7 @@ private enum Limit {
     static let wait = Duration.seconds(2)  // a film waits this long for its resume point, and then plays without it
     static let questionMs: Int64 = 60_000  // after playing this long, the viewer wants to stay here
     static let questions = 8  // sessions that wait for their resume point
+    static let sleepMs: Int64 = 10_000  // a longer gap in playback may be sleep, during which another device played
     static let backoff = Duration.seconds(1)...Duration.seconds(60)
     static let dragGap = Duration.milliseconds(400)  // closer seeks are a drag. Its last position waits this long
     static let saveInterval = Duration.seconds(5)  // between two writes while a title plays, to spare the flash

@@ -5,6 +5,23 @@ import java.util.concurrent.atomic.AtomicBoolean
 import playmark.Event
 import playmark.Playmark
 
+/** A monotonic clock that the suite can stop. */
+private object Clock {
+    private var stoppedMs: Long? = null
+    private var missedMs = 0L
+
+    @Synchronized fun read() = stoppedMs ?: (System.nanoTime() / 1_000_000 - missedMs)
+
+    @Synchronized fun stop() {
+        stoppedMs = read()
+    }
+
+    @Synchronized fun resume() {
+        missedMs = System.nanoTime() / 1_000_000 - read()
+        stoppedMs = null
+    }
+}
+
 fun main(arguments: Array<String>) {
     val (servers, profile, credential, folder, firstOffset) = arguments
     var clockOffsetMs = firstOffset.toLong()
@@ -16,7 +33,7 @@ fun main(arguments: Array<String>) {
         credential
     }
     val playmark = Playmark(servers.split(","), profile, "TV", File(folder, "playmark.json"), logIn,
-        monotonicMs = { System.nanoTime() / 1_000_000 }, regions = regions,
+        monotonicMs = Clock::read, regions = regions,
         wallMs = { System.currentTimeMillis() + clockOffsetMs })
     lateinit var session: Playmark.Session
     var durationMs = 0L
@@ -42,6 +59,8 @@ fun main(arguments: Array<String>) {
             "list" -> answer = playmark.continueWatching()?.joinToString(" ") { it.content }
             "online" -> playmark.sendNow()
             "clock" -> clockOffsetMs = words[1].toLong()
+            "clock-stops" -> Clock.stop()
+            "clock-runs" -> Clock.resume()
             "credential-hangs" -> hangs.set(true)
             "length" -> {
                 durationMs = words[1].toLong()

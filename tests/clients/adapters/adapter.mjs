@@ -4,9 +4,11 @@ import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Playmark } from "../../../src/clients/javascript/js/playmark.js";
 import { Video, installBrowser } from "./browser.mjs";
+import { installClocks } from "./clocks.mjs";
 
 const [servers, profile, credential, folder, clockOffset, regionList] = process.argv.slice(2);
-const browser = installBrowser(folder, Number(clockOffset));
+const browser = installBrowser(folder);
+const clockCommands = installClocks(clockOffset);
 const regions = regionList && Object.fromEntries(regionList.split(",").map((region) => region.split("=")));
 const hangs = [];
 const logIn = () => hangs.pop() ?? credential;
@@ -49,7 +51,7 @@ const commands = {
   "credential-hangs": () => void hangs.push(new Promise(() => {})),
   list: async () => (await playmark.continueWatching())?.map((title) => title.content).join(" "),
   online: () => void window.dispatchEvent(new Event("online")),
-  clock: (offset_ms) => browser.setClock(Number(offset_ms)),
+  ...clockCommands,
   playing: (position_ms) => video.takeMove() ?? video.advance(position_ms),
   paused() {
     video.pause();

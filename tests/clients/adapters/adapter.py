@@ -4,7 +4,8 @@ import sys
 import time
 from pathlib import Path
 
-from playmark import Playmark
+import playmark as module
+from playmark import Playmark, monotonic_ms
 
 
 def log_in():
@@ -16,6 +17,9 @@ def log_in():
 servers, profile, credential, folder, clock_offset_ms, *more = sys.argv[1:]
 regions = dict(region.split("=") for region in more[0].split(",")) if more else None
 hangs = []
+stopped_ms = None
+missed_ms = 0
+module.monotonic_ms = lambda: stopped_ms or monotonic_ms() - missed_ms
 playmark = Playmark(servers.split(","), profile, "TV", log_in, Path(folder, "playmark.json"), regions,
                     wall_clock=lambda: time.time() + int(clock_offset_ms) / 1_000)
 for line in sys.stdin:
@@ -38,6 +42,10 @@ for line in sys.stdin:
                 answer = " ".join(title["content"] for title in [page["up_next"], *watched] if title)
         case ["online"]: playmark.send_now()
         case ["credential-hangs"]: hangs.append(3_600)
+        case ["clock-stops"]: stopped_ms = module.monotonic_ms()
+        case ["clock-runs"]:
+            missed_ms = monotonic_ms() - stopped_ms
+            stopped_ms = None
         case ["clock", clock_offset_ms]: pass  # the pattern has set the variable
         case ["length", duration_ms, *live]: pass  # likewise
         case [event, position_ms]: answer = session.report(event, int(position_ms), int(duration_ms), bool(live))

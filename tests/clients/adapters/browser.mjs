@@ -5,8 +5,8 @@ import { webcrypto } from "node:crypto";
 import { existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { setImmediate as nextTask, setTimeout as sleep } from "node:timers/promises";
 
-/** Defines the globals of a page. Returns the controls of its clock and its requests. */
-export function installBrowser(folder, clockOffset_ms) {
+/** Defines the globals of a page. Returns a way to wait for its requests. */
+export function installBrowser(folder) {
   globalThis.window = new EventTarget();
   globalThis.document = Object.assign(new EventTarget(), { createDocumentFragment: () => new EventTarget() });
   globalThis.indexedDB = fileDatabase(`${folder}/indexeddb.json`);
@@ -18,9 +18,6 @@ export function installBrowser(folder, clockOffset_ms) {
       this.detail = options.detail;
     }
   };
-
-  const realNow = Date.now;
-  Date.now = () => realNow() + clockOffset_ms;
 
   let pending = 0;
   const realFetch = fetch;
@@ -36,9 +33,6 @@ export function installBrowser(folder, clockOffset_ms) {
   };
 
   return {
-    setClock(offset_ms) {
-      clockOffset_ms = offset_ms;
-    },
     async requestsDone() {
       do await sleep(20);
       while (pending > 0);

@@ -3,6 +3,7 @@
 import { webcrypto } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
+import { installClocks } from "./clocks.mjs";
 
 globalThis.crypto ??= webcrypto; // Node.js 18 lacks it
 
@@ -13,7 +14,6 @@ const { Client, Playback } = await import(`data:text/javascript,${encodeURICompo
 const [servers, profile, credential] = process.argv.slice(2);
 const hangs = [];
 const client = new Client(servers.split(","), profile, "TV", () => hangs.pop() ?? credential);
-const realNow = Date.now;
 let playback;
 let duration_ms;
 let move_ms; // where the client has moved the film, until the suite knows it
@@ -40,7 +40,7 @@ const commands = {
   },
   online: () => void (client.isUrgent = true),
   "credential-hangs": () => void hangs.push(new Promise(() => {})),
-  clock: (offset_ms) => void (Date.now = () => realNow() + Number(offset_ms)),
+  ...installClocks(0),
 };
 
 /** A real player has moved when the client says so, but the suite's only moves with the next answer. */

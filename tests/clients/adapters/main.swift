@@ -45,6 +45,7 @@ while let words = await Task.detached(operation: { readLine()?.components(separa
     case "list": answer = await playmark.continueWatching()?.map(\.content).joined(separator: " ")
     case "online": playmark.sendNow()
     case "clock": clockOffsetMs = Double(words[1])!
+    case "clock-stops", "clock-runs": break  // `ContinuousClock` keeps running during sleep
     case "credential-hangs": hangs = true
     case "length":
         durationMs = Int64(words[1])

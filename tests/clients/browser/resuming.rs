@@ -138,7 +138,7 @@ async fn device_whose_clocks_count_sleep_seeks_when_it_wakes() {
     player.browser.evaluate("void session.observe()").await;
     player.wait_until_acknowledged().await;
     play_on_other_device(&player).await;
-    player.browser.evaluate("void (startClocks(), sleepOnWindows(3_600_000))").await;
+    player.browser.evaluate("void (startClocks(), sleepOnWindows(20_000))").await;
     player.browser.wait_until("!video.seeking && video.currentTime >= 90").await;
     assert_eq!(resume_causes(&player).await, json!(["wake"]));
 }

@@ -56,8 +56,8 @@ const PAGE: &str = r#"<!doctype html><title>Cinema</title>
   window.sleepOnWindows = (ms) => (window.sleep(ms), (offset.monotonic += ms));
   // `pass` advances both clocks, while the page runs.
   window.pass = (ms) => {
-    for (; ms > 0; ms -= 60_000) {
-      window.sleepOnWindows(Math.min(ms, 60_000));
+    for (; ms > 0; ms -= 5_000) {
+      window.sleepOnWindows(Math.min(ms, 5_000));
       window.session?.observe();
     }
   };

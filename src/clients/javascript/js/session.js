@@ -13,8 +13,10 @@ const PAUSE_DRIFT_MS = 1_000;
 const MOVE_MIN_MS = 1_000;
 /** A start before this position is a restart. Nodes take a seek there for a player that rewinds. */
 const RESTART_MAX_MS = 10_000;
-/** If this much time passes between two checks, the device slept. */
-const SUSPENSION_MS = 300_000;
+/** If this much time passes between two checks, apart from playing time, the device slept. */
+const SLEEP_MIN_MS = 10_000;
+/** The threshold for a paused player. Browsers run the timers of a hidden, silent page only once a minute. */
+const PAUSED_SLEEP_MIN_MS = 300_000;
 
 const OTHER_SOURCE = "an advertisement or another title plays: see `isTitle` and `isAd`";
 
@@ -36,6 +38,7 @@ export class Session extends Emitter {
   #seq = 0;
   #sleepDetector = new SleepDetector();
   #checked_ms = monotonicNow(); // time of the last check for sleep
+  #checked_played_ms = 0; // playing time at that check
   #isPageClosed = false;
   #firstTimeline; // starts with the session, in case no node answers. `null` after a refusal
   #question = null; // the latest one
@@ -167,7 +170,7 @@ export class Session extends Emitter {
    */
   addCommand(content, command) {
     if (content !== this.#request.content) return false;
-    this.#question.close();
+    this.#keepPosition();
     // Commands are meant to be stored, also in an incognito session.
     if (this.#request.incognito || !this.#timeline?.token) return false;
     this.#seq += 1;
@@ -178,8 +181,8 @@ export class Session extends Emitter {
 
   /** Checks the player. Runs every second, and when there is a reason. */
   observe() {
-    this.#checkSleep();
     this.#playhead.count();
+    this.#checkSleep();
     if (!this.#hasMoved()) return;
     if (!this.#playhead.isPaused) this.#sample("playing");
     else if (this.#owesSample) this.#sample("paused");
@@ -243,13 +246,18 @@ export class Session extends Emitter {
   }
 
   #handleEvent(event) {
-    // The viewer wants to stay here, so no answer may move the film.
-    if (event === "seeked" || event === "ended") this.#question?.close();
+    if (event === "seeked" || event === "ended") this.#keepPosition();
     if (event === "continued") this.#ask("unpaused");
     else if (event === "failed") this.#finish("failed");
     else if (event === "seek-failed") this.#handleSeekFailure();
     else if (event === "other-source") this.#emitProblem(event, OTHER_SOURCE);
     else this.#sample(event);
+  }
+
+  /** The viewer wants to stay here, so no answer may move the film. */
+  #keepPosition() {
+    this.#checkSleep(); // now, or a later check would open another question
+    this.#question?.close();
   }
 
   #handleSeekFailure() {
@@ -264,9 +272,12 @@ export class Session extends Emitter {
 
   #checkSleep() {
     const now_ms = monotonicNow();
+    const played_ms = this.#playhead.played_ms - this.#checked_played_ms;
+    const isAtRest = this.#playhead.isPaused && played_ms === 0;
     // On Windows, the monotonic clock counts sleep. The clocks then agree, and only the gap shows it.
-    const wasSuspended = now_ms - this.#checked_ms > SUSPENSION_MS;
+    const wasSuspended = now_ms - this.#checked_ms - played_ms > (isAtRest ? PAUSED_SLEEP_MIN_MS : SLEEP_MIN_MS);
     this.#checked_ms = now_ms;
+    this.#checked_played_ms = this.#playhead.played_ms;
     const hasSlept = this.#sleepDetector.hasSlept();
     // The old timeline has missed the sleep, and would timestamp the next samples too early.
     if (hasSlept && this.#timeline) this.#continueOffline(this.#outbox.createTimeline());
@@ -422,6 +433,7 @@ export class Session extends Emitter {
     if (!this.#timeline || this.#isPageClosed || !isLoaded || hasTarget) return;
     if (event !== "seeked" && !this.#hasMoved()) return this.#repeat(event);
     if ((event === "stopped" || event === "failed") && this.#isAtPause()) return this.#repeat(event);
+    this.#checkSleep(); // after waking, an event can come before the timer
     const times = { ...this.#timeline, elapsed_ms: this.#elapsed_ms };
     if (event === "playing") event = this.#startEvent ?? event;
     this.#startEvent = null;
