@@ -101,7 +101,7 @@ impl Results {
                 (partition.served * 1e3).round() / 10.0
             }),
             Column::of_partition(
-                "viewers who cross resume too early by",
+                "time rewatched after switching regions",
                 " s",
                 SHORT_PARTITION,
                 |partition| partition.behind_s,
