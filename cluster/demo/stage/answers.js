@@ -12,7 +12,7 @@ const TOLERANCE_S = 2;
 const RULES = {
   playmark: ["Playmark", "Keeps the viewer's latest activity, whenever it arrives."],
   arrival: ["Last request wins", "A request that arrives late replaces a newer position."],
-  clock: ["Device clock wins", "Each device timestamps its reports. The television's clock is 5 min slow."],
+  clock: ["Device clock wins", "Each device timestamps its reports. The TV's clock is 5 min slow."],
 };
 
 const QUESTION = "Where does the film resume? Playmark, compared with two simpler rules:";
@@ -109,11 +109,11 @@ class Card {
     const seconds = Math.abs(difference_s);
     if (seconds <= TOLERANCE_S) return { level: "good", text: "✓ where you stopped" };
     if (this.rule === "playmark") {
-      if (hasWarning) return { level: "warn", text: `${seconds} s behind, and warns` };
+      if (hasWarning) return { level: "warn", text: `${seconds} s behind, with warning` };
       // A node needs some seconds to notice a partition.
       return { level: "warn", text: isConnected ? "synchronising …" : `${seconds} s behind for now` };
     }
     if (!isConnected) return { level: "warn", text: `${seconds} s behind until healed` };
-    return { level: "bad", text: `✗ wrong: ${seconds} s ${difference_s < 0 ? "shown again" : "skipped"}` };
+    return { level: "bad", text: `✗ wrong: ${seconds} s ${difference_s < 0 ? "replayed" : "skipped"}` };
   }
 }

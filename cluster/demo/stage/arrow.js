@@ -3,7 +3,7 @@
 
 import { setText, svg } from "/console/text.js";
 
-const LABELS = { moved: "fallback read", failed: "fallback read fails" };
+const LABELS = { moved: "fallback read", failed: "fallback read failed" };
 // Distance in pixels between the end of the line and the middle of the region. The head fills most of it.
 const GAP_PX = 20;
 

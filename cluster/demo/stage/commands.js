@@ -16,7 +16,7 @@ export class Commands {
     try {
       await runCommand(command, onOutput);
     } catch (error) {
-      onOutput(`the local cluster does not respond: ${error.message}`);
+      onOutput(`the local cluster is not responding: ${error.message}`);
     }
     return output[0];
   }

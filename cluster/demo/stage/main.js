@@ -24,7 +24,7 @@ byId("heal").addEventListener("click", () => run({ heal: {} }, "heal"));
 byId("check").addEventListener("click", async () => announce(await run("check", "check")));
 
 extend({
-  remedy: "Start the cluster again with cluster/up.",
+  remedy: "Restart the cluster with cluster/up.",
 
   // The story announces its own steps.
   get isAnnouncing() {

@@ -24,8 +24,8 @@ const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 export class Player {
   // Calls `onToggle` if the viewer presses Play or Pause, `onReports` with reports that a node has
   // accepted, and `onResume` with the position at which the film resumes, after any fallback read.
-  constructor(parent, name, { onToggle, onReports, onResume }) {
-    Object.assign(this, { name, onReports, onResume, session: null });
+  constructor(parent, name, label, { onToggle, onReports, onResume }) {
+    Object.assign(this, { name, label, onReports, onResume, session: null });
     this.place = html("span", { class: "muted" });
     this.screen = html("div", { class: "screen" });
     this.notice = html("p", { class: "notice", hidden: "" });
@@ -39,7 +39,7 @@ export class Player {
       button.addEventListener("click", () => { this.video.currentTime += seconds; });
       return button;
     });
-    const title = name[0].toUpperCase() + name.slice(1);
+    const title = label[0].toUpperCase() + label.slice(1);
     const controls = html("div", { class: "controls" }, this.toggle, ...this.seekButtons, this.position);
     const frame = html("div", { class: "frame" }, this.screen, this.notice);
     this.element = html("article", { class: "device", "data-device": name, "aria-label": title },
@@ -76,7 +76,7 @@ export class Player {
     // The last report of the previous profile may arrive later.
     playmark.addEventListener("sent", ({ detail }) => {
       if (playmark !== this.playmark) return;
-      if (this.isUnreachable) this.showStatus("connected again");
+      if (this.isUnreachable) this.showStatus("reconnected");
       this.isUnreachable = false;
       this.onReports(this, detail.samples);
     });
@@ -191,7 +191,7 @@ export class Player {
     this.element.dataset.state = this.isPlaying ? "playing" : this.session ? "paused" : "closed";
     const action = this.isPlaying ? "Pause" : "Play";
     setText(this.toggle, action);
-    this.toggle.setAttribute("aria-label", `${action} on the ${this.name}`);
+    this.toggle.setAttribute("aria-label", `${action} on the ${this.label}`);
     for (const button of this.seekButtons) button.disabled = !this.session;
   }
 

@@ -35,8 +35,8 @@ export class Stage {
       onReports: (player, samples) => this.handleReports(player, samples),
       onResume: (player, position_ms) => this.handleResume(player, position_ms),
     };
-    this.phone = new Player(find("west"), "phone", handlers);
-    this.television = new Player(find("east"), "television", handlers);
+    this.phone = new Player(find("west"), "phone", "phone", handlers);
+    this.television = new Player(find("east"), "television", "TV", handlers);
     this.linkButton.addEventListener("click", () => this.setLink(!this.isConnected));
     this.playersButton = find("players");
     this.playersButton.addEventListener("click", () => (this.isIsolated ? this.admitPlayers() : this.blockPlayers()));
@@ -59,7 +59,7 @@ export class Stage {
     this.world.update(this.places, this.isConnected, this.isolatedFromPlayers);
     this.linkButton.hidden = west === east;
     this.playersButton.hidden = west === east;
-    setText(this.playersButton, this.isIsolated ? "Let players in" : "Block players");
+    setText(this.playersButton, this.isIsolated ? "Allow players" : "Block players");
     setText(this.linkButton, this.isConnected ? "Partition regions" : "Heal the link");
     if (wasConnected !== this.isConnected) this.handleLinkChange(wasConnected === undefined);
     else if (wasIsolated !== this.isIsolated) this.handlePlayersChange();
@@ -102,11 +102,11 @@ export class Stage {
 
   describeStart(player) {
     const other = this.other(player);
-    if (player.fallbackRead === "moved") return `The ${player.name} asked ${other.city} itself, and resumed where you stopped.`;
-    if (player.fallbackRead === "failed") return `The ${player.name} cannot reach a region, and warns you. Pause, and heal the link.`;
+    if (player.fallbackRead === "moved") return `The ${player.label} asked ${other.city} directly and resumed where you stopped.`;
+    if (player.fallbackRead === "failed") return `The ${player.label} warns that a region is unreachable. Pause, then heal the link.`;
     const start_ms = Number(player.element.dataset.resumedMs);
     const start = start_ms ? `resumed at ${formatPosition(start_ms)}` : "started at 0:00";
-    return `The ${player.name} ${start}. Now resume on the ${other.name}.`;
+    return `The ${player.label} ${start}. Now resume on the ${other.label}.`;
   }
 
   hideFallbackRead() {
@@ -157,7 +157,7 @@ export class Stage {
     this.arrow.show(player.fallbackRead, player.element, player === this.phone ? east : west);
     if (this.expected_ms === undefined) return;
     const network = { isConnected: this.isConnected, hasWarning: player.fallbackRead === "failed" };
-    const question = `Where the ${player.name} resumed, compared with two simpler rules:`;
+    const question = `Where the ${player.label} resumed, compared with two simpler rules:`;
     const regions = this.askedRegions(player, this.isPartitionNoticed || Boolean(player.fallbackRead));
     this.answers.show(question, regions, position_ms, this.expected_ms, network);
     this.answers.hold(HOLD_MS);
@@ -168,7 +168,7 @@ export class Stage {
     if (isFirst) return;
     this.hideFallbackRead();
     this.hint(this.isConnected
-      ? "The regions exchange what they missed. Now press Play on the phone: its last heartbeat arrives late."
+      ? "The regions are catching up. Now press Play on the phone: its last heartbeat arrives late."
       : "The regions cannot reach each other. Watch for ten seconds, then resume on the other device.");
   }
 
@@ -177,7 +177,7 @@ export class Stage {
     this.answers.hold(0);
     this.hideFallbackRead();
     const { city } = this.television;
-    this.hint(this.isIsolated ? `No player can reach ${city}. Now resume on the phone.` : `Players reach ${city} again.`);
+    this.hint(this.isIsolated ? `No player can reach ${city}. Now resume on the phone.` : `Players can reach ${city} again.`);
   }
 
   keepActive() {
@@ -201,8 +201,8 @@ export class Stage {
     if (stop.player !== this.stop?.player || profile !== this.profile) return;
     this.isPartitionNoticed = Boolean(first.unreachable);
     this.replicate();
-    let question = `Where the ${next.name} would resume now, compared with two simpler rules:`;
-    if (this.isPartitionNoticed && !hasWarning) question = `Where the ${next.name} would resume now. All three make a fallback read:`;
+    let question = `Where the ${next.label} would resume now, compared with two simpler rules:`;
+    if (this.isPartitionNoticed && !hasWarning) question = `Where the ${next.label} would resume now. All three make a fallback read:`;
     const network = { isConnected: this.isConnected, hasWarning };
     this.answers.show(question, this.askedRegions(next, this.isPartitionNoticed), position_ms, this.stop.position_ms, network);
     // The answers for a paused film are final, unless there is another report.

@@ -65,33 +65,33 @@ export class Story {
     await stage.play(phone);
     await until(() => phone.position_ms >= PARTITION_AT_MS, signal);
 
-    stage.say(`A partition begins. The phone plays on, but ${television.city} gets no more positions.`);
+    stage.say(`The link goes down. The phone keeps playing, but ${television.city} stops getting updates.`);
     await setLink(stage, false, signal);
     await watch(phone, signal);
     await until(() => stage.isPartitionNoticed, signal);
-    stage.say(`Resume on the television. ${television.city} says what it lacks, so the television asks ${phone.city} itself.`);
+    stage.say(`Resume on the TV. ${television.city} says it may be out of date, so the TV asks ${phone.city} directly.`);
     await stage.play(television);
     await watch(television, signal);
 
-    stage.say(`Now ${television.city} is isolated from the players too.`);
+    stage.say(`Now ${television.city} is cut off from the players too.`);
     stage.blockPlayers();
     await until(() => stage.isIsolated, signal);
     await wait(2_500, signal);
-    stage.say(`Resume on the phone. Nothing can reach ${television.city}, so the phone warns you. You wait.`);
+    stage.say(`Resume on the phone. It warns you that ${television.city} is unreachable, so you wait.`);
     await stage.play(phone);
     // If the viewer watched on, this would be the latest position.
     phone.pause();
     await wait(6_000, signal);
 
-    stage.say(`The partition heals, and the regions converge: ${phone.city} gets the position of the television.`);
+    stage.say(`The partition heals and the regions converge: ${phone.city} receives the TV's position.`);
     await setLink(stage, true, signal);
     await until(() => stage.answers.isRight && !stage.isPartitionNoticed, signal);
     await wait(3_000, signal);
-    stage.say("Resume on the phone. Playmark continues where the television stopped.");
+    stage.say("Resume on the phone. Playmark picks up where the TV left off.");
     await stage.play(phone);
     stage.answers.hold(Infinity);
     await wait(3_500, signal);
-    stage.say("Playmark resumed where you stopped. The simpler rules would show part of the film again.");
+    stage.say("Playmark resumed where you stopped. The simpler rules would replay part of the film.");
   }
 }
 

@@ -16,7 +16,7 @@ const FOCUS_ORDER: [&str; 18] = [
     "button Play on the phone",
     "button Partition regions",
     "button Block players",
-    "button Play on the television",
+    "button Play on the TV",
     "textbox Profile",
     "button Inspect",
     "region Table of nodes",
@@ -95,7 +95,7 @@ async fn works_with_a_screen_reader_and_a_keyboard() {
     test.wait_for_announcement("The regions cannot reach each other").await;
     assert_eq!(test.focused_element().await, "button Heal the link");
     test.press_key("Enter").await;
-    test.wait_for_announcement("The regions exchange what they missed").await;
+    test.wait_for_announcement("The regions are catching up").await;
 
     let features = json!({"features": [{"name": "prefers-reduced-motion", "value": "reduce"}]});
     test.browser.send_devtools_command("Emulation.setEmulatedMedia", features).await;

@@ -41,11 +41,11 @@ async fn resumes_on_the_other_side_after_a_partition() {
     test.wait_for_answer("arrival", "good").await;
     test.click("#players").await;
     test.wait_for_text("[data-device=television] .status", "no response").await;
-    test.wait_for_text("[data-rule=playmark] .verdict", "and warns").await;
+    test.wait_for_text("[data-rule=playmark] .verdict", "with warning").await;
     test.wait_for_answer("arrival", "warn").await;
     assert!(test.answer("playmark").await <= partitioned_at, "us lacks the latest position");
     test.click("#players").await;
-    test.wait_for_text("[data-device=television] .status", "connected again").await;
+    test.wait_for_text("[data-device=television] .status", "reconnected").await;
     test.browser.wait_until("Number.parseFloat(document.querySelector('#lag').textContent) > 0").await;
     test.save_screenshot("partition").await;
 

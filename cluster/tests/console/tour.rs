@@ -96,7 +96,7 @@ async fn block_the_players(test: &ConsoleTest) {
     let phone = test.glance("phone").await;
     assert!(television - phone > 5.0, "television at {television}, phone resumes at {phone}");
     test.wait_for_notice("phone", "Cannot reach Frankfurt").await;
-    test.wait_for_text("[data-rule=playmark] .verdict", "and warns").await;
+    test.wait_for_text("[data-rule=playmark] .verdict", "with warning").await;
     test.save_tour_screenshot("2-warning").await;
 
     test.click("#link").await;
