@@ -93,7 +93,7 @@ impl fmt::Display for Missing {
     fn fmt(&self, formatter: &mut fmt::Formatter) -> fmt::Result {
         let Position { profile, content, expected, .. } = &self.position;
         let acknowledged_ms = expected.acknowledged_ms.unwrap_or_default();
-        write!(formatter, "{content} of {profile} was acknowledged at {acknowledged_ms} ms, but ")?;
+        write!(formatter, "{content} for {profile} was acknowledged at {acknowledged_ms} ms, but ")?;
         match &self.found_ms {
             Ok(Some(found_ms)) => write!(formatter, "is at {found_ms} ms"),
             Ok(None) => write!(formatter, "has no position"),

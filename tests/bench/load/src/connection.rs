@@ -131,7 +131,7 @@ impl Connection {
         let result = timeout(TIMEOUT, self.exchange()).await;
         let endpoint = &self.endpoint;
         let head = result
-            .map_err(|_| Failure::new("timeout", format!("{endpoint} has not answered within {TIMEOUT:?}")))?
+            .map_err(|_| Failure::new("timeout", format!("{endpoint} did not respond within {TIMEOUT:?}")))?
             .map_err(|error| Failure::new("connection failed", format!("{endpoint}: {error}")))?;
         let body = &self.received[head.bytes..];
         if !(200..300).contains(&head.status) {
@@ -189,7 +189,7 @@ impl Connection {
     async fn read_chunks(&mut self, stream: &mut Box<dyn Stream>, mut body_end: usize) -> io::Result<()> {
         loop {
             let parsed = httparse::parse_chunk_size(&self.received[body_end..]);
-            let Status::Complete((line_bytes, size)) = parsed.map_err(|_| invalid("a chunk has no size"))?
+            let Status::Complete((line_bytes, size)) = parsed.map_err(|_| invalid("missing chunk size"))?
             else {
                 self.read(stream).await?;
                 continue;
@@ -215,7 +215,7 @@ impl Connection {
     async fn read(&mut self, stream: &mut Box<dyn Stream>) -> io::Result<()> {
         self.received.reserve(READ_BYTES_MIN);
         if stream.read_buf(&mut self.received).await? == 0 {
-            return Err(io::Error::new(ErrorKind::UnexpectedEof, "the server has closed the connection"));
+            return Err(io::Error::new(ErrorKind::UnexpectedEof, "the server closed the connection"));
         }
         Ok(())
     }

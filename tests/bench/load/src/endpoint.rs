@@ -140,14 +140,14 @@ impl Tls {
         };
         let mut authorities = RootCertStore::empty();
         authorities.add_parsable_certificates(certificates);
-        ensure!(!authorities.is_empty(), "found no CA certificate; name a PEM file that has one with --ca");
+        ensure!(!authorities.is_empty(), "no CA certificates found; pass a PEM file with --ca");
         let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()?
             .with_root_certificates(authorities)
             .with_no_client_auth();
         // A URL has an IPv6 address in brackets.
         let name = ServerName::try_from(host.trim_matches(['[', ']']).to_owned())
-            .with_context(|| format!("\"{host}\" is no host name"))?;
+            .with_context(|| format!("\"{host}\" is not a valid host name"))?;
         Ok(Self { connector: Arc::new(config).into(), name })
     }
 }

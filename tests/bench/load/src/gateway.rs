@@ -80,7 +80,7 @@ impl Gateway {
         let (reply, receipt) = oneshot::channel();
         // Both fail only while the runtime shuts down.
         let _ = self.0.send(Parcel { lines, reply }).await;
-        receipt.await.unwrap_or_else(|_| Err(Failure::new("interrupted", "the gateway has ended".to_owned())))
+        receipt.await.unwrap_or_else(|_| Err(Failure::new("interrupted", "the gateway stopped".to_owned())))
     }
 }
 

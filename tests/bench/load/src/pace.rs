@@ -30,7 +30,7 @@ impl fmt::Display for Pace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "wanted {:.0} reports a second with a p99 of at most {} ms, achieved {:.0} with {} ms",
+            "target {:.0} reports/s with a p99 of at most {} ms, achieved {:.0} with {} ms",
             self.wanted_rate,
             P99_MAX.as_millis(),
             self.rate,

@@ -58,7 +58,7 @@ impl FromStr for Prefix {
             Some(Self { random: u64::from_str_radix(random, 16).ok()?, viewers: viewers.parse().ok()? })
         };
         let prefix = parse().filter(|prefix| prefix.to_string() == text);
-        prefix.ok_or("it must be the prefix that a run has printed, such as load-5f0c9a41be27-1000")
+        prefix.ok_or("expected the prefix printed by a run, such as load-5f0c9a41be27-1000")
     }
 }
 

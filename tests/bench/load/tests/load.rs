@@ -24,7 +24,7 @@ const LIVELY: &str = "--viewers 60 --seconds 4 --action-seconds 1";
 async fn viewers_play_act_and_read_and_all_positions_are_there() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let output = run(&format!("run http://{} {LIVELY}", node.address), 0).await;
-    for line in ["2 of 4 s: ", "rate: ", "errors: 0", "returns all "] {
+    for line in ["2 of 4 s: ", "rate: ", "errors: 0", "returned all "] {
         assert!(output.contains(line), "{output}");
     }
     for line in ["report while playing", "pause, seek, stop or end", "new session", "continue watching"] {
@@ -66,8 +66,8 @@ async fn run_without_errors_fails_if_the_cluster_is_too_slow() {
     let proxy = start_slow_proxy(node.address, Duration::from_millis(1_100)).await;
     let flags = "--viewers 2 --seconds 1 --action-seconds 0 --episode-percent 0 --no-tokens";
     let output = run(&format!("run http://{proxy} {flags}"), 4).await;
-    assert!(output.contains("errors: 0") && output.contains("returns all 2 "), "{output}");
-    let verdict = "FAILED, too slow: wanted 2 reports a second with a p99 of at most 1000 ms, achieved ";
+    assert!(output.contains("errors: 0") && output.contains("returned all 2 "), "{output}");
+    let verdict = "FAILED, too slow: target 2 reports/s with a p99 of at most 1000 ms, achieved ";
     assert!(last_line(&output).starts_with(verdict), "{output}");
 }
 
@@ -214,9 +214,9 @@ async fn bad_input_has_a_clear_error() {
         ("run http://playmark.example --viewers 0", "--viewers"),
         ("run eu=http://a.example us=http://b.example --viewers 1", "the number of regions"),
         ("run http://playmark.example --key-file missing.key", "cannot read missing.key"),
-        ("run https://playmark.example --ca Cargo.toml", "found no CA certificate"),
-        ("erase ada http://playmark.example", "the prefix that a run has printed"),
-        ("erase load-1-1 http://playmark.example", "the prefix that a run has printed"),
+        ("run https://playmark.example --ca Cargo.toml", "no CA certificates found"),
+        ("erase ada http://playmark.example", "the prefix printed by a run"),
+        ("erase load-1-1 http://playmark.example", "the prefix printed by a run"),
     ] {
         let output = run(arguments, 2).await;
         assert!(output.contains(error), "{arguments}: {output}");

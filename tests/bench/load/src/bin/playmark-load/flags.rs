@@ -9,17 +9,17 @@ use load::{Endpoint, Habits, Interval, Player, Prefix};
 /// Maximum of all durations: a week.
 const SECONDS_MAX: u64 = 7 * 24 * 3_600;
 
-/// Plays viewers against a Playmark cluster in real time, and reports what they notice.
+/// Load-test a Playmark cluster with simulated viewers in real time.
 #[derive(Parser)]
 #[command(name = "playmark-load", version = option_env!("PLAYMARK_VERSION").unwrap_or(env!("CARGO_PKG_VERSION")))]
 pub(crate) enum Command {
-    /// Plays viewers, and then reads each acknowledged position at each URL.
+    /// Simulate viewers, then verify every acknowledged position at every URL.
     ///
-    /// It writes only new profiles under a random prefix. The last line is the verdict. The exit code is 0 if the run
-    /// has passed, 1 if positions are missing, 2 if the run cannot start, and 3 if requests have failed. It is 4 if
-    /// the cluster is only too slow: it achieves under 90 % of the wanted reports a second, or their p99 is over 1 s.
+    /// Writes only to new profiles under a random prefix, and prints the verdict last. Exits with 0 on
+    /// success, 1 if positions are missing, 2 if the run could not start, 3 if requests failed, or 4 if
+    /// the cluster was just too slow (under 90 % of the target report rate, or a report p99 over 1 s).
     Run(Run),
-    /// Erases the profiles of a run, also of an interrupted one.
+    /// Erase a run's profiles, even if it was interrupted.
     Erase(Erase),
 }
 
@@ -27,45 +27,45 @@ pub(crate) enum Command {
 pub(crate) struct Run {
     #[command(flatten)]
     pub(crate) cluster: Cluster,
-    /// Number of viewers. They are divided evenly among the regions.
+    /// Number of viewers, split evenly across regions.
     #[arg(long, default_value_t = 1_000, value_parser = value_parser!(u32).range(1..))]
     pub(crate) viewers: u32,
-    /// Duration of the measurement.
+    /// How long to measure.
     #[arg(long, default_value_t = 60, value_parser = value_parser!(u64).range(1..=SECONDS_MAX))]
     pub(crate) seconds: u64,
-    /// Time for which viewers play before the measurement. Only its errors count.
+    /// How long to warm up before measuring. Only errors are counted during warm-up.
     #[arg(long, default_value_t = 0, value_parser = value_parser!(u64).range(..=SECONDS_MAX))]
     pub(crate) warm_up_seconds: u64,
-    /// Time between two reports of a viewer. By default, what the nodes ask for.
+    /// Reporting interval per viewer. Defaults to the interval the nodes request.
     #[arg(long, value_parser = value_parser!(u64).range(1..=SECONDS_MAX * 1_000))]
     interval_ms: Option<u64>,
-    /// Mean time until a viewer pauses, seeks or changes the title. With 0, viewers only watch.
+    /// Mean time until a viewer pauses, seeks or switches titles. Use 0 for uninterrupted playback.
     #[arg(long, default_value_t = 120, value_parser = value_parser!(u64).range(..=SECONDS_MAX))]
     action_seconds: u64,
-    /// Share of the viewers who play episodes. The others play films.
+    /// Percentage of viewers watching episodes rather than films.
     #[arg(long, default_value_t = 80, value_parser = value_parser!(u32).range(..=100))]
     pub(crate) episode_percent: u32,
-    /// Sends the heartbeats of up to this many viewers in one request, as a gateway does. A request has at most
-    /// 64 KiB, and a heartbeat waits up to 100 ms for others.
+    /// Batch heartbeats from up to this many viewers, as a gateway does. Batches are limited to 64 KiB
+    /// and delay a heartbeat by up to 100 ms.
     #[arg(long, value_name = "VIEWERS", value_parser = value_parser!(u16).range(1..=512))]
     batch: Option<u16>,
-    /// Opens no sessions. Each heartbeat then names its profile, and has the credential.
+    /// Do not open sessions; send the profile and credential with every heartbeat.
     #[arg(long)]
     no_tokens: bool,
-    /// Maximum number of connections to each URL. Further requests wait, which counts as latency.
+    /// Maximum connections per URL. Time spent waiting for one counts as latency.
     #[arg(long, default_value_t = 256, value_parser = value_parser!(u16).range(1..))]
     pub(crate) connections: u16,
-    /// Number of threads that play viewers.
+    /// Number of threads simulating viewers.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u16).range(1..=1_024))]
     pub(crate) threads: u16,
-    /// Time after the run within which each URL must return all positions.
+    /// How long to wait after the run for each URL to return all positions.
     #[arg(long, default_value_t = 30, value_parser = value_parser!(u64).range(..=SECONDS_MAX))]
     pub(crate) patience_seconds: u64,
 }
 
 #[derive(Args)]
 pub(crate) struct Erase {
-    /// The prefix that the run has printed.
+    /// The prefix printed by the run.
     pub(crate) prefix: Prefix,
     #[command(flatten)]
     pub(crate) cluster: Cluster,
@@ -74,18 +74,18 @@ pub(crate) struct Erase {
 /// How to reach the cluster.
 #[derive(Args)]
 pub(crate) struct Cluster {
-    /// Nodes or load balancers, with http or https. Each request of a viewer goes to a random URL of the
+    /// HTTP or HTTPS URLs of nodes or load balancers. Each request goes to a random URL in the
     /// viewer's region.
     #[arg(required = true, value_name = "[REGION=]URL")]
     urls: Vec<String>,
-    /// A file with a static key or a bearer token for all profiles. A run needs the scopes `play` and `read`, and an
-    /// erasure needs `write`.
+    /// File containing a static key or bearer token for all profiles. `run` needs the `play` and `read`
+    /// scopes; `erase` needs `write`.
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// A PEM file with the CA certificates for https. By default, those of the system.
+    /// PEM file of CA certificates for HTTPS. Defaults to the system trust store.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// Sends the header `Origin`, as a page does. It must be among the nodes' `http.cors_origins`.
+    /// Send this `Origin` header, as a browser does. It must be listed in the nodes' `http.cors_origins`.
     #[arg(long)]
     origin: Option<String>,
 }
@@ -127,11 +127,7 @@ impl Cluster {
     pub(crate) fn credential(&self) -> Result<Option<Arc<str>>> {
         let Some(file) = &self.key_file else { return Ok(None) };
         let text = fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
-        ensure!(
-            is_one_word(text.trim()),
-            "{} must contain one key or token, and nothing else",
-            file.display()
-        );
+        ensure!(is_one_word(text.trim()), "{} must contain only a single key or token", file.display());
         Ok(Some(text.trim().into()))
     }
 

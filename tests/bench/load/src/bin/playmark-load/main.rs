@@ -36,7 +36,7 @@ fn main() -> ExitCode {
         eprintln!("error: {error:#}");
         if let Some(Failure { status: Some(401), .. }) = error.downcast_ref() {
             eprintln!(
-                "--key-file must name a credential for all profiles, with the scopes play, read and write"
+                "--key-file must contain a credential with the play, read and write scopes for all profiles"
             );
         }
         ExitCode::from(CANNOT_RUN)
@@ -80,14 +80,14 @@ async fn run(flags: &Run) -> Result<ExitCode> {
 
     // Before the first write, so that the user has it however the run ends.
     let erase_command = flags.cluster.erase_command(prefix);
-    eprintln!("All profiles of this run begin with {prefix}. This erases them:\n  {erase_command}\n");
+    eprintln!("This run's profiles begin with {prefix}. To erase them:\n  {erase_command}\n");
     let result = tokio::select! {
         result = measure(flags, audiences, &endpoints) => result,
         Ok(()) = ctrl_c() => {
-            Ok(Verdict { line: "interrupted: no position was checked".to_owned(), code: INTERRUPTED })
+            Ok(Verdict { line: "interrupted: no positions were checked".to_owned(), code: INTERRUPTED })
         }
     };
-    println!("\nto erase the profiles of this run: {erase_command}");
+    println!("\nto erase this run's profiles: {erase_command}");
     let Verdict { line, code } = result?;
     println!("\n{line}");
     Ok(ExitCode::from(code))
@@ -125,7 +125,7 @@ async fn measure(flags: &Run, mut audiences: Vec<Audience>, endpoints: &[Endpoin
     let (summary, code) = if !is_complete {
         ("FAILED, positions are missing", POSITIONS_MISSING)
     } else if whole_run.failure_count() > 0 {
-        ("FAILED, requests have failed", REQUESTS_FAILED)
+        ("FAILED, some requests failed", REQUESTS_FAILED)
     } else if !pace.is_sufficient() {
         ("FAILED, too slow", TOO_SLOW)
     } else {
@@ -173,11 +173,11 @@ async fn check(flags: &Run, audiences: &[Audience], endpoints: &[Endpoint]) -> b
     });
     let total = positions.len();
     let results =
-        with_progress("reading the positions", total * endpoints.len(), &meter, join_all(checks)).await;
+        with_progress("checking positions", total * endpoints.len(), &meter, join_all(checks)).await;
     let mut is_complete = true;
     for (endpoint, missing) in results {
         let Some(example) = missing.first() else {
-            println!("positions: {endpoint} returns all {total} that were acknowledged");
+            println!("positions: {endpoint} returned all {total} that were acknowledged");
             continue;
         };
         println!(
@@ -196,7 +196,7 @@ async fn erase(Erase { prefix, cluster }: &Erase) -> Result<ExitCode> {
     let total = prefix.profiles().len();
     let erased =
         with_progress("erasing", total, &meter, load::erase(*prefix, &balancer, credential.as_ref(), &meter));
-    erased.await.context("cannot erase all profiles; you can repeat this command")?;
+    erased.await.context("cannot erase all profiles; rerun this command to retry")?;
     println!("erased the {total} profiles that begin with {prefix}");
     Ok(ExitCode::SUCCESS)
 }

@@ -65,7 +65,7 @@ impl Period {
             let tally = meter.take();
             let reports = tally.latencies(Kind::Report);
             eprintln!(
-                "  {} of {} s: {:.0} reports a second, p99 {}{}",
+                "  {} of {} s: {:.0} reports/s, p99 {}{}",
                 passed.as_secs(),
                 duration.as_secs(),
                 rate(reports.count(), step),
@@ -90,7 +90,7 @@ impl Period {
     pub(crate) fn print(&self, threads: u16) {
         let elapsed = self.started_at.elapsed();
         println!(
-            "\nrate: {:.0} acknowledged reports a second, and {:.0} requests a second in all, for {:.1} s\n",
+            "\nrate: {:.0} acknowledged reports/s, {:.0} total requests/s over {:.1} s\n",
             rate(self.tally.latencies(Kind::Report).count(), elapsed),
             rate(self.tally.requests, elapsed),
             elapsed.as_secs_f64()
@@ -108,7 +108,7 @@ impl Period {
             }
         }
         let cores = cpu_time().saturating_sub(self.cpu_time_before).div_duration_f64(elapsed);
-        println!("\nthe generator has used {cores:.2} cores");
+        println!("\nthe generator used {cores:.2} cores");
         if cores > BUSY_SHARE * f64::from(threads) {
             println!("  so the latencies include its own delays: raise --threads, or use several machines");
         }
@@ -122,7 +122,7 @@ pub(crate) fn print_failures(tally: &Tally) {
         println!("  {count} × {failure}");
     }
     if tally.abandoned > 0 {
-        println!("  {} reports were never acknowledged, and are not among the latencies", tally.abandoned);
+        println!("  {} reports were never acknowledged and are excluded from the latencies", tally.abandoned);
     }
 }
 
