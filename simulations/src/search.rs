@@ -50,7 +50,7 @@ pub fn saved_results() -> Vec<(Bug, RunKind, u64)> {
     let mut results = Vec::new();
     for line in SAVED_RESULTS.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let Some(result) = parse_result(line) else {
-            panic!("bugs/seeds.txt: a line is `BUG short|long|members|aged|cells SEED`, not `{line}`")
+            panic!("bugs/seeds.txt: expected `BUG short|long|members|aged|cells SEED`, found `{line}`")
         };
         results.push(result);
     }

@@ -45,8 +45,8 @@ pub fn run_all(from: u64, seeds: u64, kind: RunKind) -> ExitCode {
     let summary = run_scenarios(&scenarios);
     let seconds = start.elapsed().as_secs_f64();
     if let Some((scenario, violation)) = summary.failure {
-        println!("seed {} of scenario {} fails: {violation}", scenario.seed, crate::VERSION);
-        println!("repeat it with: {}", scenario.command());
+        println!("seed {} of scenario {} failed: {violation}", scenario.seed, crate::VERSION);
+        println!("to reproduce: {}", scenario.command());
         return ExitCode::FAILURE;
     }
     println!("{seeds} {kind} seeds passed in {seconds:.1} s");
