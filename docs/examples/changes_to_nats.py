@@ -3,10 +3,10 @@
     pip install nats-py
     python3 changes_to_nats.py http://127.0.0.1:7080 nats://127.0.0.1:4222 --key-file copy.key
 
-It needs playmark_changes.py in the same folder.
-The key needs the scopes `events` and `read` for all profiles. Without authentication, omit it.
-It saves the cursors after the changes. So start it again after any error, with any node.
-The key of a title is PROFILE.TITLE, in base64. The key PROFILE replaces all earlier ones of a profile.
+Requires playmark_changes.py in the same directory.
+The key needs the `events` and `read` scopes for all profiles. Omit it if authentication is off.
+Cursors are saved after their changes, so you can restart against any node after an error.
+Titles are stored under PROFILE.TITLE, in base64. A PROFILE entry supersedes that profile's earlier entries.
 """
 import argparse
 import asyncio
@@ -37,7 +37,7 @@ async def main(service, server):
     while True:
         page = await asyncio.to_thread(next, pages)
         if page.starts_again:
-            print("a cursor has expired: sending all titles again. Those that the service has lost stay", flush=True)
+            print("cursor expired: resending all titles. Any that the service lost remain in the bucket", flush=True)
         for profile in page.profiles:
             await put({"profile": profile, "whole_profile": True})
         for point in page.points:

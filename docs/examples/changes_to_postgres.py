@@ -1,11 +1,11 @@
-"""Keeps the PostgreSQL table `resume_points` equal to the resume points of a Playmark service.
+"""Mirrors a Playmark service's resume points into the PostgreSQL table `resume_points`.
 
     pip install 'psycopg[binary]'
     python3 changes_to_postgres.py http://127.0.0.1:7080 postgresql://localhost/video --key-file copy.key
 
-It needs playmark_changes.py in the same folder.
-The key needs the scopes `events` and `read` for all profiles. Without authentication, omit it.
-A page of changes and its cursor are one transaction. So start it again after any error, with any node.
+Requires playmark_changes.py in the same directory.
+The key needs the `events` and `read` scopes for all profiles. Omit it if authentication is off.
+Each page of changes commits with its cursor, so you can restart against any node after an error.
 """
 import argparse
 import json
@@ -19,18 +19,18 @@ SCHEMA = """
 create table if not exists resume_points (
     profile text collate "C", content text collate "C", position_ms bigint, resume_position_ms bigint,
     duration_ms bigint, watched bool, dismissed bool, series text, next text, played_at timestamptz,
-    -- The cell whose changes have listed the row last. Empty for a single cluster.
+    -- The cell that last reported this row. Empty for a single cluster.
     cell text,
     primary key (profile, content));
 create table if not exists playmark_cursors (cursors jsonb);
 insert into playmark_cursors select '{}' where not exists (select from playmark_cursors);
--- A crash may then lose the last pages, but also their cursor, so they are read again.
+-- A crash may lose the last pages along with their cursor, so they are read again.
 set synchronous_commit = off"""
 
 FIELDS = ["profile", "content", "position_ms", "resume_position_ms", "duration_ms", "watched", "dismissed",
            "series", "next"]
 
-# One statement for a whole page, because a round trip for each row would limit the rate.
+# One statement per page, because a round trip per row would limit throughput.
 UPSERT = f"""
 insert into resume_points
 select {", ".join(FIELDS)}, to_timestamp(time_ms / 1000.0), %s::text from json_to_recordset(%s::json) as page (
@@ -45,7 +45,7 @@ DELETE = "delete from resume_points where (profile, content) in (select * from u
 def write_page(page):
     gone = []
     rows = []
-    # A profile that was closed and opened again can have a title twice. A statement can change it only once.
+    # A profile that was closed and reopened can list a title twice, but a statement can update a row only once.
     for ids, point in {(point["profile"], point["content"]): point for point in page.points}.items():
         if point["position_ms"] is None and not point["watched"] and not point["dismissed"]:
             gone.append(ids)

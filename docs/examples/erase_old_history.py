@@ -1,7 +1,7 @@
-"""Erases the history that is older than a number of days, for each profile of a list.
+"""Erases history older than a given number of days for each listed profile.
 
 Playmark has no built-in TTL, so run this regularly if you must limit retention. Without --erase, it only counts.
-An interrupted run can simply be repeated. Read the warnings in docs/guides/deletion.md first.
+It is safe to rerun if interrupted. Read the warnings in docs/guides/deletion.md first.
 """
 import argparse
 import json
@@ -19,10 +19,10 @@ from urllib.request import Request, urlopen
 
 # A device may be offline for three months, and its progress must still count. This also catches 3 for three years.
 KEEP_DAYS_MIN = 92
-# The cutoff depends on this machine's clock. And a node erases the whole profile if the cutoff is in its future.
+# The cutoff depends on this machine's clock, and a node erases the whole profile if the cutoff is in its future.
 CLOCKS_APART_MAX = timedelta(hours=1)
 REQUESTS_IN_FLIGHT_MAX = 16
-# Pauses between the attempts of a request, in seconds. Together they outlast a node's restart.
+# Delays between retries, in seconds. Together they outlast a node's restart.
 RETRY_PAUSES_S = (1, 2, 4, 8, 16)
 # One invalid id must not keep the others from being erased, but a wrong key would fail millions of times.
 FAILURES_MAX = 100
@@ -30,11 +30,11 @@ PROGRESS_INTERVAL_S = 60
 
 
 class Failed(Exception):
-    """A request has failed for good."""
+    """A request failed permanently."""
 
 
 class Service:
-    """The address of any node or of a load balancer, and the file with a key if the service needs one."""
+    """A client for any node or load balancer, with an optional key file."""
 
     def __init__(self, url, key_file):
         self.url = url.rstrip("/")
@@ -56,7 +56,7 @@ class Service:
         return count
 
     def request(self, method, path):
-        """Returns the body of the response, or None if the profile is closed."""
+        """Returns the response body, or None if the profile is closed."""
         for pause_s in (*RETRY_PAUSES_S, 0):
             try:
                 with self.send(method, path) as response:
@@ -93,7 +93,7 @@ def history_path(profile, **query):
 def check_clock(date):
     now = datetime.now(timezone.utc)
     if not date or abs(parsedate_to_datetime(date) - now) > CLOCKS_APART_MAX:
-        sys.exit(f"stopped: it is {now:%c} UTC here, but {date} at the service. Correct the wrong clock")
+        sys.exit(f"stopped: it is {now:%c} UTC here, but {date} on the server. Fix whichever clock is wrong")
 
 
 def parse_arguments():
@@ -101,9 +101,9 @@ def parse_arguments():
     parser.add_argument("url", help="address of a node or a load balancer")
     parser.add_argument("profiles", type=Path, help="file with one profile id per line")
     parser.add_argument("--keep-days", type=int, required=True, help=f"days to keep, at least {KEEP_DAYS_MIN}")
-    parser.add_argument("--key-file", type=Path, help="key with the scopes read and write for all profiles")
-    parser.add_argument("--rate", type=int, default=50, help="most profiles per second (default: %(default)s)")
-    parser.add_argument("--erase", action="store_true", help="erase for good, instead of counting")
+    parser.add_argument("--key-file", type=Path, help="key with the read and write scopes for all profiles")
+    parser.add_argument("--rate", type=int, default=50, help="maximum profiles per second (default: %(default)s)")
+    parser.add_argument("--erase", action="store_true", help="erase permanently instead of counting")
     arguments = parser.parse_args()
     if arguments.keep_days < KEEP_DAYS_MIN:
         parser.error(f"--keep-days must be at least {KEEP_DAYS_MIN}")
@@ -151,19 +151,19 @@ def main():
             print(f"failed: {profile}: {error}", file=sys.stderr)
             failures += 1
         if failures == FAILURES_MAX:
-            sys.exit(f"stopped after {failures} failures and {done} other profiles")
+            sys.exit(f"stopped after {failures} failures; {done} profiles succeeded")
         if time.monotonic() - reported_at > PROGRESS_INTERVAL_S:
             print(f"{done} profiles so far", flush=True)
             reported_at = time.monotonic()
 
     if failures:
-        sys.exit(f"{failures} of {done + failures} profiles failed, and keep their old history")
+        sys.exit(f"{failures} of {done + failures} profiles failed; their old history remains")
     if not done:
-        sys.exit("the list has no profile ids")
+        sys.exit("the list contains no profile ids")
     if arguments.erase:
         print(f"erased the old history of {done} profiles")
     else:
-        print(f"would erase {old_titles} titles of {done} profiles, and older activity in other titles. Add --erase to do it")
+        print(f"would erase {old_titles} titles in {done} profiles, plus old activity in other titles. Add --erase to proceed")
 
 
 if __name__ == "__main__":

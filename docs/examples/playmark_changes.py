@@ -1,7 +1,7 @@
-"""Follows all changes of a Playmark service. changes_to_postgres.py and changes_to_nats.py import this file.
+"""Follows a Playmark service's change feed. changes_to_postgres.py and changes_to_nats.py import this file.
 
-A large service consists of cells, and each cell has its own changes and its own cursor. The errors of the node say
-which cells exist, so a consumer needs only one address. A single cluster counts as the cell with the empty name.
+A large service consists of cells, each with its own feed and cursor. A node's error responses list
+the cells, so a consumer needs only one address. A single cluster is treated as a cell with an empty name.
 """
 import json
 import sys
@@ -14,27 +14,27 @@ from urllib.parse import quote, urlencode
 from urllib.request import Request, urlopen
 
 PAUSE_S = 1
-# More than any service has cells, so that none waits for a failed one. A thread starts only when it is needed.
+# Enough for one thread per cell, so a failed cell cannot block the others. Threads start on demand.
 THREADS_MAX = 8_192
 
 
 @dataclass
 class Page:
-    """Changes of one cell. Apply the fields in this order."""
+    """Changes from one cell. Apply the fields in this order."""
 
     cell: str
     # The cursor has expired: delete what you have from this cell. The next pages list all its titles again.
     starts_again: bool = False
-    # Delete all titles of these profiles. `points` has those that are left.
+    # Delete all titles in these profiles. `points` lists the ones that remain.
     profiles: set = field(default_factory=set)
     # Store these resume points.
     points: list = field(default_factory=list)
-    # Save these cursors of all cells, and pass them to `follow` after a restart.
+    # Save these cursors (one per cell) and pass them to `follow` after a restart.
     cursors: dict = field(default_factory=dict)
 
 
 class Refused(Exception):
-    """The node has answered with an error that a retry would get, too."""
+    """The node returned a non-retryable error."""
 
     def __init__(self, problem):
         super().__init__(problem)
@@ -43,14 +43,14 @@ class Refused(Exception):
 
 
 class Service:
-    """The address of any node or of a load balancer, and the file with a key if the service needs one."""
+    """A client for any node or load balancer, with an optional key file."""
 
     def __init__(self, url, key_file=None):
         self.url = url
         self.headers = {"Authorization": f"Bearer {key_file.read_text().strip()}"} if key_file else {}
 
     def follow(self, cursors):
-        """Yields pages without end. While you store one, it reads the next of each cell."""
+        """Yields pages forever, prefetching each cell's next page while you store the current one."""
         cursors = dict(cursors) or {"": ""}
         pool = ThreadPoolExecutor(THREADS_MAX)
         readings = {}
@@ -62,7 +62,7 @@ class Service:
             start(cell)
         while True:
             wait(readings.values(), return_when=FIRST_COMPLETED)
-            # The oldest first, so that a busy cell cannot starve the others.
+            # Oldest first, so that a busy cell cannot starve the others.
             cell = next(cell for cell, reading in readings.items() if reading.done())
             try:
                 profiles, points, cursor = readings.pop(cell).result()
@@ -71,7 +71,7 @@ class Service:
                 start(cell, PAUSE_S)
                 continue
             except Refused as error:
-                if "cells" in error.problem:  # Other cells have its data, with all erasures. So the copy stays.
+                if "cells" in error.problem:  # Other cells took over its data and erasures, so keep the copy.
                     del cursors[cell]
                     for new in set(error.problem["cells"]) - set(cursors):
                         cursors[new] = ""
@@ -85,7 +85,7 @@ class Service:
                     raise
                 continue
             if not cursors[cell]:
-                # This cell may replace others. A late page of theirs must not overwrite its newer ones.
+                # This cell may replace others, whose late pages must not overwrite its newer ones.
                 for other in list(readings):
                     start(other)
             cursors[cell] = cursor

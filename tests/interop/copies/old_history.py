@@ -49,7 +49,7 @@ dry_run, erasure = [block for block in blocks("guides/deletion.md") if JOB.name 
 replacements = {"http://127.0.0.1:7080": node.url, "docs/examples": str(JOB.parent)}
 
 output = paste(dry_run, replacements)
-assert f"would erase {2 * OLD_TITLES} titles of 4 profiles" in output, output
+assert f"would erase {2 * OLD_TITLES} titles in 4 profiles" in output, output
 assert "at least 92" in expect_failure(node, ["ada"], keep_days=91)
 assert "no profile ids" in expect_failure(node, [])
 errors = expect_failure(node, ["ada"] * 1_000, "--rate=500", key_file=read_key)
@@ -83,6 +83,6 @@ runpy.run_path({str(JOB)!r}, run_name="__main__")
 """
 flags = [node.url, folder / "profiles.txt", "--erase", "--keep-days=730", f"--key-file={key}"]
 job = subprocess.run([sys.executable, "-c", ahead, *flags], capture_output=True, text=True)
-assert job.returncode == 1 and "Correct the wrong clock" in job.stderr, job
+assert job.returncode == 1 and "Fix whichever clock is wrong" in job.stderr, job
 assert titles(node, "ada") == ["recent"]
 print("a wrong clock erases nothing")
