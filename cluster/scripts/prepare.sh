@@ -93,7 +93,7 @@ prepare_builds() {
 share_dependencies() {
   local shared=$PLAYMARK_CACHE/dependencies new
   if ! can_link_to_cache; then
-    say "note: new clones will compile their own dependencies, because hard links to $PLAYMARK_CACHE fail"
+    say "note: new clones will compile their own dependencies: cannot hard-link to $PLAYMARK_CACHE"
     return
   fi
   new=$(mktemp -d "$shared.XXXXXX")
@@ -112,7 +112,7 @@ prepare_python() {
   stamp=$(python3 --version 2>&1; cat "$2")
   [ "$(cat "$home/stamp" 2>/dev/null)" != "$stamp" ] || return 0
   python3 -c 'import ensurepip, venv' 2>/dev/null || install_packages python3-venv
-  say "installing the packages of $2 into $home …"
+  say "installing packages from $2 into $home …"
   rm -rf "$home"
   python3 -m venv "$home"
   "$home/bin/pip" install --quiet --disable-pip-version-check --requirement "$2"
@@ -154,7 +154,7 @@ prepare_linux_compilers() {
 
 # ask_to_install WHAT COMMAND: exits, and prints the command that installs something.
 ask_to_install() {
-  fail "missing: $1. Run this command, and then try again:
+  fail "missing: $1. Run this command and try again:
   $2"
 }
 
@@ -174,11 +174,11 @@ install_packages() {
   local as_root=()
   [ "$(id -u)" = 0 ] || as_root=(sudo)
   command -v apt-get >/dev/null ||
-    fail "missing: $*. Install your distribution's packages for them (these are Debian's names) and run this again."
+    fail "missing: $*. Install your distribution's equivalents of these Debian packages and try again."
   local command="sudo apt-get update && sudo apt-get install -y --no-install-recommends $*"
   [ "$(id -u)" = 0 ] || command -v sudo >/dev/null || ask_to_install "$*" "$command"
   if [ -t 0 ]; then
-    confirm "Install these packages of the system with apt-get: $*?" || ask_to_install "$*" "$command"
+    confirm "Install these system packages with apt-get: $*?" || ask_to_install "$*" "$command"
   else
     [ "$(id -u)" = 0 ] || sudo -n true 2>/dev/null || ask_to_install "$*" "$command"
   fi
@@ -212,7 +212,7 @@ prepare_conda() {
     # Clones share the cache, and may need the same programs at the same time.
     flock 9
     [ "$(cat "$home/stamp" 2>/dev/null)" != "$*" ] || exit 0
-    command -v micromamba >/dev/null || fail "missing: micromamba, to install these packages of conda-forge: $*"
+    command -v micromamba >/dev/null || fail "missing: micromamba, needed for these conda-forge packages: $*"
     say "installing $* into $home …"
     rm -rf "$home"
     micromamba create --yes --quiet --prefix "$home" --channel conda-forge "$@" >&2 || exit

@@ -27,7 +27,7 @@ prepare_rocksdb() {
   else
     # The flags below are those of Linux.
     rm -f "$settings"
-    say "cargo compiles RocksDB with the first build of this clone, which takes up to an hour of CPU time"
+    say "cargo will compile RocksDB during this clone's first build, which takes up to an hour of CPU time"
   fi
 }
 
@@ -55,7 +55,7 @@ print_link_settings() {
   elif [ -e "$1/librocksdb.a" ]; then
     echo 'ROCKSDB_STATIC = "1"'
   else
-    fail "$1 has no librocksdb.so, .dylib or .a. Correct ROCKSDB_LIB_DIR, or unset it to compile RocksDB."
+    fail "no librocksdb.so, .dylib or .a in $1. Fix ROCKSDB_LIB_DIR, or unset it to compile RocksDB."
   fi
 }
 
@@ -76,7 +76,7 @@ ensure_rocksdb() {
   # One build at a time, for all clones of this user.
   mkdir -p "$PLAYMARK_CACHE"
   exec 9>"$PLAYMARK_CACHE/rocksdb.lock"
-  if command -v flock >/dev/null && ! flock -n 9; then say "waiting for another build of RocksDB"; flock 9; fi
+  if command -v flock >/dev/null && ! flock -n 9; then say "waiting for another RocksDB build"; flock 9; fi
   stamp="librocksdb-sys $(rocksdb_version) $1 ${rocksdb_flags[*]} ${*:2}"
   if [ "$(cat "$home/stamp" 2>/dev/null)" != "$stamp" ] || [ ! -f "$home/librocksdb.a" ]; then
     timed RocksDB compile_rocksdb "$home" "$stamp" "$@"
@@ -116,7 +116,7 @@ ROCKSDB_FILES_PER_CHUNK=16
 compile_rocksdb() {
   local home=$1 stamp=$2 build=$PLAYMARK_CACHE/rocksdb-build log=$PLAYMARK_CACHE/rocksdb-build.log sources zstd part
   shift 2
-  say "compiling RocksDB, once for this user: 4 to 10 minutes on two cores"
+  say "compiling RocksDB (once per user): 4 to 10 minutes on two cores"
   cargo_here fetch --locked --quiet || return
   sources=$(crate_folder librocksdb-sys)
   zstd=$(crate_folder zstd-sys)

@@ -64,7 +64,7 @@ impl Board {
         let mut lines = Vec::new();
         for (region, messages) in &self.error_messages {
             for (message, count) in messages {
-                lines.push(format!("{region}: {count} times {message}"));
+                lines.push(format!("{region}: {message} ({count} times)"));
             }
         }
         lines
@@ -137,7 +137,7 @@ fn summary(cluster: &LocalCluster, viewers: &Viewers) -> [String; 4] {
     let partitions = cluster.partition_names().join(" ");
     [
         format!(
-            "{} viewers; resume points after a device change: {} right, {} stale, {} wrong",
+            "{} viewers; resume points after a device switch: {} right, {} stale, {} wrong",
             cluster.topology().viewers.count,
             changes.right,
             changes.stale,
@@ -149,7 +149,7 @@ fn summary(cluster: &LocalCluster, viewers: &Viewers) -> [String; 4] {
         ),
         match stats.ack_ms {
             Some(AckMs { p50, p99, .. }) => {
-                format!("acknowledged after {p50:.1} ms (p50), {p99:.1} ms (p99)")
+                format!("write latency: {p50:.1} ms (p50), {p99:.1} ms (p99)")
             }
             None => "nothing acknowledged yet".to_owned(),
         },

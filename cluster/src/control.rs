@@ -39,83 +39,82 @@ const OUTPUT_LINES_MAX: usize = 64;
 #[derive(Clone, PartialEq, Debug, Subcommand, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Command {
-    /// Isolate a region, and wait until all nodes have noticed. Or partition only two regions.
+    /// Isolate a region and wait for all nodes to notice, or cut the link between two regions.
     ///
-    /// Apps still reach every region. To cut them off from one, use `pause` or `kill`.
+    /// Apps can still reach every region. To cut them off from one, use `pause` or `kill`.
     Partition {
         /// The region to isolate, or the first of two.
         from: String,
-        /// Second region. Or `players`, which stops only the simulated viewers and the demo, not your app.
+        /// Second region, or `players` to block the simulated viewers and the demo (but not your app).
         to: Option<String>,
-        /// Only from the first region to the second.
+        /// Affect only traffic from the first region to the second.
         #[arg(long, requires = "to")]
         one_way: bool,
     },
-    /// Undo partition, slow and loss, everywhere or only for some regions, and wait until all regions
-    /// converge.
+    /// Undo `partition`, `slow` and `loss` everywhere or for the given regions, and wait for convergence.
     Heal {
-        /// The region whose links to heal, or the first of two.
+        /// The region to reconnect, or the first of two.
         from: Option<String>,
         /// Second region, or `players`.
         to: Option<String>,
     },
-    /// Set the delay or the bandwidth between two regions. Requests of apps are not slowed.
+    /// Set the delay or bandwidth between two regions. App requests are unaffected.
     Slow {
         /// First region.
         from: String,
         /// Second region.
         to: String,
-        /// One-way delay of a packet in milliseconds.
+        /// One-way delay in milliseconds.
         #[arg(long, value_name = "MS", required_unless_present = "rate_mbit")]
         delay_ms: Option<f64>,
         /// Bandwidth in megabits per second.
         #[arg(long, value_name = "MBIT")]
         rate_mbit: Option<f64>,
-        /// Only from the first region to the second.
+        /// Affect only traffic from the first region to the second.
         #[arg(long)]
         one_way: bool,
     },
-    /// Set the packet loss between two regions. Requests of apps lose no packets.
+    /// Set the packet loss between two regions. App requests are unaffected.
     Loss {
         /// First region.
         from: String,
         /// Second region.
         to: String,
-        /// Percentage of packets that are lost.
+        /// Percentage of packets to drop.
         percent: f64,
-        /// Only from the first region to the second.
+        /// Affect only traffic from the first region to the second.
         #[arg(long)]
         one_way: bool,
     },
-    /// Pause a region, a cell or a node (SIGSTOP). The start command continues it.
+    /// Pause a region, cell or node (SIGSTOP). Use `start` to resume it.
     Pause {
         /// Region, cell or node.
         name: String,
     },
-    /// Restart a node with an empty disk, and wait until all regions converge.
+    /// Restart a node with an empty disk and wait for convergence.
     Wipe {
-        /// Node, or region with one node.
+        /// Node or single-node region.
         name: String,
     },
-    /// Restart a node with a wrong clock, and wait until all regions converge.
+    /// Restart a node with a skewed clock and wait for convergence.
     Skew {
-        /// Node, or region with one node.
+        /// Node or single-node region.
         name: String,
-        /// Clock offset in milliseconds; 0 corrects the clock.
+        /// Clock offset in milliseconds; 0 resets the clock.
         #[arg(allow_negative_numbers = true)]
         offset_ms: i64,
     },
-    /// Add a node to a region, and wait until all regions converge.
+    /// Add a node to a region and wait for convergence.
     Add {
         /// Region.
         region: String,
     },
     /// Shut down a node and remove it from the cluster.
     Remove {
-        /// Node, or region with one node.
+        /// Node or single-node region.
         name: String,
     },
-    /// Run random commands for a while, then heal everything and wait until all regions converge.
+    /// Run random commands for a while, then heal everything and wait for convergence.
     Chaos {
         /// Random seed. The same seed gives the same commands.
         #[arg(long, default_value_t = 0)]
@@ -124,26 +123,26 @@ pub enum Command {
         #[arg(long, default_value_t = 1.0)]
         minutes: f64,
     },
-    /// Write a file with all commands, output and statistics since the start.
+    /// Write all commands, output and statistics since startup to a file.
     Diagnostics,
-    /// Kill a region, a cell or a node (SIGKILL), as in a crash. All that it has written stays on its disk.
+    /// Kill a region, cell or node (SIGKILL) to simulate a crash. Everything it wrote stays on disk.
     Kill {
         /// Region, cell or node.
         name: String,
     },
-    /// Start killed nodes, continue paused ones, and wait until all regions converge.
+    /// Start killed nodes, resume paused ones and wait for convergence.
     Start {
         /// Region, cell or node.
         name: String,
     },
-    /// Print the URL at which apps reach a region.
+    /// Print a region's API URL.
     Url {
         /// Region.
         region: String,
     },
     /// Show the state of every region.
     Status,
-    /// Pause the viewers and compare the answers of all regions.
+    /// Pause the viewers and compare answers across regions.
     Check,
 }
 

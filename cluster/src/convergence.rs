@@ -319,7 +319,7 @@ impl fmt::Display for Convergence {
             Self::Unanswered { errors } => {
                 write!(f, "not all titles were compared:")?;
                 for (node, error) in errors {
-                    write!(f, "\n  {node} does not answer: {error}")?;
+                    write!(f, "\n  {node} did not respond: {error}")?;
                 }
                 Ok(())
             }
@@ -341,7 +341,7 @@ mod tests {
         check([at(1), at(1), at(1)], "all regions converged");
         check([at(1), at(1), at(2)], "1 of 1 titles have different answers");
         check([failed(), at(1), at(2)], "1 of 1 titles have different answers");
-        check([failed(), at(1), at(1)], "not all titles were compared:\n  eu-1 does not answer");
+        check([failed(), at(1), at(1)], "not all titles were compared:\n  eu-1 did not respond");
         check([failed(), failed(), failed()], "not all titles were compared");
     }
 

@@ -66,7 +66,7 @@ impl HttpClient {
             let body = collected.map_err(|error| connection_lost(&*error))?;
             Ok(Response::from_parts(parts, body.to_bytes()))
         };
-        timeout(RESPONSE_TIMEOUT, exchange).await.unwrap_or_else(|_| Err("no response in time".to_owned()))
+        timeout(RESPONSE_TIMEOUT, exchange).await.unwrap_or_else(|_| Err("timed out".to_owned()))
     }
 
     fn permits(&self, node: &str) -> Arc<Semaphore> {
@@ -81,7 +81,7 @@ impl HttpClient {
 }
 
 fn connection_lost(error: &dyn Error) -> String {
-    format!("the connection was lost: {error}")
+    format!("connection lost: {error}")
 }
 
 #[cfg(test)]
@@ -96,6 +96,6 @@ mod tests {
         let node = listener.local_addr().expect("a bound socket has an address");
         let request = Request::get(format!("http://{node}/")).body(Full::default()).expect("a plain request");
         let response = HttpClient::default().send(request).await;
-        assert_eq!(response.expect_err("it does not accept the request"), "no response in time");
+        assert_eq!(response.expect_err("it does not accept the request"), "timed out");
     }
 }

@@ -25,11 +25,11 @@ struct Arguments {
 enum Task {
     /// Start a cluster and show its state until Ctrl-C.
     Up(Up),
-    /// Run a cluster with random faults until Ctrl-C, and check every position after each phase.
+    /// Run a cluster with random faults until Ctrl-C, checking every position after each phase.
     Soak(Soak),
-    /// Check a history that a soak has saved.
+    /// Check a history saved by a soak test.
     CheckHistory {
-        /// The history.
+        /// History file.
         file: PathBuf,
     },
     #[command(flatten)]

@@ -182,14 +182,14 @@ impl Topology {
         for region in &self.regions {
             ensure!(region.nodes > 0, "regions.{}: at least one node is required", region.name);
             ensure!(seen.insert(&region.name), "regions.{}: listed twice", region.name);
-            ensure!(region.name.as_str() != PLAYERS, "regions.{PLAYERS}: commands use this name for players");
+            ensure!(region.name.as_str() != PLAYERS, "regions.{PLAYERS}: this name is reserved");
         }
         for (index, cell) in self.cells.iter().enumerate() {
             ensure!(!self.cells[..index].contains(cell), "cells: {cell} is listed twice");
             // Commands accept the names of both.
             ensure!(self.region(cell.as_str()).is_err(), "cells: {cell} is also the name of a region");
         }
-        ensure!(self.nodes().len() <= NODES_MAX, "regions: more than {NODES_MAX} nodes in all");
+        ensure!(self.nodes().len() <= NODES_MAX, "regions: more than {NODES_MAX} nodes in total");
         for link in &self.links {
             link.check(&seen)?;
         }
@@ -299,7 +299,7 @@ impl ViewersSpec {
     pub fn check(&self) -> Result<()> {
         let [shortest, longest] = self.intervals();
         ensure!(!shortest.is_zero(), "viewers.heartbeat_interval_ms: must be above 0");
-        ensure!(longest <= INTERVAL_MAX, "viewers.heartbeat_interval_ms: must be {INTERVAL_MAX:?} at most");
+        ensure!(longest <= INTERVAL_MAX, "viewers.heartbeat_interval_ms: must be at most {INTERVAL_MAX:?}");
         ensure!(
             shortest <= longest,
             "viewers.heartbeat_interval_max_ms: must not be below heartbeat_interval_ms"
@@ -379,7 +379,7 @@ impl fmt::Display for CellName {
 fn check_name(name: &str, kind: &str) -> Result<()> {
     let is_allowed = name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
     let is_valid = (1..=32).contains(&name.len()) && is_allowed;
-    ensure!(is_valid, "{name:?} is not a valid {kind} name: use 1 to 32 of a-z, 0-9 and -");
+    ensure!(is_valid, "{name:?} is not a valid {kind} name: use 1 to 32 characters from a-z, 0-9 and -");
     Ok(())
 }
 
@@ -540,7 +540,7 @@ mod tests {
         assert!(error(&format!("{ONE_REGION}[[regions]]\nname = 'E U'")).contains("not a valid region name"));
         assert!(error(&format!("{ONE_REGION}[viewers]\ncuont = 3")).contains("cuont"));
         assert!(viewers_error("heartbeat_interval_ms = 0").contains("above 0"));
-        assert!(viewers_error("heartbeat_interval_ms = 60001").contains("60s at most"));
+        assert!(viewers_error("heartbeat_interval_ms = 60001").contains("at most 60s"));
         assert!(viewers_error("heartbeat_interval_max_ms = 999").contains("not be below"));
         assert!(viewers_error("haste = 0.0").contains("haste"));
     }

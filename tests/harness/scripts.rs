@@ -43,7 +43,7 @@ fn library_of_the_user_may_be_shared_but_must_exist() {
     fs::create_dir(&folder).expect("the folder is new");
     let script = "ROCKSDB_LIB_DIR=$PLAYMARK_CACHE/../lib; prepare_rocksdb";
     let errors = String::from_utf8(clone.try_run(script).stderr).expect("it is text");
-    assert!(errors.contains("has no librocksdb"), "{errors}");
+    assert!(errors.contains("no librocksdb"), "{errors}");
 
     fs::create_dir_all(clone.cache()).expect("the folder is writable");
     fs::write(folder.join("librocksdb.so"), "").expect("the folder is writable");

@@ -10,7 +10,7 @@ SKIPPED=77
 # skip REASON: ends a step that cannot run on this machine.
 skip() { say "SKIPPED: $*"; exit $SKIPPED; }
 
-need_micromamba() { command -v micromamba >/dev/null || skip "it needs micromamba, to install $1 from conda-forge"; }
+need_micromamba() { command -v micromamba >/dev/null || skip "installing $1 from conda-forge requires micromamba"; }
 
 # No command of the tests selects a package with `-p`. Cargo would then select other features than for the default
 # members, and compile dependencies again.

@@ -296,7 +296,7 @@ fn resume_point_path(profile: &str, content: &str) -> String {
 
 fn parse_json<T: DeserializeOwned>(response: &Response<Bytes>) -> Result<T, ApiError> {
     serde_json::from_slice(response.body())
-        .map_err(|error| ApiError::NoResponse(format!("the response is invalid: {error}")))
+        .map_err(|error| ApiError::NoResponse(format!("invalid response: {error}")))
 }
 
 fn problem(response: &Response<Bytes>) -> Problem {

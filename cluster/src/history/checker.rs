@@ -445,7 +445,7 @@ impl fmt::Display for Violation {
         let Self { title, region, at_ms, position_ms, problem } = self;
         write!(f, "{title}: {region} returned {} at {at_ms} ms, but ", format_position(*position_ms))?;
         match problem {
-            Problem::Phantom => f.write_str("no player was there"),
+            Problem::Phantom => f.write_str("no player reached that position"),
             Problem::Erased => f.write_str("the viewer had erased it"),
             Problem::Divergence(other) => write!(f, "another region returned {}", format_position(*other)),
             Problem::Outdated(Report { session, seq, at_ms, position_ms, .. }) => write!(

@@ -119,7 +119,8 @@ impl LocalCluster {
                 let urls: Vec<_> = nodes.iter().map(|node| self.node_url(node)).collect();
                 entries.push(json!({ "name": cell.name.as_str(), "shards": cell.shards, "urls": urls }));
             }
-            let text = toml::to_string(&json!({ "cells": entries })).context("cannot encode the cells")?;
+            let text =
+                toml::to_string(&json!({ "cells": entries })).context("cannot encode the cells file")?;
             let file = balancer.cells_file();
             fs::write(&file, text).with_context(|| file.display().to_string())?;
         }
@@ -137,7 +138,7 @@ impl LocalCluster {
             while !self.api.are_all_cells_serving(&self.admin_url(&name)).await {
                 ensure!(
                     Instant::now() < deadline,
-                    "{name} does not reach all cells:\n{}",
+                    "{name} cannot reach all cells:\n{}",
                     self.log_tail(&name)
                 );
                 sleep(POLL_INTERVAL).await;
@@ -149,7 +150,7 @@ impl LocalCluster {
             while self.api.ready(&format!("http://{}", balancer.address)).await != Ready::Yes {
                 if Instant::now() > deadline {
                     let log = fs::read_to_string(balancer.log_file()).unwrap_or_default();
-                    bail!("HAProxy of {} was not ready within {READY_TIMEOUT:?}:\n{log}", balancer.region);
+                    bail!("HAProxy in {} was not ready within {READY_TIMEOUT:?}:\n{log}", balancer.region);
                 }
                 sleep(POLL_INTERVAL).await;
             }
@@ -166,7 +167,7 @@ impl LocalCluster {
     pub(super) fn check_nodes_can_change(&self) -> Result<()> {
         ensure!(
             self.topology.cells.is_empty(),
-            "add and remove do not apply to a topology with cells: set `nodes` of the region in its file"
+            "add and remove are not supported with cells: set the region's `nodes` in the topology file"
         );
         Ok(())
     }

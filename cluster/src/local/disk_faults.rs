@@ -54,7 +54,7 @@ impl LocalCluster {
     pub async fn inject_disk_fault(&self, name: &str, fault: DiskFault) -> Result<InjectedFault> {
         let node = self.find_single_node(name)?;
         let ProcessState::Running { pid } = node.state() else { bail!("{name} is not running") };
-        ensure!(!is_traced(pid), "{name} has another disk fault");
+        ensure!(!is_traced(pid), "{name} already has a disk fault");
         let mut strace = Command::new("strace")
             // With `interruptible`, a signal ends strace, and it detaches from the node properly.
             .args(["--interruptible=anywhere", "--follow-forks", "--output=/dev/null"])
@@ -86,7 +86,7 @@ impl InjectedFault {
         // `None` if the node has exited, and strace with it.
         if let Some(pid) = self.strace.id() {
             self.watchdog.terminate(pid).await?;
-            timeout(SHUTDOWN_TIMEOUT, self.strace.wait()).await.context("strace does not end")??;
+            timeout(SHUTDOWN_TIMEOUT, self.strace.wait()).await.context("strace did not exit")??;
         }
         Ok(())
     }

@@ -24,7 +24,7 @@ impl LocalCluster {
         let node = self.find_single_node(name)?;
         let mut replicas = self.all_nodes();
         replicas.retain(|other| other.spec().name.replicates_with(&node.spec().name));
-        ensure!(replicas.len() > 1, "{name} is the only node: no other node has its data");
+        ensure!(replicas.len() > 1, "{name} is the only node: its data would be lost");
         node.kill().await;
         node.wipe()?;
         self.install_node(node.spec(), &self.replication_addresses())?;
@@ -47,7 +47,7 @@ impl LocalCluster {
         self.check_nodes_can_change()?;
         let region = self.topology.region(region)?.name.clone();
         let names: Vec<_> = self.all_nodes().iter().map(|node| node.spec().name.clone()).collect();
-        ensure!(names.len() < NODES_MAX, "the cluster has {NODES_MAX} nodes, the maximum");
+        ensure!(names.len() < NODES_MAX, "the cluster is at its limit of {NODES_MAX} nodes");
         let last = names.iter().filter(|name| *name.region() == region).map(NodeName::number).max();
         let name = NodeName::new(&region, last.unwrap_or_default() + 1);
         let spec = {
@@ -74,7 +74,7 @@ impl LocalCluster {
         let node = self.find_single_node(name)?;
         let name = node.spec().name.clone();
         let other = self.running().into_iter().find(|other| *other != name);
-        let other = other.with_context(|| format!("no other node runs, so none can remove {name}"))?;
+        let other = other.with_context(|| format!("cannot remove {name}: no other node is running"))?;
         node.shut_down().await;
         self.nodes.write().expect(NOT_POISONED).remove(&name);
         // Forced, because the others may be no majority, as after one of two nodes has gone.
@@ -99,7 +99,7 @@ impl LocalCluster {
     /// Returns the node with this name, or the only node of the region with this name.
     pub(super) fn find_single_node(&self, name: &str) -> Result<Arc<Node>> {
         let mut nodes = self.find_nodes(name)?;
-        ensure!(nodes.len() == 1, "{name} has several nodes: choose one of them");
+        ensure!(nodes.len() == 1, "{name} has several nodes: choose one");
         Ok(nodes.remove(0))
     }
 

@@ -116,7 +116,7 @@ pub fn binary() -> Result<PathBuf> {
             return Ok(path);
         }
     }
-    bail!("no playmark binary beside this program: build it (cargo build), or set PLAYMARK_BIN")
+    bail!("no playmark binary next to this program: run `cargo build` or set PLAYMARK_BIN")
 }
 
 /// Runs a command of `playmark` that must succeed, and returns its output.
@@ -141,7 +141,7 @@ impl LocalCluster {
     pub async fn start(topology: Topology, binary: &Path, state_dir: StateDir) -> Result<Self> {
         if let Some(name) = environment::auth_variable() {
             bail!(
-                "the local cluster checks no credentials: unset {name}, or test them with `playmark serve`"
+                "the local cluster does not check credentials: unset {name}, or test them with `playmark serve`"
             );
         }
         // Viewers need a connection each, and macOS allows only 256 files by default. If this fails, their errors say so.
@@ -248,7 +248,7 @@ impl LocalCluster {
     /// Base URL of a region's HTTP API: the first of [`Self::urls`].
     pub fn url(&self, region: &str) -> Result<String> {
         let urls = self.urls(&self.topology.region(region)?.name);
-        urls.into_iter().next().with_context(|| format!("all nodes of {region} were removed"))
+        urls.into_iter().next().with_context(|| format!("all nodes in {region} were removed"))
     }
 
     /// The base URLs that players use in a region: that of its HAProxy, or else those of its nodes.

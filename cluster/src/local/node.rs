@@ -114,7 +114,7 @@ impl Node {
     pub(super) async fn start(&self) -> Result<()> {
         let mut process = self.process.lock().await;
         if let ProcessState::Running { pid } | ProcessState::Paused { pid } = self.state() {
-            bail!("{} is already running, as process {pid}", self.spec.name);
+            bail!("{} is already running as process {pid}", self.spec.name);
         }
         let child = self.spawn()?;
         let pid = child.id().expect("the process has not been reaped");

@@ -78,7 +78,7 @@ impl Ports {
                 return Ok(address);
             }
         }
-        None.context("no free port on loopback")
+        None.context("no free loopback port")
     }
 
     fn reserve(&mut self, address: SocketAddr) -> io::Result<()> {

@@ -94,7 +94,7 @@ fn create_private_dir(path: &Path) -> Result<()> {
     );
     ensure!(
         metadata.mode() & 0o777 == 0o700,
-        "is open to other users: set its mode to 700, or choose another directory with PLAYMARK_CLUSTER_DIR"
+        "is accessible to other users: set its mode to 700, or choose another directory with PLAYMARK_CLUSTER_DIR"
     );
     Ok(())
 }
@@ -126,6 +126,6 @@ mod tests {
         fs::create_dir(&path).expect("the test owns the directory");
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("the test owns the directory");
         let error = StateDir::open(path).expect_err("it is open");
-        assert!(format!("{error:#}").contains("open to other users"));
+        assert!(format!("{error:#}").contains("accessible to other users"));
     }
 }

@@ -165,7 +165,7 @@ impl Crowd {
         ensure!(!self.open_accounts.is_empty(), "no account is open");
         let profile = self.open_accounts.remove(0);
         let durability = api.close_account(node, &profile).await?;
-        ensure!(durability == Durability::Replicated, "no peer has confirmed that {profile} is closed");
+        ensure!(durability == Durability::Replicated, "no peer confirmed that {profile} is closed");
         if self.closed_accounts.len() == CLOSED_MAX {
             self.closed_accounts.pop_front();
         }

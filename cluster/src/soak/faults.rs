@@ -299,10 +299,10 @@ impl Faults {
 
     /// Isolates a node, and removes it at another one, or the other way round.
     async fn remove(&mut self, node: &NodeName, cluster: &LocalCluster) -> Result<()> {
-        ensure!(!self.has_removed, "a node was removed already");
+        ensure!(!self.has_removed, "a node was already removed");
         let mut others = cluster.running();
         others.retain(|other| other.region() != node.region());
-        let other = others.choose(&mut self.rng).context("no other region runs")?;
+        let other = others.choose(&mut self.rng).context("no other region is running")?;
         isolate(node, cluster);
         let (at, removed) = if self.rng.random() { (node, other) } else { (other, node) };
         self.has_removed = true;
@@ -313,7 +313,7 @@ impl Faults {
     async fn lose_disk(&mut self, node: &NodeName, target: &Target<'_>) -> Result<()> {
         let started_at = Instant::now();
         let is_copied = convergence::wait_until_others_cover(target.cluster, node, COPIED_TIMEOUT).await;
-        ensure!(is_copied, "no other node has the latest data of {node}");
+        ensure!(is_copied, "no other node has {node}'s latest data");
         target.cluster.kill(&node.to_string()).await?;
         target.recorder.record(node.region().as_str(), started_at, Action::LoseDisk);
         target.crowd.record_lost_disk(node, started_at);
@@ -360,7 +360,10 @@ impl Faults {
             let starts = nodes.iter().map(|(name, _)| self.repair_node(name, cluster));
             let failed = join_all(starts).await.into_iter().find_map(Result::err);
             let Some(error) = failed else { break };
-            ensure!(Instant::now() < deadline, "a node does not start after all repairs: {error:#}");
+            ensure!(
+                Instant::now() < deadline,
+                "a node failed to start after all faults were repaired: {error:#}"
+            );
             sleep(RETRY_INTERVAL).await;
         }
         self.altered_clocks.clear();

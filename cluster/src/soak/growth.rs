@@ -72,7 +72,7 @@ impl Growth {
             before.table_bytes + before.table_bytes * BYTES_TOLERANCE_PERCENT / 100 + BYTES_TOLERANCE;
         (after.index_entries > entries_max || after.table_bytes > bytes_max).then(|| {
             format!(
-                "while viewers only played on, {node} grew from {} to {} index entries, and from {} to {} bytes",
+                "during uninterrupted playback, {node} grew from {} to {} index entries and from {} to {} bytes",
                 before.index_entries, after.index_entries, before.table_bytes, after.table_bytes
             )
         })

@@ -58,18 +58,18 @@ const PHASES_PER_GROWTH_CHECK: u64 = 10;
 /// Number of histories kept. Those with differences are kept in addition.
 const HISTORIES_KEPT: u64 = 5;
 
-/// Run a cluster with random faults until Ctrl-C, and check every position after each phase.
+/// Run a cluster with random faults until Ctrl-C, checking every position after each phase.
 #[derive(Clone, Debug, Args)]
 pub struct Soak {
-    /// Directory of the data and the report. A later run with the same directory continues.
+    /// Directory for the data and report. Reuse it to resume an earlier run.
     dir: PathBuf,
-    /// Name of a built-in topology, or a file.
+    /// Built-in topology name or topology file.
     #[arg(long, default_value = "three-by-two")]
     topology: String,
-    /// Number of viewers who record each request.
+    /// Number of viewers whose requests are all recorded.
     #[arg(long, default_value_t = 150)]
     viewers: usize,
-    /// Number of further viewers, who report every 10 s through a gateway. Many need a release build.
+    /// Number of extra viewers reporting every 10 s through a gateway. Large crowds need a release build.
     #[arg(long, value_name = "VIEWERS", default_value_t = 2_000)]
     crowd: u32,
     /// Seconds of faults before each check.
@@ -78,10 +78,10 @@ pub struct Soak {
     /// Stop after this many checks, or after the first one that finds a difference.
     #[arg(long, value_name = "N")]
     checks: Option<u64>,
-    /// File to which the report is also written.
+    /// Also write the report to this file.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
-    /// Path of the playmark binary. Default: the one beside this program.
+    /// Path to the playmark binary. Defaults to the one next to this program.
     #[arg(long, env = "PLAYMARK_BIN")]
     binary: Option<PathBuf>,
 }
@@ -130,7 +130,7 @@ pub async fn run(options: Soak) -> Result<ExitCode> {
     }
     run.totals.is_checked = true;
     run.save()?;
-    println!("stopped; the same command continues");
+    println!("stopped; rerun the command to resume");
     Ok(if run.totals.different == differences { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
@@ -141,7 +141,7 @@ impl Run {
         totals.runs += 1;
         let mut topology = Topology::load(&options.topology)?;
         // Its faults and its checker assume that every node has all data.
-        anyhow::ensure!(topology.cells.is_empty(), "the soak does not apply to a topology with cells");
+        anyhow::ensure!(topology.cells.is_empty(), "the soak test is not supported with cells");
         // A new seed for each run, because session ids must not repeat.
         topology.seed = topology.seed.wrapping_add(totals.runs);
         for region in &mut topology.regions {
@@ -301,7 +301,7 @@ impl Run {
         self.known = remaining;
         if !violations.is_empty() {
             history::save(&dir.join(format!("{number}-different.jsonl")), &history)?;
-            println!("histories/{number}-different.jsonl has all requests: cluster check-history FILE");
+            println!("requests saved to histories/{number}-different.jsonl: run cluster check-history FILE");
             let titles: BTreeSet<_> = violations.into_iter().map(|violation| violation.title).collect();
             let explanations = positions::explain(&self.cluster, &titles).await;
             fs::write(dir.join(format!("{number}-explained.jsonl")), explanations)?;
@@ -337,11 +337,11 @@ impl Run {
         let rate = u64::from(*crowd) / crowd::INTERVAL.as_secs();
         let (spared, _) = &self.cluster.nodes()[0];
         format!(
-            "`cluster/scripts/soak DIR --topology {topology} --viewers {viewers} --crowd {crowd}` wrote this page. The \
-             viewers recorded each request. The crowd sent {rate} heartbeats a second in batches, except during \
-             the checks. Requests alternated between the nodes of a region. After each {phase_s} s of random faults, everything was repaired, and all positions in \
-             all regions were compared with what had been acknowledged. The process of `{spared}` ran without a \
-             restart in each run. [Contributing](../CONTRIBUTING.md#soak-test) explains the checks."
+            "`cluster/scripts/soak DIR --topology {topology} --viewers {viewers} --crowd {crowd}` generated this page. \
+             The viewers recorded every request. The crowd sent {rate} heartbeats per second in batches, except \
+             during checks. Requests alternated between a region's nodes. After every {phase_s} s of random faults, \
+             everything was repaired and all positions in all regions were compared with what had been \
+             acknowledged. `{spared}` was never restarted during a run. [Contributing](../CONTRIBUTING.md#soak-test) explains the checks."
         )
     }
 

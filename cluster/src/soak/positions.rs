@@ -99,8 +99,8 @@ pub(super) async fn read(api: Api, url: String, title: Title) -> Result<(Title, 
                 return Ok((title, None));
             }
             Ok(_) | Err(_) if Instant::now() < deadline => sleep(RETRY_INTERVAL).await,
-            Ok(_) => bail!("{url} returns only a stale position of {title}"),
-            Err(error) => bail!("{url} does not return the position of {title}: {error}"),
+            Ok(_) => bail!("{url} keeps returning a stale position for {title}"),
+            Err(error) => bail!("{url} did not return a position for {title}: {error}"),
         }
     }
 }

@@ -149,7 +149,7 @@ impl Totals {
             return;
         }
         page.push_str(
-            "\n## Growth\n\nBefore and after the last period in which viewers only played on.\n\n\
+            "\n## Growth\n\nBefore and after the last period of uninterrupted playback.\n\n\
              | node | index entries | compacted tables, kB |\n|---|---|---|\n",
         );
         for Growth { node, before, after } in &self.growths {

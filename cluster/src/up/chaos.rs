@@ -87,7 +87,7 @@ impl Controller {
             Box::pin(self.run_command(&command, output)).await;
         }
         sleep_until(started_at + Duration::from_secs_f64(minutes * 60.0)).await;
-        self.log(output, "chaos has ended: healing all links and starting all nodes".to_owned()).await;
+        self.log(output, "chaos finished: healing all links and starting all nodes".to_owned()).await;
         // Links first, because each command waits until all regions converge.
         self.cluster.heal_all();
         for name in nodes {

@@ -26,11 +26,8 @@ impl Controller {
                 let partitioned = self.cluster.isolate(from)?;
                 self.log(output, format_list("partitioned", &partitioned, "already partitioned")).await;
                 let waited_ms = self.wait_until_isolated(from).await?.as_millis();
-                self.finish(
-                    output,
-                    format!("all nodes have noticed after {waited_ms} ms: {from} is isolated"),
-                )
-                .await
+                self.finish(output, format!("all nodes noticed after {waited_ms} ms: {from} is isolated"))
+                    .await
             }
             Command::Partition { from, to: Some(to), one_way } if to == PLAYERS => {
                 ensure!(!one_way, "--one-way needs two regions");
@@ -39,7 +36,7 @@ impl Controller {
                 self.log(output, format_list("partitioned", partitioned.as_slice(), "already partitioned"))
                     .await;
                 let note = format!(
-                    "only simulated players obey this: to cut off your app too, use `cluster/ctl pause {from}`"
+                    "this affects only simulated players: to cut off your app too, use `cluster/ctl pause {from}`"
                 );
                 self.finish(output, note).await
             }
@@ -144,7 +141,7 @@ impl Controller {
             }
             Command::Skew { name, offset_ms } => {
                 let skewed = self.cluster.skew(name, *offset_ms).await?;
-                format!("ready with a clock that is off by {offset_ms} ms {} {skewed}", after(since))
+                format!("ready with a clock offset of {offset_ms} ms {} {skewed}", after(since))
             }
             Command::Add { region } => {
                 let added = self.cluster.add(region).await?;

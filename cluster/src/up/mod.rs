@@ -57,22 +57,22 @@ const BOARD_INTERVAL: Duration = Duration::from_secs(1);
 /// Start a cluster and show its state until Ctrl-C.
 #[derive(Clone, Debug, Args)]
 pub struct Up {
-    /// Name of a built-in topology, or a file.
+    /// Built-in topology name or topology file.
     #[arg(default_value = "three-regions")]
     topology: String,
-    /// Keep the data of the previous cluster. By default it is deleted.
+    /// Keep the previous cluster's data instead of deleting it.
     #[arg(long)]
     keep: bool,
-    /// Number of viewers. Default: as in the topology.
+    /// Number of viewers. Overrides the topology.
     #[arg(long)]
     viewers: Option<usize>,
-    /// Heartbeat interval of the players in milliseconds.
+    /// Player heartbeat interval in milliseconds.
     #[arg(long, value_name = "MS")]
     heartbeat_interval_ms: Option<u64>,
-    /// Longest heartbeat interval. Each device picks a random one between the two.
+    /// Maximum heartbeat interval. Each device picks one between --heartbeat-interval-ms and this.
     #[arg(long, value_name = "MS")]
     heartbeat_interval_max_ms: Option<u64>,
-    /// Path of the playmark binary. Default: the one beside this program.
+    /// Path to the playmark binary. Defaults to the one next to this program.
     #[arg(long, env = "PLAYMARK_BIN")]
     binary: Option<PathBuf>,
 }
@@ -200,7 +200,7 @@ fn welcome(cluster: &LocalCluster) -> Result<String> {
     }
     lines.extend([
         String::new(),
-        format!("Send a position to {first}, and read it in {last}:"),
+        format!("Send a position to {first} and read it from {last}:"),
         format!("  curl -i {first_url}/v1/heartbeats -H 'content-type: application/json' \\"),
         format!("    -d '{body}'"),
         format!("  curl -s {resume_point_url}"),
@@ -211,11 +211,11 @@ fn welcome(cluster: &LocalCluster) -> Result<String> {
         let admin_url = cluster.admin_url(&node);
         let admin = admin_url.trim_start_matches("http://");
         lines.extend([
-            "See which cell has that profile, and list all cells:".to_owned(),
+            "Find that profile's cell and list all cells:".to_owned(),
             format!("  curl -si {resume_point_url} | grep -i ^playmark-cell"),
             format!("  {} status --admin {admin}", cluster.binary().display()),
             String::new(),
-            "Freeze a cell from a second terminal. The viewers of the other cells play on:".to_owned(),
+            "Freeze a cell from a second terminal. Viewers in other cells keep playing:".to_owned(),
             format!("  cluster/ctl pause {cell}      cluster/ctl start {cell}"),
             "  cluster/ctl check        cluster/ctl --help".to_owned(),
             String::new(),
@@ -282,7 +282,7 @@ impl Controller {
         output: &OutputSender,
     ) -> Outcome {
         if self.cluster.running().is_empty() {
-            self.log(output, "nothing was compared, because no node runs".to_owned()).await;
+            self.log(output, "nothing was compared: no node is running".to_owned()).await;
             return Outcome::Failed;
         }
         let result = self.measure_convergence(target, since, timeout).await;

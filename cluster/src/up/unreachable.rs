@@ -46,7 +46,7 @@ impl Controller {
         for node in self.cluster.running() {
             while !self.read_warnings(&node).await.is_some_and(|named| is_expected(&node, &named)) {
                 if started_at.elapsed() > TIMEOUT {
-                    bail!("{node} has not {event} within {TIMEOUT:?}");
+                    bail!("{node} still has not {event} after {TIMEOUT:?}");
                 }
                 sleep(POLL_INTERVAL).await;
             }

@@ -94,7 +94,7 @@ pub(super) async fn post_command<O: Execute>(
         }
     };
     let Some(running) = runner.start(command) else {
-        let error = "too many commands are running: wait until one has ended\n";
+        let error = "too many commands are running: wait for one to finish\n";
         return (StatusCode::SERVICE_UNAVAILABLE, error).into_response();
     };
     let lines = unfold(Some(running), async |running| {

@@ -53,7 +53,7 @@ pub(super) fn allow_film(headers: &mut HeaderMap) {
 /// Responds with a file of the demo.
 pub(super) async fn get_file(Path(name): Path<String>) -> Response {
     let Some((_, content)) = FILES.iter().find(|(file_name, _)| *file_name == name) else {
-        return (StatusCode::NOT_FOUND, "the demo has no such file\n").into_response();
+        return (StatusCode::NOT_FOUND, "demo file not found\n").into_response();
     };
     let kind = match name.rsplit('.').next() {
         Some("css") => "text/css; charset=utf-8",

@@ -42,7 +42,7 @@ pub(super) fn check_command(headers: &HeaderMap) -> Result<(), Rejection> {
     if !media_type.trim().eq_ignore_ascii_case("application/json") {
         return Err((
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            "a command must have Content-Type: application/json\n",
+            "commands require Content-Type: application/json\n",
         ));
     }
     let own = format!("http://{}", host(headers)?);

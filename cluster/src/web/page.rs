@@ -107,9 +107,9 @@ pub(super) async fn get_file(State(page): State<Page>, uri: Uri) -> Response {
 /// Says why a file is missing.
 fn explain(status: StatusCode) -> Response {
     let error = if status == StatusCode::SERVICE_UNAVAILABLE {
-        "no node responds, and this page comes from the nodes: start one with cluster/ctl start REGION\n"
+        "no node is available to serve this page: start one with cluster/ctl start REGION\n"
     } else {
-        "no node has this file\n"
+        "file not found on any node\n"
     };
     (status, error).into_response()
 }

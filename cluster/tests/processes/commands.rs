@@ -161,7 +161,7 @@ async fn settings_for_authentication_are_rejected() {
     let output =
         up.arg("up").env("PLAYMARK_AUTH__KEYS_FILE", "keys").output().await.expect("the tool starts");
     let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(stderr.contains("checks no credentials: unset PLAYMARK_AUTH__KEYS_FILE"), "{stderr}");
+    assert!(stderr.contains("does not check credentials: unset PLAYMARK_AUTH__KEYS_FILE"), "{stderr}");
 }
 
 #[tokio::test]
@@ -215,7 +215,7 @@ async fn pauses_wipes_skews_adds_and_removes_single_nodes() {
         "{stdout}"
     );
     let stdout = tool.run_successfully(&["skew", "ap", "-1500"]).await;
-    assert!(stdout.contains("off by -1500 ms") && stdout.contains("all regions converged"), "{stdout}");
+    assert!(stdout.contains("offset of -1500 ms") && stdout.contains("all regions converged"), "{stdout}");
     let stdout = tool.run_successfully(&["add", "eu"]).await;
     assert!(
         stdout.contains("eu-2, http://127.0.0.1:") && stdout.contains("all regions converged"),
@@ -238,8 +238,8 @@ async fn pauses_wipes_skews_adds_and_removes_single_nodes() {
 async fn all_regions_converge_after_chaos() {
     let tool = start_tool().await;
     let stdout = tool.run_successfully(&["chaos", "--seed", "3", "--minutes", "0.2"]).await;
-    assert!(stdout.starts_with("chaos with seed 3: ") && stdout.contains("chaos has ended"), "{stdout}");
-    let end = stdout.rsplit_once("chaos has ended").expect("the output contains the end").1;
+    assert!(stdout.starts_with("chaos with seed 3: ") && stdout.contains("chaos finished"), "{stdout}");
+    let end = stdout.rsplit_once("chaos finished").expect("the output contains the end").1;
     assert!(end.contains("all regions converged"), "{stdout}");
     tool.stop().await;
 }

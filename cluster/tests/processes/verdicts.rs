@@ -182,7 +182,7 @@ impl Tool {
 
 /// Whether a comparison has ended with a timeout, as on a busy machine.
 fn is_too_slow(output: &str) -> bool {
-    output.contains("is behind") || output.contains("does not answer")
+    output.contains("is behind") || output.contains("did not respond")
 }
 
 async fn wait_for_json(url: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {

@@ -54,7 +54,7 @@ fn is_playing(status: &str, cell: &str, nodes: &str) -> bool {
 
 /// Number of right resume points on the board.
 fn right_resumes(status: &str) -> u64 {
-    let Some((_, counts)) = status.split_once("after a device change: ") else { return 0 };
+    let Some((_, counts)) = status.split_once("after a device switch: ") else { return 0 };
     let (right, _) = counts.split_once(" right").expect("it is the first count");
     right.parse().expect("a number")
 }
@@ -121,6 +121,6 @@ async fn viewers_of_four_cells_get_no_wrong_position_also_if_one_fails() {
     assert!(status.contains(" stale, 0 wrong\n"), "{status}");
 
     let added = tool.run(&["add", "eu"]).await;
-    assert!(String::from_utf8_lossy(&added.stdout).contains("do not apply to a topology with cells"));
+    assert!(String::from_utf8_lossy(&added.stdout).contains("are not supported with cells"));
     tool.stop().await;
 }
