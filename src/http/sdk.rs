@@ -37,7 +37,7 @@ const TYPES: &str = include_str!("../clients/javascript/playmark.d.ts");
     path = "/sdk/playmark.js",
     tag = "documentation",
     summary = "Get the JavaScript SDK",
-    description = "`Content-Location` has the URL of this version.",
+    description = "`Content-Location` gives this version's URL.",
     params(IfNoneMatchHeader),
     responses((status = 200, description = "The file.", content_type = "text/javascript", body = String,
         headers(("Content-Location")))),
@@ -51,7 +51,8 @@ pub(crate) async fn get_module(headers: HeaderMap) -> Response {
     path = "/sdk/{version}/playmark.js",
     tag = "documentation",
     summary = "Get a version of the JavaScript SDK",
-    description = "Browsers keep it for a year. Nodes with another version send theirs, without a lifetime.",
+    description = "Browsers cache it for a year. A node running a different version serves its own, with \
+        no cache lifetime.",
     params(("version" = String, Path, description = "The version, from `Content-Location`."), IfNoneMatchHeader),
     responses((status = 200, description = "The file.", content_type = "text/javascript", body = String,
         headers(("Content-Location")))),
@@ -82,7 +83,7 @@ fn serve_module(headers: &HeaderMap) -> Response {
     get,
     path = "/sdk/playmark.d.ts",
     tag = "documentation",
-    summary = "Get the type declarations of the JavaScript SDK",
+    summary = "Get the JavaScript SDK's type declarations",
     params(IfNoneMatchHeader),
     responses((status = 200, description = "The file.", content_type = "application/typescript", body = String)),
 )]

@@ -40,7 +40,7 @@ fn all_heartbeat_fields_are_parsed() {
         row: Some(false),
         state: Some("subtitles=de".into()),
         next: ContentId::parse("film 2").ok(),
-        ignored: vec![Ignored { name: "colour".into(), reason: "this request has no such name".into() }],
+        ignored: vec![Ignored { name: "colour".into(), reason: "unknown name".into() }],
     };
     assert_eq!(parse(json), Ok(expected));
 }

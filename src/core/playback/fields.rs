@@ -65,29 +65,29 @@ macro_rules! fields {
 
 fields! {
     Profile(ProfileId): name(PROFILE_BYTES_MAX), |value| value.id(ProfileId::parse_normalized),
-        "A viewer within an account. The limit counts bytes of UTF-8.";
+        "A viewer within an account. The length limit is in UTF-8 bytes.";
     Content(ContentId): name(CONTENT_BYTES_MAX), |value| value.id(ContentId::parse_normalized),
-        "A title, such as a film, an episode or a recording. The limit counts bytes of UTF-8.";
+        "A title, such as a film, episode or recording. The length limit is in UTF-8 bytes.";
     Session(SessionId): name(SESSION_BYTES_MAX), |value| value.id(SessionId::parse),
-        "One load of one title on one screen. A UUID, or a text that nodes convert to one.";
+        "One playback of a title on one screen. A UUID, or a string that nodes convert to one.";
     Device(playback::Device): name(DEVICE_CHARS_MAX), |value| value.id(playback::Device::parse),
-        "Name of the device, for viewers.";
+        "Device name shown to viewers.";
     Series(playback::Series): name(SERIES_BYTES_MAX), |value| value.id(playback::Series::parse),
-        "Key of the series that the title belongs to. The limit counts bytes of UTF-8.";
+        "The title's series key. The length limit is in UTF-8 bytes.";
     State(Arc<str>): text(0, STATE_BYTES_MAX), |value| Ok(value.text(STATE_BYTES_MAX)?.into()),
-        "Opaque text of the player. The limit counts bytes of UTF-8.";
+        "Opaque player state. The length limit is in UTF-8 bytes.";
     Token(String): text(0, TOKEN_CHARS_MAX), |value| Ok(value.text(TOKEN_CHARS_MAX)?.into()),
-        "A session token, unchanged. Heartbeats of its session need no other credential.";
+        "A session token, exactly as issued. The session's heartbeats need no other credential.";
     Milliseconds(u64): integer(0, SPAN_MS_MAX), |value| value.whole(0..=SPAN_MS_MAX),
         "Milliseconds, at most a year.";
     Length(Option<u64>): integer(0, SPAN_MS_MAX), read_length,
         "Milliseconds. Players that do not know the length may send any number.";
     Playhead(u64): integer(0, POSITION_MS_MAX), read_playhead,
-        "Milliseconds from the start of the title, or since 1970 for live streams that count so.";
+        "Milliseconds from the start of the title, or since 1970 for live streams that use Unix time.";
     Timestamp(u64): integer(0, TIME_MS_MAX), |value| value.whole(0..=TIME_MS_MAX), "Milliseconds since 1970.";
     Count(u32): integer(0, u32::MAX.into()), |value| value.whole(0..=u32::MAX),
-        "Increasing sequence number of the session's heartbeats and commands.";
-    Percent(u8): integer(1, 100), |value| value.whole(1..=100), "A share of a title's length.";
+        "Sequence number that increases with each heartbeat or command in the session.";
+    Percent(u8): integer(1, 100), |value| value.whole(1..=100), "A percentage of a title's length.";
     Rate(i32): rate(), read_rate, "Playback speed.";
     Event(playback::Event): one_of(playback::Event::VARIANTS.iter().copied()), read_event,
         "The player's state or action.";
@@ -107,7 +107,7 @@ pub struct NotIncognito;
 impl<'de> Deserialize<'de> for NotIncognito {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         if bool::deserialize(from)? {
-            let fix = "works only in `POST /v1/sessions`: use the token of such a session, or send nothing";
+            let fix = "only works in `POST /v1/sessions`: use an incognito session's token, or send nothing";
             return Err(Error::custom(fix));
         }
         Ok(Self)
@@ -162,7 +162,7 @@ fn read_event(value: &Scalar<'_>) -> Result<playback::Event, String> {
         let name: String = name.chars().take(32).collect();
         let nearest = playback::Event::nearest_to(&name).as_str();
         let names = playback::Event::VARIANTS.join(", ");
-        format!("`{name}` is not an event; did you mean `{nearest}`? The events are {names}")
+        format!("`{name}` is not an event; did you mean `{nearest}`? Valid events: {names}")
     })
 }
 

@@ -33,8 +33,8 @@ pub struct BackupView {
     path = "/v1/admin/backups",
     tag = "operations",
     summary = "Start a backup",
-    description = "The node writes it to the configured `backup.dir`. It makes one backup at a time, and \
-        responds when the backup has started.",
+    description = "Writes a backup to `backup.dir`, responding as soon as it starts. Only one backup can \
+        run at a time.",
     responses((status = 202, description = "The backup has started.", body = BackupView)),
     extensions(("x-problems" = json!(["conflict"]))),
 )]
@@ -53,10 +53,10 @@ pub(crate) async fn create_backup(State(app): State<App>) -> Result<(StatusCode,
     get,
     path = "/v1/admin/backups/{name}",
     tag = "operations",
-    summary = "Get the progress of a backup",
-    description = "The node knows only the last backup since its start. Earlier ones are in the backup \
-        directory.",
-    params(("name" = String, Path, description = "The `name` from the response that started it.")),
+    summary = "Get backup progress",
+    description = "The node only tracks its latest backup since startup. Look in the backup directory for \
+        earlier ones.",
+    params(("name" = String, Path, description = "The `name` returned when the backup started.")),
     responses((status = 200, description = "The backup and its progress.", body = BackupView)),
     extensions(("x-problems" = json!(["not-found"]))),
 )]

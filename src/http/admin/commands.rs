@@ -23,7 +23,7 @@ pub struct InitializedClusterView {
     pub cluster: String,
     /// The node that initialised it, as `name.region`.
     pub node: String,
-    /// The cells whose data it still needs, if it is a new cell that replaces them.
+    /// For a new cell, the predecessors whose data it still needs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replaces: Vec<String>,
 }
@@ -32,7 +32,7 @@ pub struct InitializedClusterView {
 #[derive(Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct InitQuery {
-    /// Initialises the cluster even if this node does not reach all of its configured peers.
+    /// Initialise the cluster even if some configured peers are unreachable.
     force: Option<bool>,
 }
 
@@ -41,11 +41,11 @@ pub(crate) struct InitQuery {
     path = "/v1/admin/init",
     tag = "operations",
     summary = "Initialise a cluster",
-    description = "Send this to exactly one node of a new cluster. It then serves requests, and the others \
-        follow after they have connected to it. A node that already serves requests, or that a peer has \
-        refused, changes nothing. Nor does one that cannot reach a configured peer, unless it is forced.",
+    description = "Send this to exactly one node in a new cluster. That node starts serving, and the \
+        others follow once they connect to it. Has no effect if the node is already serving, was refused \
+        by a peer or, unless forced, cannot reach a configured peer.",
     params(InitQuery),
-    responses((status = 200, description = "The node serves requests.", body = InitializedClusterView)),
+    responses((status = 200, description = "The node is serving.", body = InitializedClusterView)),
     extensions(("x-problems" = json!(["conflict"]))),
 )]
 pub(crate) async fn init_cluster(
@@ -104,9 +104,10 @@ pub struct RemovedNodeView {
     pub node: String,
     /// The nodes that know about the removal.
     pub confirmed_by: Vec<String>,
-    /// The nodes that are down or have not responded. They get to know it when they connect.
+    /// Nodes that are down or did not respond. They learn of the removal when they connect.
     pub unconfirmed_by: Vec<String>,
-    /// Whether other cells replace this one. They never receive the reports that only the removed node holds.
+    /// Whether this cell is being replaced. If so, its successors will never receive reports held
+    /// only by the removed node.
     #[serde(default)]
     pub loses_reports: bool,
 }
@@ -115,7 +116,7 @@ pub struct RemovedNodeView {
 #[derive(Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct RemovalQuery {
-    /// Removes the node even if this one reaches only half of the members or fewer.
+    /// Remove the node even if this one cannot reach a majority of members.
     force: Option<bool>,
 }
 
@@ -124,10 +125,10 @@ pub(crate) struct RemovalQuery {
     path = "/v1/admin/nodes/{name}",
     tag = "operations",
     summary = "Remove a node",
-    description = "Removes a node that is down. It disappears from the status and the metrics of all nodes, and \
-        they stop dialling it. A new node can have its name. No data is lost: if the node was only isolated, it is \
-        a member again when it connects, and the others receive its writes. A cell that is being replaced \
-        cannot wait for that, so it requires `force`.",
+    description = "Removes a node that is down. All nodes stop dialling it and drop it from their status \
+        and metrics, and its name can be reused. No data is lost: if the node was only isolated, it \
+        rejoins when it reconnects and the others receive its writes. A cell that is being replaced cannot \
+        wait for that, so it requires `force`.",
     params(("name" = String, Path, description = "The node's name, or `name.region`."), RemovalQuery),
     responses((status = 200, description = "The node was removed.", body = RemovedNodeView)),
     extensions(("x-problems" = json!(["not-found", "conflict"]))),
@@ -174,10 +175,10 @@ pub(crate) async fn remove_node(
     post,
     path = "/v1/admin/purge",
     tag = "operations",
-    summary = "Purge erased data from the files of the node",
-    description = "The node does that by itself once a week. `purge` in the status shows when it has ended. It \
-        rewrites the whole store, and changes no answer.",
-    responses((status = 202, description = "The purge has started, or follows the one that is running.", body = PurgeView)),
+    summary = "Purge erased data from disk",
+    description = "Rewrites the node's whole store without affecting any response. This also runs \
+        automatically once a week. `purge` in the status shows when it is done.",
+    responses((status = 202, description = "The purge has started or is queued behind the current one.", body = PurgeView)),
     extensions(("x-problems" = json!(["unavailable"]))),
 )]
 pub(crate) async fn purge(State(app): State<App>) -> Result<(StatusCode, Json<PurgeView>), Problem> {

@@ -19,8 +19,8 @@ use crate::{
     get,
     path = "/healthz",
     tag = "operations",
-    summary = "Check that the process runs",
-    responses((status = 200, description = "The process runs.", content_type = "text/plain", body = String)),
+    summary = "Check that the process is running",
+    responses((status = 200, description = "The process is running.", content_type = "text/plain", body = String)),
 )]
 pub(crate) async fn healthz() -> &'static str {
     "ok\n"
@@ -52,8 +52,8 @@ pub(crate) async fn readyz(State(app): State<App>) -> Result<String, Problem> {
 #[derive(Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ReadsQuery {
-    /// Fails also if the node's responses are stale: its disk is full, or it was paused a moment ago. Or if it
-    /// cannot verify bearer tokens: it lacks the keys of the issuer, or its clock is wrong.
+    /// Also fail if the node's responses are stale (its disk is full or it was just paused) or it
+    /// cannot verify bearer tokens (the issuer's keys are missing or its clock is wrong).
     fresh: Option<bool>,
 }
 
@@ -62,8 +62,8 @@ pub(crate) struct ReadsQuery {
     path = "/readyz/reads",
     tag = "operations",
     summary = "Check that the node accepts reads",
-    description = "Also successful if the node rejects writes, because its disk is full or hangs, or its clock is wrong. \
-        Or if it lacks the keys of the issuer, and serves only session tokens and static keys.",
+    description = "Succeeds even if the node is rejecting writes because of a full or hung disk or a wrong \
+        clock, or accepts only session tokens and static keys because the issuer's keys are missing.",
     params(ReadsQuery),
     responses((status = 200, description = "The node is ready.", content_type = "text/plain", body = String)),
     extensions(("x-problems" = json!(["invalid", "unavailable"]))),
@@ -94,7 +94,7 @@ pub(crate) async fn readyz_reads(
     get,
     path = "/v1/admin/status",
     tag = "operations",
-    summary = "Get the status of the node",
+    summary = "Get node status",
     description = "Stored versions, peers, queues and counters.",
     responses((status = 200, description = "The status.", body = StatusView)),
 )]

@@ -40,7 +40,7 @@ const ERROR_SHARE_WARNING: f64 = 0.01;
 /// Age of the last upload at which `PlaymarkUploadOverdue` fires.
 const UPLOAD_WARNING: Duration = Duration::from_mins(65);
 
-/// A member of the cluster.
+/// A cluster member.
 #[derive(Clone, Debug, Serialize, Deserialize, utoipa::ToSchema)]
 #[schema(as = Member)]
 pub struct MemberView {
@@ -52,7 +52,7 @@ pub struct MemberView {
     pub health: HealthView,
 }
 
-/// The health of a member. That of a peer is a few seconds old. Unknown values are absent.
+/// A member's health. Values for peers are a few seconds old, and unknown values are omitted.
 // Peers of other releases read it too, so each field needs a default, and keeps its type.
 #[serde_with::skip_serializing_none]
 #[derive(Clone, Default, Debug, Serialize, Deserialize, utoipa::ToSchema)]
@@ -65,19 +65,20 @@ pub struct HealthView {
     pub version: Option<String>,
     /// Heartbeats acknowledged per second.
     pub heartbeats_per_s: Option<u64>,
-    /// The load of its driver, in percent.
+    /// Driver load, in percent.
     pub driver_percent: Option<u64>,
-    /// Free space on its disk.
+    /// Free disk space.
     pub disk_free_bytes: Option<u64>,
-    /// Estimated number of titles and index entries in its store. A new node measures its progress by them.
+    /// Estimated number of stored titles and index entries. New nodes use it to measure their
+    /// progress.
     pub stored_keys: Option<u64>,
     /// The member's largest lag behind another member.
     pub lag_ms: Option<u64>,
-    /// The time of its latest backup.
+    /// Time of the latest backup.
     pub last_backup_ms: Option<u64>,
-    /// Expiry of the first of its certificates.
+    /// Earliest expiry among its certificates.
     pub certificate_expires_ms: Option<u64>,
-    /// What an operator should check, the critical alarms first.
+    /// Alarms for an operator to check, critical ones first.
     pub alarms: Vec<Alarm>,
 }
 
@@ -85,9 +86,9 @@ pub struct HealthView {
 #[derive(Clone, Default, Debug, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(default)]
 pub struct Alarm {
-    /// Whether the member fails its viewers now. Otherwise it is a warning.
+    /// True if the member is currently failing viewers, false for a warning.
     pub is_critical: bool,
-    /// What is wrong, in words that follow the member's name.
+    /// What is wrong, phrased to follow the member's name.
     pub text: String,
     /// What to do, as a sentence.
     pub remedy: String,

@@ -234,8 +234,8 @@ metrics! {
     get,
     path = "/metrics",
     tag = "operations",
-    summary = "Get the metrics of the node",
-    description = "The status as counters and gauges, in the text format of Prometheus.",
+    summary = "Get node metrics",
+    description = "The status as counters and gauges, in Prometheus text format.",
     responses((status = 200, description = "The metrics.", content_type = "text/plain", body = String)),
 )]
 pub(crate) async fn get_metrics(State(app): State<App>) -> Response {

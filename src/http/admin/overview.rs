@@ -29,7 +29,7 @@ use crate::{
 /// Interval between two overviews in the event stream.
 const OVERVIEW_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A cluster at one moment.
+/// A snapshot of the cluster.
 #[derive(Clone, Debug, Serialize, Deserialize, utoipa::ToSchema)]
 pub(crate) struct ClusterOverview {
     /// System time of the reporting node.
@@ -40,7 +40,7 @@ pub(crate) struct ClusterOverview {
     cluster: String,
     /// All known nodes.
     nodes: Vec<NodeOverview>,
-    /// The links that nodes report, one entry for each direction.
+    /// The links reported by nodes, one entry per direction.
     links: Vec<LinkOverview>,
     /// Simulated network conditions. Nodes always report none.
     #[schema(value_type = Vec<Object>)]
@@ -60,30 +60,30 @@ struct NodeOverview {
     region: String,
     /// The base URL of its HTTP API.
     url: Option<String>,
-    /// The base URL at which it listens for players. The host can be `0.0.0.0` or `[::]`.
+    /// The base URL for players. The host may be `0.0.0.0` or `[::]`.
     players_url: Option<String>,
     /// `up`, `starting`, `paused`, `down` or `unknown`.
     state: String,
-    /// `caught-up`, or why it does not serve players. `unknown` for peers.
+    /// `caught-up`, or why the node is not serving players. `unknown` for peers.
     readiness: String,
     /// The node's health.
     health: HealthView,
     /// Whether the node has never stored a write.
     is_empty: Option<bool>,
-    /// Equal on nodes with the same data.
+    /// Identical on nodes with the same data.
     digest: Option<String>,
-    /// The latest metrics of its requests.
+    /// The latest request metrics.
     metrics: Option<MetricsSnapshot>,
     /// The node's lag behind other nodes.
     lag: Vec<Lag>,
 }
 
-/// The lag of a node behind another.
+/// How far one node lags behind another.
 #[derive(Clone, Debug, Serialize, Deserialize, utoipa::ToSchema)]
 struct Lag {
     /// The other node.
     from: String,
-    /// Time from the newest of its writes that is stored here to its newest write.
+    /// Time between the other node's newest write and the newest of its writes stored here.
     lag_ms: u64,
 }
 
@@ -113,13 +113,13 @@ struct Divergence {
     a: String,
     /// The second node.
     b: String,
-    /// Lag of the first node. 0 if it has all writes that the second announced.
+    /// The first node's lag, or 0 if it holds every write the second has announced.
     behind_ms: u64,
     /// Number of missing writes. Nodes do not count them.
     writes: Option<u64>,
 }
 
-/// The metrics of the last half hour.
+/// Metrics for the last half hour.
 #[derive(Debug, Serialize, utoipa::ToSchema)]
 pub(crate) struct MetricsHistory {
     /// Interval between snapshots.
@@ -132,9 +132,9 @@ pub(crate) struct MetricsHistory {
     get,
     path = "/v1/admin/overview",
     tag = "operations",
-    summary = "Get an overview of the cluster",
-    description = "Nodes, links and lag, as this node knows them. The console shows them. Only the stream \
-        has rates.",
+    summary = "Get the cluster overview",
+    description = "This node's view of nodes, links and lag, as shown in the console. Only the stream \
+        includes rates.",
     responses((status = 200, description = "The overview.", body = ClusterOverview)),
 )]
 pub(crate) async fn get_overview(State(app): State<App>) -> Json<ClusterOverview> {
@@ -145,8 +145,8 @@ pub(crate) async fn get_overview(State(app): State<App>) -> Json<ClusterOverview
     get,
     path = "/v1/admin/overview/events",
     tag = "operations",
-    summary = "Follow the overview of the cluster",
-    description = "A stream of server-sent events: an `overview` immediately, and then every second.",
+    summary = "Stream the cluster overview",
+    description = "Sends an `overview` server-sent event immediately, then once a second.",
     responses((status = 200, description = "The stream.", content_type = "text/event-stream", body = ServerSentEvent)),
 )]
 pub(crate) async fn follow_overview(State(app): State<App>) -> Result<Response, Problem> {
@@ -160,8 +160,9 @@ pub(crate) async fn follow_overview(State(app): State<App>) -> Result<Response, 
     get,
     path = "/v1/admin/overview/history",
     tag = "operations",
-    summary = "Get the metrics of the last half hour",
-    description = "Requests, errors, latency and lag of this node, every few seconds. The console plots them.",
+    summary = "Get metrics for the last half hour",
+    description = "This node's requests, errors, latency and lag, sampled every few seconds for the \
+        console's charts.",
     responses((status = 200, description = "The metrics.", body = MetricsHistory)),
 )]
 pub(crate) async fn get_metrics_history(State(app): State<App>) -> Result<Json<MetricsHistory>, Problem> {

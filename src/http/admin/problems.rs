@@ -11,10 +11,10 @@ use crate::{
     get,
     path = "/problems/{name}",
     tag = "documentation",
-    summary = "Read about an error type",
-    description = "The `type` of each error is the path of its text.",
-    params(("name" = String, Path, description = "The name of the type: the last segment of its path.")),
-    responses((status = 200, description = "The text, as Markdown.", content_type = "text/plain", body = String)),
+    summary = "Describe an error type",
+    description = "Each error's `type` is the path to its documentation.",
+    params(("name" = String, Path, description = "The last segment of the type's path.")),
+    responses((status = 200, description = "The documentation, in Markdown.", content_type = "text/plain", body = String)),
     extensions(("x-problems" = json!(["not-found"]))),
 )]
 pub(crate) async fn get_problem(path: PathParameters) -> Result<String, Problem> {

@@ -33,40 +33,40 @@ const PAGE_REGISTERS: usize = 4_096;
 /// Format version of the cursors that this build writes.
 const CURSOR_FORMAT: u8 = 1;
 
-/// The digests of a group of shards.
+/// Digests for a shard group.
 #[derive(Clone, Debug, Serialize, Deserialize, utoipa::ToSchema)]
 #[schema(as = ShardDigests)]
 pub struct ShardDigestsView {
     /// The node's name.
     pub name: String,
-    /// One for each shard of the group. Nodes with the same data have the same digests.
+    /// One digest per shard in the group. Nodes with the same data have the same digests.
     pub shards: Vec<ShardDigestView>,
 }
 
-/// The digest of a shard.
+/// A shard's digest.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, utoipa::ToSchema)]
 #[schema(as = ShardDigest)]
 pub struct ShardDigestView {
-    /// The shard, from 0.
+    /// Zero-based shard number.
     pub shard: u16,
     /// Number of registers.
     pub registers: u64,
-    /// The sum of their hashes.
+    /// Sum of the register hashes.
     pub digest: String,
 }
 
-/// A page of the registers of a shard.
+/// A page of a shard's registers.
 #[serde_with::skip_serializing_none]
 #[derive(Clone, Debug, Serialize, Deserialize, utoipa::ToSchema)]
 #[schema(as = Shard)]
 pub struct ShardView {
     /// The node's name.
     pub name: String,
-    /// The version up to which the node had all writes of each origin, before it read.
+    /// For each origin, the version up to which the node held every write before this read.
     pub vector: BTreeMap<String, u64>,
     /// The registers, ordered by key.
     pub registers: Vec<ShardRegisterView>,
-    /// The value of `after` for the next page. Absent on the last one.
+    /// Pass as `after` to get the next page. Absent on the last page.
     pub next: Option<String>,
 }
 
@@ -76,7 +76,7 @@ pub struct ShardView {
 pub struct ShardRegisterView {
     /// The profile.
     pub profile: String,
-    /// The title. Empty if the register is about the profile.
+    /// The title. Empty for profile-level registers.
     pub content: String,
     /// The kind of register, and its session if it has one.
     pub slot: String,
@@ -86,9 +86,9 @@ pub struct ShardRegisterView {
     pub counter: u32,
     /// The writer. Time, counter and writer form the stamp, and the greater stamp wins.
     pub writer: String,
-    /// The incarnation that accepted it.
+    /// The write's origin.
     pub origin: String,
-    /// The write's version at that incarnation.
+    /// The write's version within that origin.
     pub version: u64,
     /// Checksum of key, stamp and value.
     pub checksum: String,
@@ -98,10 +98,10 @@ pub struct ShardRegisterView {
     get,
     path = "/v1/admin/shard-digests/{group}",
     tag = "operations",
-    summary = "Get the digests of a group of shards",
-    description = "Profiles are divided into 4,096 shards, and these into 64 groups. The node computes the \
-        digests from its disk for each request.",
-    params(("group" = u16, Path, description = "The number of the group, from 0.", maximum = 63)),
+    summary = "Get a shard group's digests",
+    description = "Profiles are divided into 4,096 shards, which form 64 groups. The digests are computed \
+        from disk on every request.",
+    params(("group" = u16, Path, description = "Zero-based group number.", maximum = 63)),
     responses((status = 200, description = "The digests.", body = ShardDigestsView)),
     extensions(("x-problems" = json!(["not-found"]))),
 )]
@@ -123,7 +123,7 @@ pub(crate) async fn get_shard_digests(
 #[derive(Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ShardQuery {
-    /// The `next` of the previous page.
+    /// The previous page's `next` value.
     after: Option<String>,
 }
 
@@ -131,9 +131,9 @@ pub(crate) struct ShardQuery {
     get,
     path = "/v1/admin/shards/{shard}",
     tag = "operations",
-    summary = "List the registers of a shard",
-    description = "The registers of the shard's profiles, without their values.",
-    params(("shard" = u16, Path, description = "The number of the shard, from 0.", maximum = 4095), ShardQuery),
+    summary = "List a shard's registers",
+    description = "Lists the registers of every profile in the shard, without values.",
+    params(("shard" = u16, Path, description = "Zero-based shard number.", maximum = 4095), ShardQuery),
     responses((status = 200, description = "The registers.", body = ShardView)),
     extensions(("x-problems" = json!(["not-found", "invalid"]))),
 )]

@@ -39,10 +39,10 @@ const POSTPONED_MAX: usize = 4_096;
 #[derive(Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ChangesQuery {
-    /// A cursor, `now`, or nothing to start from the beginning.
+    /// A cursor or `now`. Omit to start from the beginning.
     #[param(value_type = Option<schemas::Cursor>)]
     cursor: Option<String>,
-    /// Maximum number of lines on the page.
+    /// Maximum lines per page.
     #[param(value_type = Option<schemas::ChangesLimit>)]
     limit: Option<String>,
 }
@@ -62,8 +62,8 @@ lines! { ChangeLines of Change }
     path = "/v1/changes",
     tag = "changes",
     summary = "List changed titles",
-    description = "For systems with their own copy of the data. An empty page is the end: ask \
-        again after a second.",
+    description = "For systems that keep their own copy of the data. An empty page means you are caught \
+        up: poll again after a second.",
     params(ChangesQuery, CellQuery),
     responses((status = 200, description = "A page of changes.", content_type = "application/x-ndjson",
         body = ChangeLines, headers(("Playmark-Cursor")))),
@@ -102,9 +102,9 @@ fn check_cell(app: &App, cell: Option<&str>) -> Result<(), Problem> {
         CellState::Retired => Err(Problem::CELL_RETIRED.with("cells", descriptor.successors.clone())),
         // A cell that is still filling may list a title whose erasure the consumer has already
         // received from the old cell.
-        CellState::Filling => Err(Problem::UNAVAILABLE.expected().because(format!(
-            "the cell {own} does not have all its data until `playmark reshard` is done; retry later"
-        ))),
+        CellState::Filling => Err(Problem::UNAVAILABLE
+            .expected()
+            .because(format!("cell {own} is incomplete until `playmark reshard` finishes; retry later"))),
     }
 }
 

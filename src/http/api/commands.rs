@@ -31,11 +31,11 @@ use crate::{
     path = "/v1/profiles/{profile}/watched/{*content}",
     tag = "commands",
     summary = "Mark a title as watched or unwatched",
-    description = "The latest mark wins over everything that was played before it. A player that runs on for \
-        less than 30 s does not undo it. `next` is the title to continue with.",
+    description = "The latest mark overrides all earlier playback. Playback that continues for less than \
+        30 s does not undo it. `next` is the title to play next.",
     params(TitleParams, DurabilityQuery),
     request_body = MarkWatched,
-    responses((status = 204, description = "Done, and synced to disk.", headers(("Playmark-Dot"), ("Playmark-Durability")))),
+    responses((status = 204, description = "Applied and synced to disk.", headers(("Playmark-Dot"), ("Playmark-Durability")))),
 )]
 pub(crate) async fn mark_watched(
     State(app): State<App>,
@@ -52,12 +52,12 @@ pub(crate) async fn mark_watched(
     put,
     path = "/v1/profiles/{profile}/dismissed/{*content}",
     tag = "commands",
-    summary = "Remove a title from continue watching, or undo that",
-    description = "The title returns when it is played again. With `false`, it returns to its place in the \
-        list, and so does its series.",
+    summary = "Dismiss a title from continue watching, or restore it",
+    description = "The title reappears when it is played again. Send `false` to restore the title and its \
+        series to their place in the list.",
     params(TitleParams, DurabilityQuery),
     request_body = Dismiss,
-    responses((status = 204, description = "Done, and synced to disk.", headers(("Playmark-Dot"), ("Playmark-Durability")))),
+    responses((status = 204, description = "Applied and synced to disk.", headers(("Playmark-Dot"), ("Playmark-Durability")))),
 )]
 pub(crate) async fn dismiss(
     State(app): State<App>,
@@ -75,12 +75,11 @@ pub(crate) async fn dismiss(
     path = "/v1/profiles/{profile}/resume-points/{*content}",
     tag = "commands",
     summary = "Set the resume point",
-    description = "The new position wins over everything that this node knows of the title. Earlier \
-        positions remain as alternatives. With a name in `session`, retries of the same position change \
-        nothing.",
+    description = "Overrides every position this node holds for the title. Earlier positions remain as \
+        alternatives. Set `session` to a name to make retries of the same position idempotent.",
     params(TitleParams, DurabilityQuery),
     request_body = SetResumePoint,
-    responses((status = 204, description = "Done, and synced to disk.", headers(("Playmark-Dot"), ("Playmark-Durability")))),
+    responses((status = 204, description = "Applied and synced to disk.", headers(("Playmark-Dot"), ("Playmark-Durability")))),
 )]
 pub(crate) async fn set_resume_point(
     State(app): State<App>,

@@ -31,10 +31,10 @@ use crate::{
 #[derive(Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct SpanQuery {
-    /// Start of the span. Default: the beginning of the history.
+    /// Start of the time range. Defaults to the beginning of the history.
     #[param(value_type = Option<fields::Timestamp>)]
     from_ms: Option<u64>,
-    /// End of the span. Default: now.
+    /// End of the time range. Defaults to now.
     #[param(value_type = Option<fields::Timestamp>)]
     to_ms: Option<u64>,
 }
@@ -45,12 +45,12 @@ struct Erasure {
     erasure: String,
 }
 
-/// The progress of an erasure, as far as this node knows.
+/// An erasure's progress, as seen by this node.
 #[derive(Serialize, utoipa::ToSchema)]
 pub(crate) struct ErasureProgress {
     erasure: String,
-    /// Whether this replica and all configured or formerly connected peers have confirmed. Never true while
-    /// the cell replaces another or is being replaced, because the other one may have a copy.
+    /// Whether this replica and all configured or previously connected peers have confirmed. Never
+    /// true while the cell is replacing or being replaced by another, which may hold a copy.
     complete: bool,
     replicas: Vec<ReplicaProgress>,
 }
@@ -80,10 +80,10 @@ impl ReplicaProgress {
     path = "/v1/profiles/{profile}/titles/{*content}",
     tag = "commands",
     summary = "Erase a title",
-    description = "Permanent. Other replicas apply the erasure later. `Location` shows which have confirmed \
-        it.",
+    description = "Cannot be undone. Other replicas apply the erasure asynchronously; follow `Location` to \
+        see which have confirmed it.",
     params(TitleParams, DurabilityQuery),
-    responses((status = 202, description = "Erased on this node. The others follow.",
+    responses((status = 202, description = "Erased on this node. Others will follow.",
         body = Erasure, headers(("Playmark-Dot"), ("Playmark-Durability"), ("Location")))),
 )]
 pub(crate) async fn erase_title(
@@ -101,15 +101,15 @@ pub(crate) async fn erase_title(
     path = "/v1/profiles/{profile}/series/{*series}",
     tag = "profiles",
     summary = "Erase a series",
-    description = "Permanent. Erases all titles whose players or marks name the series, also if they report later, \
-        and all others that its page lists. What \
-        is played later than a few seconds after the request remains.",
+    description = "Permanently erases every title that a player or mark assigns to the series, even if \
+        reported late, and any others on the series page. Playback more than a few seconds after the \
+        request is kept.",
     params(
-        ("profile" = fields::Profile, Path, description = "The profile of the viewer."),
+        ("profile" = fields::Profile, Path, description = "The viewer's profile."),
         ("series" = fields::Series, Path, description = "The series. Encode a slash as %2F."),
         DurabilityQuery,
     ),
-    responses((status = 202, description = "Erased on this node. The others follow.",
+    responses((status = 202, description = "Erased on this node. Others will follow.",
         body = Erasure, headers(("Playmark-Dot"), ("Playmark-Durability"), ("Location")))),
 )]
 pub(crate) async fn erase_series(
@@ -128,12 +128,12 @@ pub(crate) async fn erase_series(
     delete,
     path = "/v1/profiles/{profile}/history",
     tag = "profiles",
-    summary = "Erase a span of time",
-    description = "Permanent. Erases what the viewer did in this time, also if a device reports it later. \
-        Requires `from_ms`, `to_ms` or both. If `from_ms` is absent or 0, everything up to `to_ms` is removed, \
-        including the ids of its titles, and sessions that were opened by then end.",
+    summary = "Erase a time range",
+    description = "Permanently erases the viewer's activity in this time range, even if a device reports \
+        it later. Requires `from_ms`, `to_ms` or both. If `from_ms` is absent or 0, this removes \
+        everything up to `to_ms`, including title ids, and ends any sessions opened by then.",
     params(ProfileParams, SpanQuery, DurabilityQuery),
-    responses((status = 202, description = "Erased on this node. The others follow.",
+    responses((status = 202, description = "Erased on this node. Others will follow.",
         body = Erasure, headers(("Playmark-Dot"), ("Playmark-Durability"), ("Location")))),
 )]
 pub(crate) async fn erase_history(
@@ -159,10 +159,10 @@ pub(crate) async fn erase_history(
     path = "/v1/profiles/{profile}",
     tag = "profiles",
     summary = "Erase a profile",
-    description = "Permanent. The settings remain. A repeated request also erases what was played since the \
-        first.",
+    description = "Cannot be undone. Settings are kept. Repeating the request also erases anything played \
+        in between.",
     params(ProfileParams, DurabilityQuery),
-    responses((status = 202, description = "Erased on this node. The others follow.",
+    responses((status = 202, description = "Erased on this node. Others will follow.",
         body = Erasure, headers(("Playmark-Dot"), ("Playmark-Durability"), ("Location")))),
 )]
 pub(crate) async fn erase_profile(
@@ -182,12 +182,12 @@ pub(crate) async fn erase_profile(
     path = "/v1/profiles/{profile}/account",
     tag = "profiles",
     summary = "Close a profile",
-    description = "Final. Erases the profile with its settings. From then on, nodes reject and delete \
-        everything for this id, and no request opens it again. A service that reuses ids, or cannot change \
-        them, erases the profile instead. After closing the wrong profile, import its data from a backup under \
-        a new id. The credential must cover all profiles.",
+    description = "Permanently erases the profile and its settings. Nodes then reject and delete all data \
+        for this id, and it can never be reopened. If your service reuses ids or cannot change them, erase \
+        the profile instead. If you close the wrong profile, import its data from a backup under a new id. \
+        The credential must cover all profiles.",
     params(ProfileParams, DurabilityQuery),
-    responses((status = 202, description = "Closed on this node. The others follow.",
+    responses((status = 202, description = "Closed on this node. Others will follow.",
         body = Erasure, headers(("Playmark-Dot"), ("Playmark-Durability"), ("Location")))),
 )]
 pub(crate) async fn close_profile(
@@ -219,10 +219,10 @@ fn respond(ErasureReceipt { dot, durability }: ErasureReceipt) -> Response {
     get,
     path = "/v1/erasures/{dot}",
     tag = "profiles",
-    summary = "Get the progress of an erasure",
+    summary = "Get erasure progress",
     description = "Also works with the dot of any other write.",
-    params(("dot" = schemas::Dot, Path, description = "The `erasure` of the response, or any other dot.")),
-    responses((status = 200, description = "The replicas, and which have confirmed.", body = ErasureProgress)),
+    params(("dot" = schemas::Dot, Path, description = "The response's `erasure` id, or any other dot.")),
+    responses((status = 200, description = "Each replica's confirmation status.", body = ErasureProgress)),
     extensions(("x-problems" = json!(["not-found"]))),
 )]
 pub(crate) async fn get_erasure(

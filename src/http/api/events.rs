@@ -50,7 +50,7 @@ const PIECE_BYTES_MAX: usize = 16 * 1024;
 #[derive(Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct EventsQuery {
-    /// Omit changes that this session writes.
+    /// Omit changes made by this session.
     #[param(value_type = Option<fields::Session>)]
     exclude_session: Option<String>,
     /// Cursor to continue from, for clients that cannot send the header.
@@ -65,9 +65,9 @@ const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
     path = "/v1/profiles/{profile}/events",
     tag = "changes",
     summary = "Follow a profile",
-    description = "A stream of server-sent events. `resume` has the current state of a changed title. \
-        `stale` means that this node lacks data that the client has seen, or may lack recent writes. `reset` means that the client must \
-        read the whole profile again. Each `id` is a cursor from which any node can continue.",
+    description = "Streams server-sent events. `resume` carries a changed title's current state. `stale` \
+        means this node is missing data the client has seen, or may be missing recent writes. `reset` \
+        tells the client to reload the whole profile. Each `id` is a cursor that works on any node.",
     params(
         ProfileParams,
         EventsQuery,

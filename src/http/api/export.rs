@@ -45,7 +45,7 @@ use crate::{
 /// Target size of a piece. It ends with the title that reaches this size, or with its slice.
 pub const EXPORT_PIECE_BYTES: usize = 64 * 1024;
 
-/// The data of a profile, without its titles.
+/// A profile's data, excluding its titles.
 #[serde_with::skip_serializing_none]
 #[derive(Serialize, utoipa::ToSchema)]
 struct ExportedProfile {
@@ -58,13 +58,13 @@ struct ExportedProfile {
     registers: Vec<RegisterView>,
 }
 
-/// The data of a title.
+/// A title's data.
 #[serde_with::skip_serializing_none]
 #[derive(Serialize, utoipa::ToSchema)]
 struct ExportedTitle {
     content: String,
     watched: bool,
-    /// Everything up to this stamp has been erased by a command for this title.
+    /// Everything up to this stamp was removed by erasing this title.
     erased: Option<StampView>,
     resume_point: Option<ResumeView>,
     registers: Vec<RegisterView>,
@@ -98,14 +98,14 @@ struct RegisterView {
     slot: &'static str,
     session: Option<String>,
     stamp: StampView,
-    /// Decides between equal stamps. Absent if it is the session.
+    /// Breaks ties between stamps. Omitted if it equals the session.
     writer: Option<String>,
     dot: String,
     #[serde(flatten)]
     decoded: RegisterValue,
 }
 
-/// The value of a register.
+/// A register's value.
 #[serde_with::skip_serializing_none]
 #[derive(Serialize, utoipa::ToSchema)]
 #[serde(untagged)]
@@ -113,7 +113,7 @@ enum RegisterValue {
     Sample(Box<SampleView>),
     Watched {
         watched: bool,
-        /// Where the title stood at the mark.
+        /// The position when the title was marked.
         position_ms: Option<u64>,
         series: Option<String>,
     },
@@ -122,12 +122,12 @@ enum RegisterValue {
         completed_percent: Option<u8>,
     },
     Completed {
-        /// Whether a longer length no longer takes it back.
+        /// Whether the end stands even if the title proves longer.
         certain: bool,
         length_ms: u64,
-        /// The event there, if it was `seeked`, `ended` or `stopped`.
+        /// The event at the end, if `seeked`, `ended` or `stopped`.
         event: Option<&'static str>,
-        /// Target of the seek.
+        /// The seek target.
         position_ms: Option<u64>,
     },
     State {
@@ -146,9 +146,9 @@ enum RegisterValue {
         to_ms: u64,
     },
     Dismissed {
-        /// False if the viewer has taken the dismissal back.
+        /// False if the viewer undid the dismissal.
         dismissed: bool,
-        /// Where the title stood at the dismissal.
+        /// The position when the title was dismissed.
         position_ms: Option<u64>,
     },
     Nothing {},
@@ -171,7 +171,7 @@ struct SampleView {
     series: Option<String>,
     /// `false` keeps the title out of continue watching.
     row: Option<bool>,
-    /// `true` if the report had a `credits_ms` within its length.
+    /// `true` if the report included a `credits_ms` within its length.
     has_marker: Option<bool>,
 }
 
@@ -179,7 +179,7 @@ struct SampleView {
 #[derive(Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ExportQuery {
-    /// The cursor of a page of changes. The export then contains at least the changes up to it.
+    /// A change feed cursor. The export will include at least the changes up to it.
     #[param(value_type = Option<schemas::Cursor>)]
     cursor: Option<String>,
 }
@@ -189,8 +189,8 @@ pub(crate) struct ExportQuery {
     path = "/v1/profiles/{profile}/export",
     tag = "profiles",
     summary = "Export a profile",
-    description = "The first line has the profile, and each following one a title. The last line has the \
-        number of titles. Without it, the export is incomplete.",
+    description = "Returns one line for the profile, one per title, and a final line with the title count. \
+        If that line is missing, the export is incomplete.",
     params(ProfileParams, ExportQuery),
     responses((status = 200, description = "The export.",
         content_type = "application/x-ndjson", body = ExportLines)),
@@ -243,7 +243,7 @@ async fn wait_for_cursor(app: &App, cursor: Option<&str>) -> Result<(), Problem>
         CursorStatus::Covered(_) => Ok(()),
         CursorStatus::Ahead(_) => Err(Problem::UNAVAILABLE
             .expected()
-            .because("this node lacks changes that the cursor covers; retry later")),
+            .because("this node has not caught up to the cursor; retry later")),
         CursorStatus::Expired => Err(Problem::CURSOR_EXPIRED),
     }
 }

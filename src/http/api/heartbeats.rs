@@ -32,13 +32,14 @@ pub(crate) struct Documentation;
     path = "/v1/heartbeats",
     tag = "playback",
     summary = "Send heartbeats",
-    description = "The node responds after the commit. A busy node defers a `playing` heartbeat that only \
-        continues the stored position: it logs it, responds without a dot, and writes it within 13 s. \
-        `durability=synced` prevents that. An invalid heartbeat is rejected alone. So are those of a viewer \
-        who is over the write limit: send them again if their `problem` has the status 429. Heartbeats with \
-        a token need no other credential. Retries of them change nothing, at any node. You can also send a \
-        single object. If it is valid and the player need not react, the response is 204. It counts only \
-        with the header `Playmark-Durability`, and also has `Playmark-Heartbeat-Interval-Ms`.",
+    description = "Responds after the commit. A busy node defers `playing` heartbeats that only advance \
+        the stored position: it logs them, responds without a dot and writes them within 13 s. Use \
+        `durability=synced` to prevent this. Heartbeats that are invalid or exceed the viewer's write \
+        limit are rejected individually; resend those whose `problem` has status 429. Heartbeats with a \
+        token need no other credential and are safe to retry on any node. You can also send a single \
+        object, which returns 204 if it is valid and the player need not react. Treat a 204 as an \
+        acknowledgement only if it carries `Playmark-Durability`. It also includes \
+        `Playmark-Heartbeat-Interval-Ms`.",
     params(DurabilityQuery),
     request_body(content(
         (Vec<RawHeartbeat> = "application/json"),

@@ -25,8 +25,8 @@ use crate::{
     path = "/v1/import",
     tag = "playback",
     summary = "Import positions from another store",
-    description = "One row per line. Each keeps its own event time, of any age. A repeated import changes nothing, at \
-        any node. An invalid row is rejected alone.",
+    description = "Send one row per line. Each keeps its event time, however old. Imports are safe to \
+        repeat on any node. Invalid rows are rejected individually.",
     request_body(content((ImportLines = "application/x-ndjson"))),
     responses((status = 200, description = "The result. Stored rows are synced to disk.", body = ImportResult)),
 )]

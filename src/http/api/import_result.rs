@@ -13,16 +13,16 @@ pub const IMPORT_ROWS_MAX: usize = 512;
 pub struct ImportResult {
     /// Number of rows that changed something.
     pub stored: usize,
-    /// Number of rows that the node had already, or that are older than all that it keeps of the title.
+    /// Number of rows that were already stored or are older than everything kept for the title.
     pub unchanged: usize,
     /// The rejected rows.
     pub rejected: Vec<RejectedRow>,
 }
 
-/// A row that the node has not stored.
+/// A row that was not stored.
 #[derive(Serialize, Deserialize, Debug, utoipa::ToSchema)]
 pub struct RejectedRow {
-    /// The row's line in the request, from 1.
+    /// Line number in the request, starting at 1.
     pub line: usize,
     /// The reason.
     #[schema(value_type = ProblemDocument)]

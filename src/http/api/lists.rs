@@ -35,14 +35,14 @@ const SLICE_ITEMS: usize = 512;
 #[derive(Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 struct PageQuery {
-    /// Maximum number of titles on the page.
+    /// Maximum titles per page.
     #[param(value_type = Option<schemas::Limit>)]
     limit: Option<String>,
-    /// `cursor` of the previous page.
+    /// The previous page's `cursor`.
     cursor: Option<String>,
-    /// Only titles whose id starts with this, such as `film/`.
+    /// Only titles with this id prefix, such as `film/`.
     prefix: Option<String>,
-    /// Only titles of this series.
+    /// Only titles in this series.
     #[param(value_type = Option<fields::Series>)]
     series: Option<String>,
 }
@@ -51,8 +51,8 @@ struct PageQuery {
 #[derive(Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct GroupQuery {
-    /// `series` lists one title of each series, and `none` all of them. The default is `series`, unless the
-    /// parameter `series` selects one.
+    /// `series` lists one title per series; `none` lists them all. Defaults to `series` unless you
+    /// filter by series.
     group: Option<String>,
 }
 
@@ -60,10 +60,10 @@ pub(crate) struct GroupQuery {
 #[derive(Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct PlayedQuery {
-    /// Start of the requested time.
+    /// Start of the time range.
     #[param(value_type = Option<fields::Timestamp>)]
     from_ms: Option<u64>,
-    /// End of the requested time.
+    /// End of the time range.
     #[param(value_type = Option<fields::Timestamp>)]
     to_ms: Option<u64>,
 }
@@ -90,7 +90,7 @@ struct PageView<'a, T> {
     warnings: Warnings,
 }
 
-/// An end that the viewer has reached.
+/// A viewing that reached the end.
 #[serde_with::skip_serializing_none]
 #[derive(Serialize, utoipa::ToSchema)]
 #[schema(as = Play)]
@@ -107,11 +107,11 @@ struct PlayView {
 struct SeriesView<'a> {
     profile: &'a str,
     series: &'a str,
-    /// Where the viewer goes on, as an item of continue watching. Null if no title is begun, or the last one is
-    /// finished.
+    /// What to play next, as a continue-watching item. Null if the viewer has not started any title
+    /// or has finished the last.
     #[schema(required)]
     up_next: Option<TitleView>,
-    /// All titles of the series that the viewer has played, marked or dismissed, in the order of their ids.
+    /// All titles in the series that the viewer has played, marked or dismissed, sorted by id.
     titles: Vec<TitleView>,
     #[serde(flatten)]
     warnings: Warnings,
@@ -122,8 +122,8 @@ struct SeriesView<'a> {
     path = "/v1/profiles/{profile}/continue-watching",
     tag = "resume points",
     summary = "List titles to continue watching",
-    description = "The latest activity first. Titles that are played meanwhile move to the front of a new \
-        list.",
+    description = "Sorted by most recent activity. Titles played while you are paging move to the front of \
+        a fresh listing.",
     params(ProfileParams, PageQuery, GroupQuery, IfNoneMatchHeader),
     responses(
         (status = 200, description = "A page of titles.",
@@ -161,11 +161,11 @@ pub(crate) async fn list_continue_watching(
     get,
     path = "/v1/profiles/{profile}/series/{*series}",
     tag = "resume points",
-    summary = "Get the progress in a series",
-    description = "All that a show's page needs: a check mark and a position for each episode, and where the \
-        viewer goes on. A title without a series has that of the title that names it as `next`.",
+    summary = "Get series progress",
+    description = "Returns everything a show's page needs: each episode's check mark and position, and \
+        what to play next. A title with no series inherits it from the title that names it as `next`.",
     params(
-        ("profile" = fields::Profile, Path, description = "The profile of the viewer."),
+        ("profile" = fields::Profile, Path, description = "The viewer's profile."),
         ("series" = fields::Series, Path, description = "The series. Encode a slash as %2F."),
         IfNoneMatchHeader,
     ),
@@ -200,8 +200,8 @@ pub(crate) async fn get_series(
     get,
     path = "/v1/profiles/{profile}/history",
     tag = "resume points",
-    summary = "List the history",
-    description = "All titles that the viewer played, marked or dismissed, the latest activity first.",
+    summary = "List viewing history",
+    description = "All titles the viewer has played, marked or dismissed, most recent activity first.",
     params(ProfileParams, PageQuery, IfNoneMatchHeader),
     responses((status = 200, description = "A page of the history.", body = PageView<'_, TitleView>)),
 )]
@@ -227,9 +227,9 @@ pub(crate) async fn list_history(
     get,
     path = "/v1/profiles/{profile}/plays",
     tag = "resume points",
-    summary = "List the plays, with their times",
-    description = "Each time that the viewer has reached the end of a title, the latest first. Titles that were \
-        only marked as watched are in the history.",
+    summary = "List plays and their times",
+    description = "Lists each time the viewer finished a title, newest first. For titles that were only \
+        marked as watched, see the history.",
     params(ProfileParams, PageQuery, PlayedQuery, IfNoneMatchHeader),
     responses((status = 200, description = "A page of plays.", body = PageView<'_, PlayView>)),
 )]

@@ -28,7 +28,7 @@ pub(super) const DURABILITY: HeaderName = HeaderName::from_static("playmark-dura
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(super) struct ProfileParams {
-    /// The profile of the viewer.
+    /// The viewer's profile.
     profile: fields::Profile,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct ProfileParams {
 #[derive(IntoParams)]
 #[into_params(parameter_in = Path)]
 pub(super) struct TitleParams {
-    /// The profile of the viewer.
+    /// The viewer's profile.
     profile: fields::Profile,
     /// The title. Encode a slash as %2F.
     content: fields::Content,
@@ -107,13 +107,13 @@ pub(super) fn parse_durability(uri: &Uri) -> Result<DurabilityLevel, Problem> {
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct CellQuery {
-    /// The cell to read, if the service has several. The error without it lists them.
+    /// The cell to read, if there are several. Omitting it returns an error that lists them.
     pub(super) cell: Option<String>,
 }
 
 /// The error for a consumer of a cell that does not exist. It was probably replaced, and then removed from the file.
 pub(super) fn no_such_cell(cells: Vec<String>) -> Problem {
-    let problem = Problem::CELL_RETIRED.because("the service has no such cell; read the changes of `cells`");
+    let problem = Problem::CELL_RETIRED.because("no such cell; read changes from those in `cells`");
     problem.with("cells", cells)
 }
 

@@ -57,7 +57,7 @@ pub(crate) struct OpenSession {
     pub(super) series: Option<Series>,
     /// If true, the node acknowledges the session's heartbeats but stores nothing.
     pub(super) incognito: Option<bool>,
-    /// Whether the stream is live. It then has no length or end yet.
+    /// Whether the stream is live, with no length or end yet.
     pub(super) live: Option<bool>,
     /// If false, the title does not appear in continue watching.
     pub(super) row: Option<bool>,
@@ -69,7 +69,7 @@ impl Request for OpenSession {
     }
 }
 
-/// Titles whose resume points are requested.
+/// The titles to get resume points for.
 #[derive(Deserialize, ToSchema)]
 #[schema(example = json!({"contents": ["metropolis", "nosferatu"], "tokens": true}))]
 pub(crate) struct BatchGetResumePoints {
@@ -128,10 +128,10 @@ impl From<SetResumePoint> for Bookmark {
 #[schema(example = json!({"watched": true}))]
 pub(crate) struct MarkWatched {
     pub(super) watched: bool,
-    /// Id of the title that follows, such as the next episode.
+    /// The next title's id, such as the next episode.
     pub(super) next: Option<Content>,
     pub(super) series: Option<Series>,
-    /// Where the player is, if the title still plays. The default is the position that the node has.
+    /// The player's position, if the title is still playing. Defaults to the stored position.
     pub(super) position_ms: Option<Playhead>,
 }
 
@@ -147,13 +147,13 @@ pub(crate) struct Dismiss {
 impl Request for Dismiss {}
 
 // The node's own copy may be stale, so it never fills in a missing field.
-/// The settings of a profile.
+/// A profile's settings.
 #[derive(Deserialize, ToSchema)]
 #[schema(example = json!({"recording": true, "completed_percent": 90}))]
 pub(crate) struct UpdateSettings {
-    /// If false, nodes acknowledge heartbeats, but store only commands.
+    /// If false, nodes acknowledge heartbeats but store only commands.
     recording: bool,
-    /// Share of its length from which a title counts as completed. If omitted, the node's applies.
+    /// Percentage at which a title counts as completed. Defaults to the node's setting.
     completed_percent: Option<Percent>,
 }
 
@@ -166,7 +166,7 @@ impl From<UpdateSettings> for playback::Settings {
 }
 
 // The request's items are parsed one by one, so that each can fail individually.
-/// What a device did while it was offline, and the cursor from which it needs changes.
+/// A device's offline activity and the cursor to fetch changes from.
 #[derive(Deserialize, ToSchema)]
 #[schema(example = json!({
     "profile": "ada",
@@ -186,7 +186,8 @@ pub(crate) struct Sync {
     pub(super) heartbeats: Option<Vec<Box<RawValue>>>,
     #[schema(value_type = Option<Vec<Command>>, max_items = 64)]
     pub(super) commands: Option<Vec<Box<RawValue>>>,
-    /// Return changes since this cursor. Empty returns all, and `now` returns only a new cursor.
+    /// Return changes since this cursor. An empty string returns everything; `now` returns only a
+    /// new cursor.
     #[schema(value_type = Option<Cursor>)]
     pub(super) cursor: Option<String>,
 }
@@ -205,9 +206,10 @@ pub(crate) struct OfflineSession {
     session: Session,
     /// The `elapsed_ms` of the latest sample.
     elapsed_ms: Milliseconds,
-    /// Time since `elapsed_ms` was 0, by a clock that counts sleep, or else by the wall clock.
+    /// Time since `elapsed_ms` was 0. Use a clock that runs during sleep, or failing that, the wall
+    /// clock.
     started_ago_ms: Option<Timestamp>,
-    /// The latest node time that the device knew when the session started.
+    /// The last node time the device had seen when the session started.
     last_server_time_ms: Option<Timestamp>,
     device: Option<Device>,
     series: Option<Series>,
@@ -249,9 +251,9 @@ pub(crate) struct Command {
     pub(super) next: Option<Content>,
     /// The series of a marked title.
     pub(super) series: Option<Series>,
-    /// Where the player was at the mark, if the title still played.
+    /// The player's position, if the title was marked while playing.
     pub(super) position_ms: Option<Playhead>,
-    /// `true` removes the title from continue watching, and `false` takes that back.
+    /// `true` removes the title from continue watching; `false` restores it.
     pub(super) dismissed: Option<bool>,
     // Parsed separately, so that its unknown fields are reported too.
     #[schema(value_type = Option<CommandPosition>)]
@@ -267,7 +269,7 @@ impl Request for Command {
             ("position_ms", self.position_ms.is_some()),
         ] {
             if is_sent && self.watched.is_none() {
-                unused.push(Ignored::new(name, "has an effect only with `watched`"));
+                unused.push(Ignored::new(name, "has no effect without `watched`"));
             }
         }
         unused

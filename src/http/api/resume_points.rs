@@ -46,7 +46,7 @@ pub(crate) struct ResumePointQuery {
     /// A write that the response must include.
     #[param(value_type = Option<schemas::Dot>)]
     after: Option<String>,
-    /// `true` adds the reasons for the response.
+    /// If `true`, include an explanation.
     #[param(value_type = Option<bool>)]
     explain: Option<String>,
 }
@@ -76,7 +76,7 @@ pub(crate) async fn get_resume_point(
     };
     let lacks_write = match after {
         Some(text) => {
-            let fix = "must be the dot of an acknowledgement, unchanged";
+            let fix = "must be the dot from an acknowledgement, unchanged";
             let dot = text.parse().map_err(|_| Problem::invalid("after", fix))?;
             !requested_wait::exclude(app.node.profiles().wait_until_covered(dot)).await
         }
@@ -103,9 +103,9 @@ pub(crate) async fn get_resume_point(
 /// The resume points of the requested titles.
 #[derive(Serialize, utoipa::ToSchema)]
 pub(crate) struct BatchGetResponse {
-    /// In the order of the request.
+    /// The results, in request order.
     resume_points: Vec<ResumeView>,
-    /// Titles that the viewer has not played, marked or dismissed, or has erased, in the order of the request.
+    /// Titles that were erased or never played, marked or dismissed, in request order.
     missing: Vec<String>,
     #[serde(flatten)]
     warnings: Warnings,
@@ -115,8 +115,8 @@ pub(crate) struct BatchGetResponse {
     post,
     path = "/v1/profiles/{profile}/resume-points:batchGet",
     tag = "resume points",
-    summary = "Get the resume points of many titles",
-    description = "In the order of the request, without duplicates.",
+    summary = "Get resume points in bulk",
+    description = "Results are in request order, without duplicates.",
     params(ProfileParams),
     request_body = BatchGetResumePoints,
     responses((status = 200, description = "The resume points.", body = BatchGetResponse)),
@@ -159,21 +159,21 @@ pub(crate) async fn batch_get_resume_points(
     Ok(Json(response))
 }
 
-/// An open session. The node stores nothing, because the token has all of it.
+/// An open session. The token holds all its state, so the node stores nothing.
 #[derive(Serialize, utoipa::ToSchema)]
 pub(crate) struct OpenedSession {
     session: String,
     /// The token for heartbeats.
     token: String,
-    /// The time from which `elapsed_ms` counts.
+    /// The time from which `elapsed_ms` is measured.
     anchor_ms: u64,
     expires_ms: u64,
-    /// Interval at which the player should send heartbeats.
+    /// How often the player should send heartbeats.
     heartbeat_interval_ms: u64,
     /// The resume point, if the viewer has played, marked or dismissed the title.
     #[schema(required)]
     resume: Option<ResumeView>,
-    /// Of two nodes' answers for the title, the one with the greater text wins.
+    /// Ranks different nodes' answers for this title: the greater string wins.
     version: String,
     #[serde(flatten)]
     warnings: Warnings,
@@ -184,8 +184,8 @@ pub(crate) struct OpenedSession {
     path = "/v1/sessions",
     tag = "playback",
     summary = "Open a session",
-    description = "A session is one load of one title on one screen. The response has its token for \
-        heartbeats, and the resume point. The node stores nothing.",
+    description = "A session is one playback of a title on one screen. Returns a token for heartbeats and \
+        the resume point, without storing anything.",
     request_body = OpenSession,
     responses((status = 201, description = "The session is open.", body = OpenedSession)),
 )]

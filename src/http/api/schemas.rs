@@ -34,12 +34,12 @@ macro_rules! schemas {
 }
 
 schemas! {
-    Dot: ObjectBuilder::new().schema_type(Type::String), "Opaque id of a write.";
-    Cursor: text(CURSOR_CHARS_MAX), "Opaque position in the changes. Valid at any node.";
+    Dot: ObjectBuilder::new().schema_type(Type::String), "Opaque write id.";
+    Cursor: text(CURSOR_CHARS_MAX), "Opaque change feed position, valid on any node.";
     Durability: one_of(DURABILITY_LEVELS.map(DurabilityLevel::as_str)),
         "What an acknowledged write survives: a process crash, a power failure, or the loss of the node.";
-    Limit: page_limit(PAGE_MAX).default(Some(PAGE_DEFAULT.into())), "Maximum number of titles on a page.";
-    ChangesLimit: page_limit(CHANGES_MAX).default(Some(CHANGES_MAX.into())), "Maximum number of lines on a page.";
+    Limit: page_limit(PAGE_MAX).default(Some(PAGE_DEFAULT.into())), "Maximum titles per page.";
+    ChangesLimit: page_limit(CHANGES_MAX).default(Some(CHANGES_MAX.into())), "Maximum lines per page.";
     Seconds: ObjectBuilder::new().schema_type(Type::Integer).minimum(Some(0)), "Whole seconds.";
 }
 
@@ -67,7 +67,7 @@ pub(in crate::api) use lines;
 pub(in crate::api) fn lines_of(item: &str) -> ObjectBuilder {
     ObjectBuilder::new()
         .schema_type(Type::String)
-        .description(Some("One JSON object per line, each with the schema of the content."))
+        .description(Some("One JSON object per line, each matching the schema."))
         .content_media_type("application/x-ndjson")
         .content_schema(Some(Ref::from_schema_name(item)))
 }

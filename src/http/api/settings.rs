@@ -21,7 +21,7 @@ use crate::{
     server::{App, body::JsonBody, etag, openapi::params::IfNoneMatchHeader},
 };
 
-/// The settings of a profile.
+/// A profile's settings.
 #[derive(Serialize, utoipa::ToSchema)]
 #[schema(as = Settings)]
 struct SettingsView {
@@ -34,7 +34,7 @@ struct SettingsView {
     get,
     path = "/v1/profiles/{profile}/settings",
     tag = "profiles",
-    summary = "Get the settings of a profile",
+    summary = "Get profile settings",
     params(ProfileParams, IfNoneMatchHeader),
     responses((status = 200, description = "The settings.", body = SettingsView)),
 )]
@@ -50,8 +50,8 @@ pub(crate) async fn get_settings(
     put,
     path = "/v1/profiles/{profile}/settings",
     tag = "profiles",
-    summary = "Change the settings of a profile",
-    description = "Replaces `recording` and `completed_percent` together. They apply to later reports.",
+    summary = "Update profile settings",
+    description = "Replaces both `recording` and `completed_percent`. The new values apply to later reports.",
     params(ProfileParams, DurabilityQuery),
     request_body = UpdateSettings,
     responses((status = 200, description = "The settings.",

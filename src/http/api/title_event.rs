@@ -22,12 +22,12 @@ const EVENT_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// everything again costs both sides less.
 pub const RECONNECT_TITLES_MAX: usize = 1_024;
 
-/// A changed title, or a change to all titles of a profile.
+/// A change to one title or a whole profile.
 #[derive(Serialize, utoipa::ToSchema)]
 #[serde(untagged)]
 pub(super) enum ChangedData {
     Title(Box<ResumeView>),
-    /// A change to all titles of a profile.
+    /// A change to every title in a profile.
     Profile {
         profile: String,
         whole_profile: bool,
@@ -41,7 +41,7 @@ impl ChangedData {
 }
 
 pub(super) fn parse_cursor(text: &str) -> Result<ChangeCursor, Problem> {
-    let fix = "must be a cursor of an earlier response, or the id of an event";
+    let fix = "must be a cursor from an earlier response, or an event id";
     ChangeCursor::decode(text).ok_or_else(|| Problem::invalid("cursor", fix))
 }
 

@@ -18,12 +18,12 @@ use crate::{api::warnings::Warnings, server::App};
 #[derive(Serialize, utoipa::ToSchema)]
 #[schema(as = Stamp)]
 pub(super) struct StampView {
-    /// Milliseconds since 1970, by the clocks of the nodes.
+    /// Milliseconds since 1970, in node time.
     time_ms: u64,
     counter: u32,
 }
 
-/// The last position of a session.
+/// A session's last position.
 #[serde_with::skip_serializing_none]
 #[derive(Serialize, utoipa::ToSchema)]
 #[schema(as = Position)]
@@ -38,7 +38,7 @@ pub(super) struct PositionView {
     #[schema(value_type = fields::Event)]
     event: &'static str,
     stamp: StampView,
-    /// Text that the player stored.
+    /// Text stored by the player.
     #[schema(value_type = Option<fields::State>)]
     state: Option<Arc<str>>,
     /// Position at which the player sent `state`.
@@ -85,7 +85,7 @@ pub(super) fn to_text(series: Option<&Series>) -> Option<String> {
     series.map(|series| series.as_str().to_owned())
 }
 
-/// A title, as all reads have it.
+/// A title, as returned by every read.
 #[serde_with::skip_serializing_none]
 #[derive(Serialize, utoipa::ToSchema)]
 #[schema(as = Title)]
@@ -100,7 +100,7 @@ pub(super) struct TitleView {
     watched: bool,
     completed: bool,
     dismissed: bool,
-    /// Number of viewings to the end. It can be wrong by one.
+    /// Number of completed viewings. May be off by one.
     plays: usize,
     /// Event time of the viewer's latest activity or command, in milliseconds since 1970.
     time_ms: Option<u64>,
@@ -109,10 +109,11 @@ pub(super) struct TitleView {
     /// The finished title after which this one is offered.
     follows: Option<String>,
     device: Option<String>,
-    /// Text that the player stored.
+    /// Text stored by the player.
     #[schema(value_type = Option<fields::State>)]
     state: Option<Arc<str>>,
-    /// Position at which the player sent `state`. Absent if that is inherited from the title before.
+    /// Position at which the player sent `state`. Absent if `state` was inherited from the previous
+    /// title.
     state_position_ms: Option<u64>,
 }
 
@@ -178,7 +179,7 @@ impl TitleView {
     }
 }
 
-/// A title, with the details that a player or a consumer of the change feed needs.
+/// A title, with details for players and change feed consumers.
 #[serde_with::skip_serializing_none]
 #[derive(Serialize, utoipa::ToSchema)]
 #[schema(as = ResumePoint)]
@@ -186,20 +187,20 @@ pub(super) struct ResumeView {
     profile: String,
     #[serde(flatten)]
     title: TitleView,
-    /// The session of the position.
+    /// The session that reported the position.
     session: Option<String>,
     #[schema(value_type = Option<fields::Event>)]
     event: Option<&'static str>,
     /// Event time of the position.
     stamp: Option<StampView>,
-    /// The positions of other sessions, the latest first.
+    /// Positions from other sessions, newest first.
     alternatives: Vec<PositionView>,
     pub(super) dot: Option<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     erased: bool,
     #[serde(flatten)]
     pub(super) warnings: Warnings,
-    /// Only in the response for one title. Of two nodes' answers, the one with the greater text wins.
+    /// Ranks different nodes' answers: the greater string wins. Only in single-title responses.
     pub(super) version: Option<String>,
     pub(super) explanation: Option<ExplanationView>,
     /// Session token for heartbeats. Not part of the `ETag`.
@@ -246,11 +247,11 @@ pub(super) struct ExplanationView {
     /// Everything up to this stamp has been erased.
     erased: Option<StampView>,
     dismissed: Option<StampView>,
-    /// The latest end, or mark as watched or unwatched.
+    /// The latest end or watched/unwatched mark.
     marked: Option<StampView>,
     /// Whether the title is in the continue-watching row, or why not.
     row: &'static str,
-    /// All sessions, the winner first.
+    /// All sessions, starting with the winner.
     sessions: Vec<ConsideredSession>,
 }
 
@@ -286,12 +287,12 @@ impl ExplanationView {
     }
 }
 
-/// The settings that apply.
+/// The effective settings.
 #[derive(Serialize, utoipa::ToSchema)]
 pub(super) struct EffectiveSettings {
     recording: bool,
     completed_percent: u8,
-    /// The settings that the profile overrides. The others are the node's.
+    /// The settings this profile overrides. The rest come from the node.
     overrides: Vec<&'static str>,
 }
 

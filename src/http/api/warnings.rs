@@ -7,27 +7,27 @@ use serde::Serialize;
 
 use crate::server::{App, ignored::IgnoredNames};
 
-/// Warnings about a read. Normally, it has none.
+/// Warnings about a read, normally absent.
 #[derive(Clone, Serialize, Default, utoipa::ToSchema)]
 pub(super) struct Warnings {
-    /// Whether this node may lack recent writes of its peers.
+    /// Whether this node may be missing recent writes from its peers.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) stale: bool,
-    /// The regions that this node does not hear. They may have later positions.
+    /// Regions this node cannot reach, which may hold newer positions.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unreachable: Vec<UnreachableView>,
-    /// The fields and parameters of the request that were ignored, each with what to send instead.
+    /// Ignored request fields and parameters, each with a suggested fix.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     ignored: BTreeMap<String, String>,
 }
 
-/// A region that a node does not hear.
+/// A region the node cannot reach.
 #[derive(Clone, Serialize, utoipa::ToSchema)]
 #[schema(as = UnreachableRegion)]
 struct UnreachableView {
-    /// Name of the region.
+    /// The region's name.
     region: String,
-    /// The node may lack its writes from this time on, in milliseconds since 1970.
+    /// The region's writes may be missing from this time on, in milliseconds since 1970.
     since_ms: u64,
 }
 

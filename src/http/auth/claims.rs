@@ -96,12 +96,12 @@ impl ClaimOptions {
         if required.iter().any(|scope| scope.is_for_viewers()) {
             settings += ", auth.viewer_scopes";
         }
-        format!("{} in the claim {} ({settings})", names.join(" or "), list(&self.scope_claims))
+        format!("{} in the {} claim ({settings})", names.join(" or "), list(&self.scope_claims))
     }
 
     /// Says where a token lists its profiles.
     pub(super) fn explain_profiles(&self) -> String {
-        format!("the claim {} (auth.profiles_claim)", list(&self.profiles_claims))
+        format!("the {} claim (auth.profiles_claim)", list(&self.profiles_claims))
     }
 
     fn check_issuer(&self, claims: &Value) -> Result<(), Problem> {
@@ -110,8 +110,8 @@ impl ClaimOptions {
             return Ok(());
         }
         Err(invalid_credential(match issuer {
-            Some(_) => "its claim `iss` differs from auth.issuer; even a final slash must match",
-            None => "it has no text in the claim `iss`, which auth.issuer requires",
+            Some(_) => "the `iss` claim must match auth.issuer, including any trailing slash",
+            None => "auth.issuer requires a string in the `iss` claim",
         }))
     }
 
@@ -119,15 +119,16 @@ impl ClaimOptions {
         let Audiences::Only(accepted) = &self.audiences else { return Ok(()) };
         let name = &self.audience_claim;
         let Some(value) = name.find(claims) else {
-            let reason =
-                format!("it has no claim {name} (auth.audience_claim), which auth.audience requires");
+            let reason = format!("missing {name} claim (auth.audience_claim), required by auth.audience");
             return Err(invalid_credential(&reason));
         };
         let audiences = strings(value).ok_or_else(|| wrong_type(name, "auth.audience_claim"))?;
         if accepted.iter().any(|audience| audiences.contains(&audience.as_str())) {
             return Ok(());
         }
-        Err(invalid_credential(&format!("it is for another service: its claim {name} lacks auth.audience")))
+        Err(invalid_credential(&format!(
+            "issued for another service: the {name} claim does not include auth.audience"
+        )))
     }
 
     fn read_scopes(&self, claims: &Value) -> Result<BTreeSet<Scope>, Problem> {
@@ -150,7 +151,7 @@ impl ClaimOptions {
         for name in &self.profiles_claims {
             let Some(value) = name.find(claims) else { continue };
             return parse_profiles(value).map_err(|error| {
-                invalid_credential(&format!("its claim {name} (auth.profiles_claim) is invalid: {error}"))
+                invalid_credential(&format!("the {name} claim (auth.profiles_claim) is invalid: {error}"))
             });
         }
         Ok(Profiles::Only(Box::default()))
@@ -187,15 +188,15 @@ impl fmt::Display for ClaimName {
 /// Checks `exp` and `nbf`. Returns the time from which the node rejects the token.
 fn check_times(claims: &Value, now: WallTime) -> Result<WallTime, Problem> {
     let Some(expiry) = read_time(claims, "exp")? else {
-        return Err(invalid_credential("it has no claim `exp`, and would never expire"));
+        return Err(invalid_credential("missing `exp` claim, so the token would never expire"));
     };
     let now = Duration::from_millis(now.as_ms());
     let expires = expiry.saturating_add(LEEWAY);
     if now >= expires {
-        return Err(invalid_credential("it has expired, by its claim `exp`; get a new one from its issuer"));
+        return Err(invalid_credential("the token has expired (`exp` claim); get a new one from the issuer"));
     }
     if read_time(claims, "nbf")?.is_some_and(|not_before| not_before > now + LEEWAY) {
-        return Err(invalid_credential("it is not valid yet, by its claim `nbf`; check the issuer's clock"));
+        return Err(invalid_credential("the token is not valid yet (`nbf` claim); check the issuer's clock"));
     }
     Ok(WallTime::from_ms(u64::try_from(expires.as_millis()).unwrap_or(u64::MAX)))
 }
@@ -208,7 +209,7 @@ fn read_time(claims: &Value, name: &str) -> Result<Option<Duration>, Problem> {
     match Duration::try_from_secs_f64(claims[name].as_f64().unwrap_or(f64::NAN)) {
         Ok(time) => Ok(Some(time)),
         Err(_) => {
-            Err(invalid_credential(&format!("its claim `{name}` must be a number of seconds since 1970")))
+            Err(invalid_credential(&format!("the `{name}` claim must be a number of seconds since 1970")))
         }
     }
 }
@@ -216,8 +217,8 @@ fn read_time(claims: &Value, name: &str) -> Result<Option<Duration>, Problem> {
 fn read_subject(claims: &Value) -> Result<Subject, Problem> {
     let subject = claims["sub"].as_str().unwrap_or_default();
     if !(1..=SUBJECT_BYTES_MAX).contains(&subject.len()) || subject.chars().any(char::is_control) {
-        let expected = format!("a text of 1 to {SUBJECT_BYTES_MAX} bytes without control characters");
-        return Err(invalid_credential(&format!("its claim `sub` must be {expected}")));
+        let expected = format!("a string of 1 to {SUBJECT_BYTES_MAX} bytes without control characters");
+        return Err(invalid_credential(&format!("the `sub` claim must be {expected}")));
     }
     Ok(Subject::Token(subject.into()))
 }
@@ -241,7 +242,7 @@ fn profile_text(value: &Value) -> Result<String, String> {
     if let Some(number) = value.as_u64() {
         return Ok(number.to_string());
     }
-    Ok(value.as_str().ok_or("it must be an id or a list of ids")?.to_owned())
+    Ok(value.as_str().ok_or("must be an id or a list of ids")?.to_owned())
 }
 
 /// Reads a text or a list of texts.
@@ -253,7 +254,7 @@ fn strings(value: &Value) -> Option<Vec<&str>> {
 }
 
 fn wrong_type(name: &ClaimName, setting: &str) -> Problem {
-    invalid_credential(&format!("its claim {name} ({setting}) must be a text or a list of texts"))
+    invalid_credential(&format!("the {name} claim ({setting}) must be a string or a list of strings"))
 }
 
 fn list(names: &[ClaimName]) -> String {

@@ -42,18 +42,18 @@ impl KeySet {
     /// The text is not a key set, or has too many keys.
     pub(super) fn parse(text: &[u8]) -> Result<Self, String> {
         let document: Map<String, Value> =
-            serde_json::from_slice(text).map_err(|error| format!("it is not a key set: {error}"))?;
+            serde_json::from_slice(text).map_err(|error| format!("not a key set: {error}"))?;
         let listed: Vec<_> = if let Some(Value::Array(entries)) = document.get("keys") {
             entries.iter().map(|entry| PublicKey::from_jwk(&Jwk::deserialize(entry).ok()?)).collect()
         } else if !document.is_empty() && document.values().all(is_certificate) {
             document.iter().map(|(id, pem)| PublicKey::from_certificate(id, pem.as_str()?)).collect()
         } else {
-            return Err("it is not a key set: it has neither a list `keys` nor certificates by key id".into());
+            return Err("not a key set: expected a `keys` list or certificates by key id".into());
         };
         let is_unusable = !listed.is_empty() && listed.iter().all(Option::is_none);
         let keys: Vec<_> = listed.into_iter().flatten().collect();
         if keys.len() > JWKS_KEYS_MAX {
-            return Err(format!("it has {} keys, but the maximum is {JWKS_KEYS_MAX}", keys.len()));
+            return Err(format!("found {} keys, but the maximum is {JWKS_KEYS_MAX}", keys.len()));
         }
         Ok(Self { keys, is_unusable, hash: Sha256::digest(text).into() })
     }
@@ -61,7 +61,7 @@ impl KeySet {
     /// Parses the operator's file, in which unusable keys alone are a mistake. An empty list is not.
     pub(super) fn parse_file(text: &[u8]) -> Result<Self, String> {
         let set = Self::parse(text)?;
-        if set.is_unusable { Err(format!("it has no key for {PUBLIC_KEY_ALGORITHMS}")) } else { Ok(set) }
+        if set.is_unusable { Err(format!("found no key for {PUBLIC_KEY_ALGORITHMS}")) } else { Ok(set) }
     }
 
     /// Whether the set can verify no token.

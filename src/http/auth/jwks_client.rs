@@ -84,13 +84,13 @@ impl std::str::FromStr for JwksUrl {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let uri: Uri = text.parse().map_err(|_| "it is not a URL")?;
+        let uri: Uri = text.parse().map_err(|_| "not a URL")?;
         let is_local = uri.scheme_str() == Some("http") && uri.host().is_some_and(is_loopback);
         if uri.scheme_str() != Some("https") && !is_local {
-            return Err("it must start with https://, or attackers could send their own keys");
+            return Err("must start with https://, or attackers could supply their own keys");
         }
         if uri.authority().is_some_and(|part| part.as_str().contains('@')) {
-            return Err("it must not contain a user name or password");
+            return Err("must not contain a user name or password");
         }
         Ok(Self(uri))
     }
@@ -150,7 +150,7 @@ impl JwksClient {
     pub(super) fn error(&self) -> Option<String> {
         let state = self.state.borrow();
         if state.error.is_none() && state.keys.as_ref().is_some_and(|set| set.is_empty()) {
-            return Some(format!("it lists no key for {PUBLIC_KEY_ALGORITHMS}"));
+            return Some(format!("the issuer lists no key for {PUBLIC_KEY_ALGORITHMS}"));
         }
         state.error.clone()
     }
@@ -224,7 +224,7 @@ impl JwksClient {
                 if set.is_some() {
                     tracing::warn!(%error, "cannot fetch issuer keys: using the saved ones until they expire");
                 } else {
-                    tracing::error!(%error, "cannot fetch issuer keys, and none are saved: rejecting its tokens");
+                    tracing::error!(%error, "cannot fetch issuer keys and none are saved: rejecting its tokens");
                 }
                 logged = outcome;
             }
@@ -257,7 +257,7 @@ impl JwksClient {
 fn start_saving(saved: SavedKeys, file: PathBuf) -> JoinHandle<()> {
     spawn_blocking(move || {
         if let Err(error) = saved.save(&file) {
-            tracing::warn!(%error, "cannot save issuer keys: the next start needs the issuer");
+            tracing::warn!(%error, "cannot save issuer keys: the issuer must be reachable at next startup");
         }
     })
 }
@@ -306,7 +306,7 @@ impl Fetcher {
         let request = self.agent.get(url).header(header::ACCEPT, "application/json");
         let mut response = request.config().proxy(proxy).build().call().map_err(|error| error.to_string())?;
         if response.status() != StatusCode::OK {
-            return Err(format!("the response is {}", response.status()));
+            return Err(format!("received HTTP {}", response.status()));
         }
         let body = response.body_mut().with_config().limit(JWKS_BYTES_MAX).read_to_vec();
         body.map_err(|error| format!("cannot read the response: {error}"))
@@ -322,9 +322,8 @@ struct Metadata {
 
 /// Returns the URL of the keys from the metadata of this issuer.
 fn find_keys(metadata: &[u8], issuer: &str) -> Result<JwksUrl, String> {
-    let metadata: Metadata = serde_json::from_slice(metadata).map_err(|error| {
-        format!("it is not the metadata of an OpenID provider ({error}): set auth.jwks_url")
-    })?;
+    let metadata: Metadata = serde_json::from_slice(metadata)
+        .map_err(|error| format!("invalid OpenID provider metadata ({error}): set auth.jwks_url"))?;
     if metadata.issuer != issuer {
         return Err(format!("its `issuer` is {:?}, but auth.issuer is {issuer:?}", metadata.issuer));
     }

@@ -93,7 +93,7 @@ impl Secrets {
             if secret.len() < JWT_SECRET_BYTES_MIN {
                 let length = secret.len();
                 return Err(format!(
-                    "a line has {length} bytes, but a secret needs at least {JWT_SECRET_BYTES_MIN}"
+                    "one line is {length} bytes long, but a secret needs at least {JWT_SECRET_BYTES_MIN}"
                 ));
             }
             keys.push(DecodingKey::from_secret(secret).expect("the secret is not empty"));
@@ -118,27 +118,27 @@ impl TokenVerifier {
     fn decode(&self, token: &str) -> Result<Value, Problem> {
         let Ok(header) = decode_header(token) else {
             let reason =
-                "it is neither a key nor a signed JWT; some issuers send one only for a requested audience";
+                "neither a key nor a signed JWT; some issuers only send a JWT if you request an audience";
             return Err(invalid_credential(reason));
         };
         if !is_supported(header.alg) {
             return Err(invalid_credential(&format!(
-                "its header `alg` is not HS256, {PUBLIC_KEY_ALGORITHMS}"
+                "the `alg` header must be HS256, {PUBLIC_KEY_ALGORITHMS}"
             )));
         }
         if header.crit.is_some() {
-            return Err(invalid_credential("it has a header `crit`, which this node does not support"));
+            return Err(invalid_credential("the `crit` header is not supported"));
         }
         if header.alg == Algorithm::HS256 {
             let Some(secrets) = &self.secrets else {
                 return Err(invalid_credential(
-                    "its header `alg` is HS256, which needs auth.jwt_secret_file",
+                    "the `alg` header is HS256, which requires auth.jwt_secret_file",
                 ));
             };
             return decode_with(token, header.alg, &secrets.current().keys, "auth.jwt_secret_file");
         }
         let Some(keys) = &self.keys else {
-            let reason = "its header `alg` needs a public key, but this node has only auth.jwt_secret_file";
+            let reason = "the `alg` header needs a public key, but this node only has auth.jwt_secret_file";
             return Err(invalid_credential(reason));
         };
         if let Some(set) = keys.current() {
@@ -149,12 +149,10 @@ impl TokenVerifier {
         }
         let setting = self.keys_setting;
         if keys.request_refresh() {
-            let detail = format!(
-                "the node is fetching the keys of {setting}; send the same request again, to any node"
-            );
+            let detail = format!("the node is fetching the keys from {setting}; retry on any node");
             return Err(Problem::UNAVAILABLE.expected().because(detail));
         }
-        Err(invalid_credential(&format!("{setting} has no key for its headers `kid` and `alg`")))
+        Err(invalid_credential(&format!("no key from {setting} matches the `kid` and `alg` headers")))
     }
 }
 
@@ -175,13 +173,13 @@ fn decode_with<'a>(
             Ok(verified) => return Ok(verified.claims),
             Err(error) if matches!(error.kind(), ErrorKind::Json(_)) => {
                 let reason =
-                    "its claims are no JSON object, or `sub`, `exp`, `nbf`, `iss` or `aud` is malformed";
+                    "the claims are not a JSON object, or `sub`, `exp`, `nbf`, `iss` or `aud` is malformed";
                 return Err(invalid_credential(reason));
             }
             Err(_) => {}
         }
     }
-    Err(invalid_credential(&format!("no key of {setting} has made its signature")))
+    Err(invalid_credential(&format!("no key from {setting} matches the signature")))
 }
 
 #[cfg(test)]

@@ -84,17 +84,17 @@ struct KeyEntry {
 impl Keys {
     /// Parses a key file. An empty file is valid and rejects every key.
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
-        let text = str::from_utf8(bytes).map_err(|_| "it is not UTF-8")?;
+        let text = str::from_utf8(bytes).map_err(|_| "not UTF-8")?;
         let KeyFile { key: entries } = toml::from_str(text).map_err(|error| error.message().to_owned())?;
         if entries.len() > KEYS_MAX {
-            return Err(format!("it has {} keys, but the maximum is {KEYS_MAX}", entries.len()));
+            return Err(format!("found {} keys, but the maximum is {KEYS_MAX}", entries.len()));
         }
         let mut names = BTreeSet::new();
         let mut keys = Vec::with_capacity(entries.len());
         for entry in entries {
             let name = entry.name.clone();
             if !names.insert(name.clone()) {
-                return Err(format!("key \"{name}\": the name occurs twice"));
+                return Err(format!("key \"{name}\": duplicate name"));
             }
             let (hash, credential) = entry.validate().map_err(|error| format!("key \"{name}\": {error}"))?;
             // Only one of the entries could count.
@@ -109,7 +109,7 @@ impl Keys {
     /// Finds the owner of a key. Compares all keys in constant time, against timing attacks.
     pub(super) fn find(&self, key: &str) -> Result<Arc<Credential>, Problem> {
         let presented = hash(key);
-        let mut found = Err(invalid_credential("auth.keys_file does not have this key"));
+        let mut found = Err(invalid_credential("this key is not in auth.keys_file"));
         for (stored, credential) in &self.credentials {
             if bool::from(stored.ct_eq(&presented)) {
                 found = Ok(Arc::clone(credential));
@@ -123,7 +123,7 @@ impl KeyEntry {
     fn validate(self) -> Result<([u8; HASH_BYTES], Arc<Credential>), String> {
         let has_valid_length = (1..=NAME_CHARS_MAX).contains(&self.name.chars().count());
         if !has_valid_length || self.name.chars().any(char::is_control) {
-            return Err(format!("a name must have 1 to {NAME_CHARS_MAX} characters"));
+            return Err(format!("names must be 1 to {NAME_CHARS_MAX} characters"));
         }
         let bytes = HEXLOWER_PERMISSIVE.decode(self.sha256.as_bytes()).unwrap_or_default();
         let hash = bytes.try_into().map_err(|_| "`sha256` must be 64 hexadecimal digits")?;
@@ -176,7 +176,7 @@ mod tests {
             "key \"one\": \"fly\" is not a scope",
         );
         check_error(&file("one", &key, "scopes = []\nprofiles = [\"ada\", \"*\"]"), "the only item");
-        check_error(&file("one", &key, ALL).repeat(2), "occurs twice");
+        check_error(&file("one", &key, ALL).repeat(2), "duplicate name");
         check_error(&file("one", &key, ALL).replace(&key.sha256, "77"), "64 hexadecimal");
         check_error(&file("", &key, ALL), "1 to 64");
         check_error(&file("one", &key, "scopes = []"), "profiles");

@@ -192,7 +192,7 @@ impl Auth {
         let mut values = headers.get_all(header::AUTHORIZATION).iter();
         let value = values.next().ok_or(Problem::UNAUTHENTICATED)?;
         if values.next().is_some() {
-            return Err(invalid_credential("the request has more than one"));
+            return Err(invalid_credential("more than one Authorization header"));
         }
         self.verify(value, now).map(Principal::Authenticated)
     }
@@ -200,18 +200,16 @@ impl Auth {
     /// Verifies the value of `Authorization`.
     fn verify(&self, value: &HeaderValue, now: WallTime) -> Result<Arc<Credential>, Problem> {
         let Some(credential) = parse_bearer(value) else {
-            return Err(invalid_credential("it is not a bearer credential"));
+            return Err(invalid_credential("not a bearer credential"));
         };
         if credential.starts_with(KEY_PREFIX) {
             let Some(keys) = &self.keys else {
-                return Err(invalid_credential("it is a key, but this node has no auth.keys_file"));
+                return Err(invalid_credential("received a key, but this node has no auth.keys_file"));
             };
             return keys.load().find(credential);
         }
         let Some(tokens) = &self.tokens else {
-            return Err(invalid_credential(
-                "it is not a key, and tokens need auth.issuer or the issuer's keys",
-            ));
+            return Err(invalid_credential("not a key, and tokens require auth.issuer or the issuer's keys"));
         };
         let keys = Revision(tokens.revision());
         self.verified.get_or_verify(credential, keys, now, || tokens.verify(credential, now))

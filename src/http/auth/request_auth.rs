@@ -122,12 +122,12 @@ impl RequestAuth {
 fn profile_not_allowed(principal: &Principal) -> Problem {
     let place = explain_profiles(principal);
     Problem::FORBIDDEN
-        .because(format!("the credential does not cover this profile; it needs its id in {place}"))
+        .because(format!("the credential does not cover this profile; the id must be in {place}"))
 }
 
 /// Says where a credential lists its profiles.
 fn explain_profiles(principal: &Principal) -> String {
-    let of_key = || "`profiles` of its entry in auth.keys_file".to_owned();
+    let of_key = || "`profiles` in its auth.keys_file entry".to_owned();
     principal.claim_options().map_or_else(of_key, ClaimOptions::explain_profiles)
 }
 
@@ -136,7 +136,7 @@ fn insufficient_scope(principal: &Principal, required: &[Scope]) -> Problem {
     let names: Vec<_> = required.iter().map(|scope| scope.as_str()).collect();
     let missing = match principal.claim_options() {
         Some(options) => options.explain_scopes(required),
-        None => format!("{} in its entry in auth.keys_file", names.join(" or ")),
+        None => format!("{} in its auth.keys_file entry", names.join(" or ")),
     };
     let detail = format!("the credential does not allow this; it needs the scope {missing}");
     let scope = names.first().copied().unwrap_or_default();

@@ -223,7 +223,7 @@ impl Table {
             let address =
                 if let Client::Address(address) = client { Some(address.to_string()) } else { None };
             let closed = counter.total();
-            tracing::warn!(limit, address, closed, "connection limit reached: closing quiet connections");
+            tracing::warn!(limit, address, closed, "connection limit reached: closing idle connections");
         }
     }
 

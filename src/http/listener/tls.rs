@@ -117,7 +117,7 @@ pub fn client(ca: Option<&Path>) -> Result<TlsConfig, String> {
         None => rustls_native_certs::load_native_certs().certs,
     };
     if authorities.is_empty() {
-        return Err("the system has no CA certificates; install them, or configure a file".into());
+        return Err("no system CA certificates found; install them or configure a CA file".into());
     }
     let authorities: Vec<_> =
         authorities.iter().map(|authority| ureq::tls::Certificate::from_der(authority).to_owned()).collect();

@@ -30,76 +30,80 @@ macro_rules! problems {
 problems! {
     UNAUTHENTICATED: 401 "unauthenticated" "Credential required" {}
         "authentication required: send `Authorization: Bearer …` with a key or a token"
-        "The request has no credential, or this node does not trust it, or it has expired."
-        "Get another credential from the operator's issuer. Retries with the same one fail. If a token does not fit \
-         the node's configuration, `detail` names the claim and the setting.";
+        "The credential is missing, expired or not trusted by this node."
+        "Get a new credential from the operator's issuer; retrying with the same one will fail. If a token \
+         does not match the node's configuration, `detail` names the claim and the setting.";
     FORBIDDEN: 403 "forbidden" "Not allowed" {"scopes": ["play", "read"]}
-        "the credential does not allow this; it needs the scope play or read in its entry in auth.keys_file"
-        "The credential does not allow this request, or does not cover the profile. Or the node does not serve \
-         this host name, or pages of this origin."
-        "Get a credential that has one of the `scopes` and covers the profile. `detail` names the claim and the \
-         setting. The operator can allow host names (`http.allowed_hosts`) and origins (`http.cors_origins`).";
+        "the credential does not allow this; it needs the scope play or read in its auth.keys_file entry"
+        "Either the credential does not cover this request or profile, or the node does not allow this \
+         host name or web origin."
+        "Get a credential that grants one of the `scopes` and covers the profile. `detail` names the claim \
+         and the setting. The operator can allow host names (`http.allowed_hosts`) and origins \
+         (`http.cors_origins`).";
     TOO_MANY_REQUESTS: 429 "too-many-requests" "Too many requests" {"policy": "subject", "retry_after_s": 1}
         "more than 100 requests in 1s (\"subject\"); wait 10ms"
-        "The request exceeds a rate limit, or the viewer has too many event streams or requests in progress. `policy` names the limit, and \
-         `RateLimit-Policy` has the value of a rate."
-        "Wait for the time in `Retry-After`, then send the same request again. If only some heartbeats of a \
-         batch are refused, send those again after their `retry_after_s`.";
+        "The request exceeded a rate limit, or the viewer has too many event streams or requests in \
+         progress. `policy` names the limit. For rate limits, `RateLimit-Policy` gives the allowed rate."
+        "Retry after the `Retry-After` delay. If only some heartbeats in a batch were refused, resend \
+         those after their `retry_after_s`.";
     NOT_FOUND: 404 "not-found" "Not found" {}
         "there is nothing at this path"
-        "The path does not exist, or only at the address for operators. Or this node does not know what it names."
-        "Correct the path, and percent-encode ids in it. `detail` says if a retry can help.";
+        "The path does not exist, is only served on the admin address, or refers to something unknown to \
+         this node."
+        "Check the path and percent-encode any ids in it. `detail` says whether retrying can help.";
     METHOD_NOT_ALLOWED: 405 "method-not-allowed" "Method not allowed" {}
-        "the path does not support this method; the Allow header lists those that it does"
+        "this path does not support the method; use one from the Allow header"
         "The path does not support this method."
-        "Use a method from the header `Allow`.";
+        "Use a method listed in the `Allow` header.";
     TOO_LARGE: 413 "too-large" "Request too large" {}
-        "the body has more than 65536 bytes; split it into several requests"
-        "The body exceeds the maximum size, or has too many heartbeats. The node has stored nothing."
+        "the body exceeds 65536 bytes; split it into several requests"
+        "The body is too large or contains too many heartbeats. Nothing was stored."
         "Split it into several requests.";
     BODY_TOO_SLOW: 408 "body-too-slow" "Body too slow" {}
         "the body did not arrive within 5s"
-        "The body did not arrive in time. The node has stored nothing."
-        "Send it again. On a slow link, split it into smaller requests.";
+        "The body did not arrive in time. Nothing was stored."
+        "Retry. On a slow connection, split the body into smaller requests.";
     INVALID: 422 "invalid" "Invalid request" {"field": "position_ms", "cells": ["a", "b"]}
         "`position_ms`: is missing"
-        "A field of the body, a path segment or a query parameter is missing or invalid. `field` names it. Without \
-         `field`, the whole body is invalid. If it is `cell`, then `cells` has the valid values."
-        "Correct it as `detail` says. Retries with the same value fail.";
+        "The body field, path segment or query parameter named in `field` is missing or invalid. If \
+         `field` is absent, the whole body is invalid. If it is `cell`, `cells` lists the valid values."
+        "Fix the request as described in `detail`. Retrying with the same value will fail.";
     INVALID_TOKEN: 401 "invalid-token" "Invalid session token" {"token": "pm1.…", "anchor_ms": 1780000000000}
-        "the token was signed by another cluster, or changed"
-        "This cluster has not signed the session token, or the token does not cover the time of the sample."
-        "Continue with the `token` of this response, with `elapsed_ms` from 0. If it has none, open a session.";
+        "the token was altered or signed by another cluster"
+        "The session token was not signed by this cluster, or was not valid when the sample was taken."
+        "Switch to the `token` in this response and restart `elapsed_ms` from 0. If there is no token, \
+         open a new session.";
     ERASED: 410 "erased" "Erased" {}
         "the session began before the title was erased: open a new session"
-        "The title or profile was erased after the sample was taken, or after its session was opened. Or the \
-         profile is closed or full of later titles."
-        "Discard the sample. If the viewer continues, open a new session.";
+        "The title or profile was erased after the sample was taken or its session was opened. Also \
+         returned if the profile is closed or already full of newer titles."
+        "Discard the sample. If the viewer keeps watching, open a new session.";
     CURSOR_EXPIRED: 410 "cursor-expired" "Cursor expired" {}
         "this node cannot tell what has changed since this cursor; start again without one"
         "The node can no longer tell what has changed since this cursor."
         "Start again without a cursor.";
     CELL_RETIRED: 410 "cell-retired" "Cell retired" {"cells": ["a", "b"]}
-        "other cells have replaced this one; read the changes of `cells`"
-        "The service no longer has the cell whose changes the request reads."
-        "Forget its cursor. Read each of `cells` for which you have no cursor from the beginning. Keep your copy of \
-         the data: they list all that the old cell had, with its erasures.";
+        "this cell has been replaced; read changes from those in `cells`"
+        "You requested changes from a cell that is no longer in service."
+        "Discard its cursor. Read each cell in `cells` from the beginning, unless you already have a \
+         cursor for it. Keep your copy of the data: the new cells list everything the old one held, \
+         including erasures.";
     CONFLICT: 409 "conflict" "Not possible now" {}
         "another backup is running; retry after it is complete"
-        "The state of the node or the cluster does not allow an operator's command. Nothing has changed."
-        "Do what `detail` says, and send the request again.";
+        "The admin command is not allowed in the node's or cluster's current state. Nothing was changed."
+        "Follow the instructions in `detail`, then retry.";
     UNAVAILABLE: 503 "unavailable" "Unavailable" {"readiness": "catching-up"}
         "this node has not caught up with its peers yet; use another node, or retry later"
-        "The node cannot handle the request now. It has done nothing. `detail` says why, and `readiness` what the \
-         node is waiting for."
-        "Send the same request to another node, or here after `Retry-After`.";
+        "The node cannot handle the request right now and did not act on it. `detail` explains why, and \
+         `readiness` shows what the node is waiting for."
+        "Retry on another node, or on this one after the `Retry-After` delay.";
     OUTCOME_UNKNOWN: 503 "outcome-unknown" "Outcome unknown" {}
-        "no result within 15s; the request may have taken effect; send it again"
+        "timed out after 15s; the request may have taken effect; send it again"
         "The node did not finish in time. The request may or may not have taken effect."
-        "Send the same request again, to any node. Retries of heartbeats with a token change nothing.";
+        "Retry on any node. Heartbeats with a token are idempotent.";
     PARTLY_FAILED: 503 "partly-failed" "Partly failed" {"results": []}
-        "the cell of some heartbeats has failed; send those again whose results have the status 503"
-        "The heartbeats belong to several cells, and not all of them have answered. `results` is as in a successful \
-         response. The heartbeats of a failed cell are `refused` with the status 503."
-        "Send those heartbeats again, or the whole request. Retries of heartbeats with a token change nothing.";
+        "a cell failed; resend the heartbeats whose results have status 503"
+        "The heartbeats belong to several cells, and at least one did not respond. `results` has the same \
+         format as on success, with that cell's heartbeats marked `refused` with status 503."
+        "Resend those heartbeats or the whole request. Heartbeats with a token are idempotent.";
 }

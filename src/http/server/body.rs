@@ -90,7 +90,7 @@ pub(crate) async fn check_empty(app: &App, auth: &RequestAuth, body: Body) -> Re
     if read_bytes(app, auth, body).await.is_ok_and(|bytes| matches!(bytes.trim_ascii(), b"" | b"{}")) {
         return Ok(());
     }
-    Err(Problem::INVALID.because("a DELETE takes no body; say what to erase in the path and the query"))
+    Err(Problem::INVALID.because("DELETE takes no body; specify what to erase in the path and query"))
 }
 
 /// Reads a step of `playmark reshard`. Only operators send them, so they do not count against the
@@ -111,8 +111,7 @@ async fn receive(app: &App, auth: &RequestAuth, mut body: Body) -> Result<Bytes,
         let Ok(piece) = frame.into_data() else { continue };
         let length = received.len() + piece.len();
         if length > BODY_BYTES_MAX {
-            let detail =
-                format!("the body has more than {BODY_BYTES_MAX} bytes; split it into several requests");
+            let detail = format!("the body exceeds {BODY_BYTES_MAX} bytes; split it into several requests");
             return Err(Problem::TOO_LARGE.because(detail));
         }
         if received.is_empty() && body.is_end_stream() && length <= SMALL_BODY_BYTES {
@@ -150,7 +149,7 @@ pub(crate) fn check_count(items: &str, count: usize, max: usize) -> Result<(), P
     if count <= max {
         return Ok(());
     }
-    let detail = format!("the request has {count} {items}, but the maximum is {max}; split it into several");
+    let detail = format!("the request contains {count} {items}, but the maximum is {max}; split it up");
     Err(Problem::TOO_LARGE.because(detail))
 }
 

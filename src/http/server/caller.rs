@@ -78,7 +78,7 @@ impl Caller {
 fn verify_signature<'a>(app: &App, request: &'a Request) -> Result<Option<Forwarding<'a>>, Problem> {
     if app.cells.is_none() && request.headers().contains_key(FORWARDED) {
         return Err(
-            Problem::UNAVAILABLE.because("this node has no cells_file, and rejects forwarded requests")
+            Problem::UNAVAILABLE.because("this node has no cells_file, so it rejects forwarded requests")
         );
     }
     Forwarding::verify(request, &app.tokens, app.node.name().cluster(), app.node.now().wall)

@@ -13,7 +13,7 @@ use crate::server::{hosts::is_allowed_origin, request_log::REQUEST_ID};
 
 /// The error for a page whose origin is not listed.
 pub(super) const ORIGIN_NOT_ALLOWED: &str =
-    "pages of this origin may not use this node; add the origin to http.cors_origins";
+    "requests from this origin are not allowed; add it to http.cors_origins";
 
 /// What a preflight response allows. Browsers cache it for two hours at most.
 const PREFLIGHT_HEADERS: [(HeaderName, &str); 3] = [

@@ -143,8 +143,8 @@ impl RequestGuard {
         {
             tracing::warn!(
                 address = %peer.ip(),
-                "an address that sends X-Forwarded-For has reached its rate limit: if it is your proxy, add it \
-                 to http.trusted_proxies, or all its viewers share one limit"
+                "an address sending X-Forwarded-For hit its rate limit: if it is your proxy, add it to \
+                 http.trusted_proxies, or all viewers behind it will share one limit"
             );
         }
     }
@@ -163,7 +163,7 @@ impl RequestGuard {
         if !hosts.allows_origin(request.headers(), self.origins(listener)) {
             return Err(Problem::FORBIDDEN.because(match listener {
                 Listener::Players => ORIGIN_NOT_ALLOWED,
-                Listener::Operators => "pages of this origin may not use admin.listen; use http.listen",
+                Listener::Operators => "pages from this origin may not use admin.listen; use http.listen",
             }));
         }
         Ok(())
@@ -258,7 +258,7 @@ pub(crate) fn check_writable(node: &Handle, method: &Method) -> Result<(), Probl
     }
     if node.health().is_disk_full && method != Method::DELETE {
         let detail =
-            "this node's disk is full, and it rejects writes until space is free; write to another node";
+            "this node's disk is full, so it is rejecting writes until space is freed; write to another node";
         return Err(Problem::UNAVAILABLE.because(detail));
     }
     Ok(())

@@ -100,8 +100,8 @@ fn authenticate(app: &App, exchange: &mut Exchange<'_>, request: &Request) -> Re
         return Ok(RequestAuth::new(Ok(Principal::Anonymous), *access, caller.network()));
     }
     if access.is_for_operators() && *listener == Listener::Players {
-        let detail = "this is the address for players; the console, metrics and administration are at \
-            admin.listen, which the node writes to admin.addr in its data directory";
+        let detail = "this address is for players; the console, metrics and admin API are at admin.listen, \
+            which the node writes to admin.addr in its data directory";
         return Err(Problem::NOT_FOUND.because(detail));
     }
     // The node that has forwarded a request has checked the name that the client used.
@@ -209,6 +209,6 @@ fn adapt_to_method(method: &Method, response: &mut Response) {
 
 fn timed_out() -> Response {
     let detail =
-        format!("no result within {REQUEST_TIMEOUT:?}; the request may have taken effect; send it again");
+        format!("timed out after {REQUEST_TIMEOUT:?}; the request may have taken effect; send it again");
     Problem::OUTCOME_UNKNOWN.because(detail).into_response()
 }

@@ -58,14 +58,14 @@ impl Streams {
         self.open.acquire(Viewer::new(auth, profile), viewer_max, self.max).map_err(|full| match full {
             Full::Viewer => {
                 let detail = format!(
-                    "the viewer has {viewer_max} event streams (limits.streams_per_viewer); close one"
+                    "the viewer already has {viewer_max} event streams (limits.streams_per_viewer); close \
+                     one"
                 );
                 // By then, a keep-alive has been sent to each of them, which finds those that are closed.
                 Problem::too_many("streams", KEEP_ALIVE_INTERVAL, detail)
             }
-            Full::Node => Problem::UNAVAILABLE.because(
-                "this node has the maximum number of event streams; use another node, or retry later",
-            ),
+            Full::Node => Problem::UNAVAILABLE
+                .because("this node has reached its event stream limit; use another node, or retry later"),
         })
     }
 }

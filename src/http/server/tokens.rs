@@ -52,14 +52,12 @@ fn parse_secrets(bytes: &[u8]) -> Result<TokenKeys, String> {
     let mut keys: Option<TokenKeys> = None;
     for line in String::from_utf8_lossy(bytes).split_whitespace() {
         let secret = HEXLOWER_PERMISSIVE.decode(line.as_bytes()).map_err(|_| {
-            format!(
-                "expected one secret per line, with at least {SECRET_BYTES_MIN} bytes in hexadecimal digits"
-            )
+            format!("expected one hex-encoded secret per line, each at least {SECRET_BYTES_MIN} bytes")
         })?;
         match &mut keys {
             Some(keys) => keys.add(&secret).map_err(|error| error.to_string())?,
             None => keys = Some(TokenKeys::new(&secret).map_err(|error| error.to_string())?),
         }
     }
-    keys.ok_or_else(|| "it is empty".to_owned())
+    keys.ok_or_else(|| "the file is empty".to_owned())
 }

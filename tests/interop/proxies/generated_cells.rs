@@ -52,7 +52,9 @@ async fn only_node_of_a_cell_in_its_region_restarts_without_failing_a_request() 
         node.wait_until_ready().await;
     }
     for (machine, neighbour) in [("us-a", 4), ("us-b", 3)] {
-        nodes[machine].wait_until_logged(&["cell is ready", &format!("{network}.{neighbour}:")]).await;
+        nodes[machine]
+            .wait_until_logged(&["cell address is ready", &format!("{network}.{neighbour}:")])
+            .await;
     }
     let (_haproxy, proxy) = start_haproxy(&home.join("us-a")).await;
     let proxy = proxy.with_bearer(&key);

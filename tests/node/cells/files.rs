@@ -141,7 +141,7 @@ async fn address_of_another_cell_is_reported_as_such() {
     let text = file_for("a=0-999 b=1000-1999 c=2000-4095", service.cell("c"));
     node.reload(&service.file(), &text, "file reloaded").await;
     let to_b = heartbeat(&service.cell("b").profile(), 70_000);
-    node.wait_until_logged(&["it is for the cell b"]).await;
+    node.wait_until_logged(&["meant for cell b"]).await;
     let problem = expect_problem(node.post_heartbeat(&to_b).await, 503, "unavailable", "another cell").await;
     assert!(problem["detail"].to_string().contains("`urls` in cells_file"), "{problem}");
 }

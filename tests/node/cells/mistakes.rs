@@ -86,7 +86,10 @@ async fn stranger_at_the_address_of_a_cell_gets_no_request_and_loses_none() {
     // An earlier reload may have been the one that was logged.
     wait_until(async || !a.post_heartbeat(&to_b).await.status().is_success()).await;
     let problem = expect_problem(a.post_heartbeat(&to_b).await, 503, "unavailable", "only strangers").await;
-    assert!(problem["detail"].to_string().contains("does not prove that it is the cell b"), "{problem}");
+    assert!(
+        problem["detail"].to_string().contains("cannot verify that the server belongs to cell b"),
+        "{problem}"
+    );
     assert!(!has_seen_viewer.load(Relaxed));
     other_service.assert_no_writes("requests for another service").await;
     a.wait_until_logged(&["has no cells_file"]).await;
@@ -101,7 +104,7 @@ async fn stranger_that_takes_an_address_between_two_health_checks_gets_no_reques
     let list = cell_entry("a", "0-2047", &[format!("http://{}", a.address)])
         + &cell_entry("b", "2048-4095", &[format!("http://{address}")]);
     a.reload(&service.file(), &list, "file reloaded").await;
-    a.wait_until_logged(&["address of another cell is ready", &address.to_string()]).await;
+    a.wait_until_logged(&["remote cell address is ready", &address.to_string()]).await;
 
     // The health checks still pass on their connection. These reads wait, so they need new ones.
     let has_seen_viewer = Arc::new(AtomicBool::new(false));
@@ -109,7 +112,7 @@ async fn stranger_that_takes_an_address_between_two_health_checks_gets_no_reques
     let never = format!("{}?after={}:1", resume_point_path(&b.profile(), "film"), "7".repeat(32));
     let reads: FuturesUnordered<_> = (0..8).map(|_| a.get(&never)).collect();
     reads.count().await;
-    a.wait_until_logged(&["no proof that it is this cell", &address.to_string()]).await;
+    a.wait_until_logged(&["cannot verify the cell's identity", &address.to_string()]).await;
     assert!(!has_seen_viewer.load(Relaxed));
 }
 

@@ -324,5 +324,5 @@ async fn subject_is_no_profile_unless_a_setting_says_so() {
     claims["profiles"] = Value::Null;
     let response = open(&node.with_bearer(&issuer.sign("HS256", "", &claims)), "ada").await;
     let detail = expect_problem(response, 403, "forbidden", "no profiles").await["detail"].to_string();
-    assert!(detail.contains("`profiles` (auth.profiles_claim)"), "{detail}");
+    assert!(detail.contains("`profiles` claim (auth.profiles_claim)"), "{detail}");
 }

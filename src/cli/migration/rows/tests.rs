@@ -78,7 +78,7 @@ fn error_names_the_value_and_the_remedy() {
         ("position_ms", json!(6_000), "another column differs"),
         ("watched", json!("perhaps"), "`watched` is \"perhaps\": send true or false"),
         ("series", json!("s".repeat(129)), "`series` is \"sss"),
-        ("position", json!(null), "`position_ms`: is missing: send it, unless `watched`"),
+        ("position", json!(null), "`position_ms`: is missing: required unless `watched`"),
         ("content", json!("a\nb"), "`content`: a content id must have 1 to 256 bytes"),
     ] {
         let mut row =

@@ -16,7 +16,7 @@ use crate::{
     },
 };
 
-/// A register as the export of a profile has it. The row's `time_ms` is the time of its stamp.
+/// A register from a profile export. The row's `time_ms` supplies its stamp's time.
 #[derive(Deserialize, ToSchema, Debug)]
 pub(super) struct RawRegister {
     slot: String,
@@ -52,10 +52,7 @@ impl RawRegister {
     pub(super) fn into_imported(self, time: WallTime) -> Result<Imported, InvalidRequest> {
         let mut kinds = (0..=u8::MAX).filter_map(SlotKind::from_repr);
         let Some(kind) = kinds.find(|kind| kind.as_str() == self.slot) else {
-            return Err(InvalidRequest::new(
-                "exported_register",
-                "has a slot that this version does not know",
-            ));
+            return Err(InvalidRequest::new("exported_register", "uses a slot unknown to this version"));
         };
         let session = self.session.clone().map(SessionId::from);
         let writer = self.writer.clone().map(SessionId::from).or(session);
@@ -116,7 +113,7 @@ impl RawRegister {
             // No node can be sure that the tombstone would erase nothing: a partitioned region may
             // hold older reports.
             SlotKind::Tombstone => {
-                let fix = "is a tombstone, and an import never erases: leave it out";
+                let fix = "is a tombstone, and imports cannot erase: leave it out";
                 return Err(InvalidRequest::new("exported_register", fix));
             }
         };
@@ -125,5 +122,5 @@ impl RawRegister {
 }
 
 fn require<T>(field: Option<T>, name: &str) -> Result<T, InvalidRequest> {
-    field.ok_or_else(|| InvalidRequest::new("exported_register", format!("lacks `{name}`")))
+    field.ok_or_else(|| InvalidRequest::new("exported_register", format!("is missing `{name}`")))
 }

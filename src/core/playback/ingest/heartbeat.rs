@@ -21,16 +21,17 @@ use crate::{
 pub const HEARTBEATS_MAX: usize = 512;
 
 /// Why a token alone does not protect a position from late heartbeats.
-const LACKS_ELAPSED_MS: &str = "gives no event time without `elapsed_ms`, so this heartbeat is timestamped on \
-    arrival, and a late one would win over another device. Send the time since you requested the token";
+const LACKS_ELAPSED_MS: &str = "cannot give an event time without `elapsed_ms`, so this heartbeat is \
+    timestamped on arrival and, if delayed, could override another device. Send the time since you \
+    requested the token";
 
 /// The reverse of [`LACKS_ELAPSED_MS`].
-const LACKS_TOKEN: &str = "gives no event time without `token`, so this heartbeat is timestamped on arrival, \
-    and a late one would win over another device. Open a session, and send its token";
+const LACKS_TOKEN: &str = "cannot give an event time without `token`, so this heartbeat is timestamped on \
+    arrival and, if delayed, could override another device. Open a session and send its token";
 
 /// Why a sequence number alone does not protect a position either.
-const SEQ_LACKS_TOKEN: &str = "orders nothing without `token`, so a late heartbeat would replace a newer one. \
-    Open a session, and send its token and `elapsed_ms`";
+const SEQ_LACKS_TOKEN: &str = "has no effect without `token`, so a late heartbeat could replace a newer \
+    one. Open a session and send its token and `elapsed_ms`";
 
 /// A player's report of one sample.
 ///
@@ -83,8 +84,8 @@ pub struct Heartbeat {
     pub ignored: Vec<json::Ignored>,
 }
 
-/// A heartbeat. Needs `profile` and `content`, or a `token`. Other fields are ignored if their values
-/// have no meaning.
+/// A heartbeat. Requires either a `token`, or `profile` and `content`. Invalid values in optional
+/// fields are ignored.
 #[derive(Default, Deserialize, ToSchema, Debug)]
 #[schema(as = Heartbeat, example = json!({
     "profile": "ada", "content": "metropolis", "session": "0f8fad5b-d9cb-469f-a165-70867728950e", "device": "TV",
@@ -94,7 +95,7 @@ pub struct Heartbeat {
 }))]
 #[expect(missing_docs, reason = "their types describe some fields")]
 pub struct RawHeartbeat {
-    /// The token under which the sample was taken, even if the session has a newer one.
+    /// The token in use when the sample was taken, even if it has since been renewed.
     pub token: Option<Token>,
     pub profile: Option<Profile>,
     pub content: Option<Content>,
@@ -105,27 +106,27 @@ pub struct RawHeartbeat {
     pub elapsed_ms: Option<Milliseconds>,
     /// Time from requesting the token to sending this request.
     pub sent_elapsed_ms: Option<Milliseconds>,
-    /// Position of the playhead.
+    /// Playhead position.
     pub position_ms: Playhead,
     /// Length of the title.
     pub duration_ms: Option<Length>,
     /// Where the credits begin.
     pub credits_ms: Option<Length>,
-    /// By default `playing`.
+    /// Defaults to `playing`.
     pub event: Option<fields::Event>,
     pub rate: Option<Rate>,
     /// Total playing time of this session.
     pub played_ms: Option<Milliseconds>,
-    /// True from a seek or a restart of the viewer, until the position falls without one.
+    /// True once the viewer seeks or restarts, until the position jumps back on its own.
     pub deliberate: Option<bool>,
     pub series: Option<Series>,
-    /// Whether the stream is live. It then has no length or end yet.
+    /// Whether the stream is live, with no length or end yet.
     pub live: Option<bool>,
     /// If false, the title does not appear in continue watching.
     pub row: Option<bool>,
     /// Text to store with the position.
     pub state: Option<State>,
-    /// The title that follows this one. Continue watching offers it after the end.
+    /// The next title, which continue watching offers once this one ends.
     pub next: Option<Content>,
     #[schema(ignore, value_type = Option<bool>)]
     pub incognito: Option<fields::NotIncognito>,
@@ -211,7 +212,7 @@ impl Heartbeat {
             return Err(InvalidRequest::new("profile", "is missing: send the viewer's profile, or a token"));
         };
         let Some(content) = self.content.clone() else {
-            return Err(InvalidRequest::new("content", "is missing: send the id of the title, or a token"));
+            return Err(InvalidRequest::new("content", "is missing: send the title's id or a token"));
         };
         let device = self.device.as_ref().map(Device::as_str);
         let session = self.session.unwrap_or_else(|| SessionId::from_device(device));

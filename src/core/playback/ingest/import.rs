@@ -61,7 +61,7 @@ pub enum Imported {
     },
 }
 
-/// What another store knows about a title.
+/// A title's progress, imported from another store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Progress {
     /// The position and its details. The position is 0 unless `has_position` is set.
@@ -89,7 +89,7 @@ pub enum Viewing {
     Earlier,
 }
 
-/// What another store knows about a title. Needs a position, unless it is watched or dismissed.
+/// A title's progress from another store. Requires a position unless watched or dismissed.
 #[derive(Deserialize, ToSchema, Debug)]
 #[schema(as = ImportRow, example = json!({
     "profile": "ada", "content": "metropolis", "time_ms": 1_400_000_000_000_u64, "position_ms": 61_000,
@@ -97,17 +97,17 @@ pub enum Viewing {
 }))]
 pub struct RawRow {
     profile: Profile,
-    /// Required, except with the register of a profile's settings.
+    /// Required, except for a profile's settings register.
     content: Option<Content>,
-    /// When the viewer was there. Decides between this position and others.
+    /// When the viewer was at this position. Determines which position wins.
     time_ms: Timestamp,
     position_ms: Option<Playhead>,
     duration_ms: Option<Length>,
     credits_ms: Option<Length>,
     /// Whether the viewer has ever finished the title.
     watched: Option<bool>,
-    /// Whether the viewer has not played it since. By default a watched title is completed, unless its position
-    /// is between 90 s and 80 % of `duration_ms`.
+    /// Whether the title is watched and has not been played since. True by default for a watched
+    /// title, unless its position is between 90 s and 80 % of `duration_ms`.
     completed: Option<bool>,
     /// Whether the viewer has removed the title from continue watching.
     dismissed: Option<bool>,
@@ -117,7 +117,7 @@ pub struct RawRow {
     next: Option<Content>,
     device: Option<Device>,
     state: Option<State>,
-    /// A register of an export, instead of the other optional fields.
+    /// An exported register, in place of the other optional fields.
     #[schema(inline)]
     exported_register: Option<RawRegister>,
 }
@@ -206,7 +206,7 @@ impl Progress {
         let credits_ms = raw.credits_ms.and_then(Into::into);
         let dismissed = raw.dismissed.unwrap_or_default();
         if !has_position && !is_watched && !dismissed {
-            let fix = "is missing: send it, unless `watched` or `dismissed` is true";
+            let fix = "is missing: required unless `watched` or `dismissed` is true";
             return Err(InvalidRequest::new("position_ms", fix));
         }
         Ok(Self {

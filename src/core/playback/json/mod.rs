@@ -62,8 +62,8 @@ impl Ignored {
             name.push('?');
         }
         let reason = match find_meant(&name.to_ascii_lowercase(), known) {
-            Some(meant) => format!("this request has no such name; did you mean `{meant}`?"),
-            None => "this request has no such name".to_owned(),
+            Some(meant) => format!("unknown name; did you mean `{meant}`?"),
+            None => "unknown name".to_owned(),
         };
         Self { name, reason }
     }
@@ -101,7 +101,7 @@ pub fn parse<T: Request>(json: &[u8]) -> Result<(T, Vec<Ignored>), InvalidReques
 fn parse_fields<T: Request>(json: &[u8]) -> Result<(T, Vec<Ignored>), InvalidRequest> {
     // A derived implementation would also accept a list of values.
     if !json.trim_ascii_start().starts_with(b"{") {
-        return Err(InvalidRequest { field: None, reason: "it must be a JSON object".into() });
+        return Err(InvalidRequest { field: None, reason: "expected a JSON object".into() });
     }
     // One check of the whole text is faster than one of each name and value.
     if let Ok(text) = str::from_utf8(json) {
@@ -115,7 +115,7 @@ fn parse_fields<T: Request>(json: &[u8]) -> Result<(T, Vec<Ignored>), InvalidReq
     }
     // Finds the invalid field. Only invalid requests pay for that.
     let UniqueFields(mut fields) = serde_json::from_slice(json)
-        .map_err(|error| InvalidRequest { field: None, reason: format!("it is not JSON: {error}") })?;
+        .map_err(|error| InvalidRequest { field: None, reason: format!("not JSON: {error}") })?;
     let mut ignored = Vec::new();
     loop {
         let mut unknown = Vec::new();

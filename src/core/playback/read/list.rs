@@ -46,7 +46,7 @@ impl PageCursor {
 
 /// The client sent a text that is not a cursor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("not a cursor: send the `cursor` of a page unchanged")]
+#[error("not a cursor: send a page's `cursor` unchanged")]
 pub struct InvalidCursor;
 
 /// An item of a list.

@@ -258,16 +258,16 @@ impl From<WireClaims> for Claims {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum TokenError {
     /// The text is not a token. A retry does not help.
-    #[error("not a token: use one from a session or a resume point, unchanged")]
+    #[error("not a token: send one exactly as returned with a session or resume point")]
     Malformed,
     /// The token was changed, or signed with another secret.
-    #[error("the token was signed by another cluster, or changed")]
+    #[error("the token was altered or signed by another cluster")]
     BadSignature,
 }
 
 /// The cluster's secret is too short.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the cluster's secret has {bytes} bytes, but the minimum is {SECRET_BYTES_MIN}")]
+#[error("the cluster secret is {bytes} bytes, but the minimum is {SECRET_BYTES_MIN}")]
 pub struct SecretTooShort {
     /// Length of the secret.
     pub bytes: usize,

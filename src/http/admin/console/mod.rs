@@ -48,7 +48,7 @@ const POLICY: HeaderValue = HeaderValue::from_static(
     path = "/",
     tag = "operations",
     summary = "Go to the console",
-    responses((status = 307, description = "The address of the console.")),
+    responses((status = 307, description = "A redirect to the console.")),
 )]
 pub(crate) async fn get_root() -> Redirect {
     Redirect::temporary("/console")
@@ -70,8 +70,8 @@ pub(crate) async fn get_console(headers: HeaderMap) -> Response {
     get,
     path = "/console/{file}",
     tag = "operations",
-    summary = "Get a file of the console",
-    params(("file" = String, Path, description = "The name of the file, as in the page."), IfNoneMatchHeader),
+    summary = "Get a console asset",
+    params(("file" = String, Path, description = "The file name used in the page."), IfNoneMatchHeader),
     responses(
         (status = 200, description = "The file.", content_type = "text/javascript", body = String),
     ),

@@ -173,7 +173,7 @@ fn results_of_failed(document: Option<&Bytes>, count: usize) -> Vec<Box<RawValue
         return results;
     }
     // Whatever error the cell returned, the heartbeats are not at fault, and must be resent.
-    let mut problem = Problem::OUTCOME_UNKNOWN.because("the cell of this profile has failed; send it again");
+    let mut problem = Problem::OUTCOME_UNKNOWN.because("this profile's cell failed; resend the heartbeat");
     if let Ok(document) = serde_json::from_slice::<Value>(document)
         && let Some(detail) = document["detail"].as_str()
     {

@@ -193,7 +193,7 @@ impl Routing<'_> {
                 let name = self.handler.exchange.path.find("cell").unwrap_or_default();
                 let cell = directory.layout.find(name);
                 let unknown =
-                    || Problem::NOT_FOUND.because(format!("the cells_file of this node has no cell {name}"));
+                    || Problem::NOT_FOUND.because(format!("this node's cells_file has no cell {name}"));
                 delivery.to_named(cell.ok_or_else(unknown)?, &request).await
             }
             ToCell::ByDot => Ok(delivery.ask_all(&request).await),
@@ -221,7 +221,7 @@ impl<'a> Delivery<'a> {
         self.router.route(profile.shard(), self.routing.caller().hop()).map_err(|reason| {
             let own = &self.router.own().name;
             Problem::UNAVAILABLE.because(format!(
-                "the cell {own} rejects the forwarded request, because {reason}; the nodes have different cells_file"
+                "cell {own} rejected the forwarded request because {reason}; cells_file differs between the nodes"
             ))
         })
     }
@@ -304,7 +304,7 @@ impl<'a> Delivery<'a> {
             (Some(name), _) => layout.find(&name).ok_or_else(|| no_such_cell(names())),
             (None, [only]) => Ok(only),
             (None, _) => {
-                let fix = "is missing: this service has several cells; read the changes of each of `cells`";
+                let fix = "is missing: this service has several cells; read changes from each one in `cells`";
                 Err(Problem::invalid("cell", fix).with("cells", names()))
             }
         }

@@ -19,10 +19,10 @@ use crate::{
 
 /// Why a node ignores a position near the start. Every developer who is new to the API runs into
 /// this after a seek.
-const LACKS_DELIBERATE: &str = "does not count in the first 90 s, so the title resumes at its later position. \
-    Send `deliberate`: true if the viewer has chosen this position, and otherwise false";
+const LACKS_DELIBERATE: &str = "does not count in the first 90 s, so the title resumes at its later \
+    position. Set `deliberate` to true if the viewer chose this position, or false if not";
 
-/// What became of a heartbeat or a command.
+/// The outcome of a heartbeat or command.
 #[derive(Serialize, PartialEq, Eq, utoipa::ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(in crate::api) enum ItemStatus {
@@ -41,27 +41,27 @@ pub(in crate::api) enum ItemStatus {
 #[derive(Serialize, utoipa::ToSchema)]
 pub(in crate::api) struct ItemResult {
     result: ItemStatus,
-    /// The write that is current now. A deferred heartbeat has none yet.
+    /// The current write. Absent for a deferred heartbeat.
     #[serde(with = "As::<Option<DisplayFromStr>>")]
     #[schema(value_type = Option<schemas::Dot>)]
     pub(in crate::api) dot: Option<Dot>,
     /// A renewed token, if the player should switch to one.
     token: Option<String>,
     anchor_ms: Option<u64>,
-    /// The resume point, if another session won or the token changes.
+    /// The resume point, if another session won or the token changed.
     #[schema(value_type = Option<ResumeView>)]
     resume: Option<Box<ResumeView>>,
-    /// The fields that have no meaning or no effect, each with what to send instead.
+    /// Fields that were invalid or had no effect, each with a suggested fix.
     ignored: Option<BTreeMap<String, String>>,
     /// Why the item was refused.
     #[schema(value_type = Option<ProblemDocument>)]
     problem: Option<Map<String, Value>>,
 }
 
-/// The results of heartbeats.
+/// Heartbeat results.
 #[derive(Serialize, utoipa::ToSchema)]
 pub(in crate::api) struct HeartbeatResults {
-    /// In the order of the request.
+    /// The results, in request order.
     pub(in crate::api) results: Vec<ItemResult>,
 }
 

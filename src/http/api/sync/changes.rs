@@ -43,16 +43,16 @@ impl Since {
     }
 }
 
-/// The changes of a profile since a cursor.
+/// Changes to a profile since a cursor.
 #[derive(Serialize, utoipa::ToSchema)]
 pub(super) struct MissedChanges {
-    /// The changes since the cursor, if the request had one.
+    /// Changes since the cursor, if one was sent.
     #[schema(required = false)]
     changes: Vec<ChangedData>,
-    /// The cursor for the next request, if the request had one.
+    /// The cursor for the next request, if this one included a cursor.
     #[schema(required = false)]
     cursor: String,
-    /// Whether this node may lack recent writes of its peers, or lacks data that the cursor covers.
+    /// Whether this node may be missing recent writes from its peers, or is behind the cursor.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     stale: bool,
 }

@@ -52,8 +52,8 @@ use crate::{
 /// The minimum. Devices drop acknowledged data, and no later heartbeat would replace a lost one.
 const DURABILITY_MIN: DurabilityLevel = DurabilityLevel::Synced;
 
-/// The token of a session that started without one, or the reason why there is none. The node does not
-/// store the token, so the device must keep it with its samples.
+/// A token for a session that started without one, or why none was issued. The node does not store
+/// the token, so the device must keep it with its samples.
 #[serde_with::skip_serializing_none]
 #[derive(Serialize, Default, utoipa::ToSchema)]
 struct DerivedToken {
@@ -61,18 +61,18 @@ struct DerivedToken {
     token: Option<String>,
     anchor_ms: Option<u64>,
     expires_ms: Option<u64>,
-    /// Why there is no token.
+    /// Why no token was issued.
     #[schema(value_type = Option<ProblemDocument>)]
     problem: Option<Map<String, Value>>,
 }
 
-/// The response. Each part lists its items in the order of the request.
+/// The sync results. Each part lists its items in request order.
 #[serde_with::skip_serializing_none]
 #[derive(Serialize, Default, utoipa::ToSchema)]
 struct SyncResult {
-    /// The node's time. Send it as `last_server_time_ms` of later sessions.
+    /// The node's time. Send it as `last_server_time_ms` for later sessions.
     now_ms: u64,
-    /// The token of each session.
+    /// One token per session.
     sessions: Option<Vec<DerivedToken>>,
     /// The result of each heartbeat.
     heartbeats: Option<Vec<ItemResult>>,
@@ -88,12 +88,12 @@ struct SyncResult {
     path = "/v1/sync",
     tag = "playback",
     summary = "Sync a device that was offline",
-    description = "The device uploads its activity, and gets the changes that it missed. All parts except \
-        `profile` are optional. Retries change nothing, at any node. Items succeed or fail individually. \
-        `commands` also need the scope `write`, and `cursor` needs `read` or `events`.",
+    description = "Uploads a device's activity and returns the changes it missed. Only `profile` is \
+        required. Items succeed or fail individually, and the request is safe to retry on any node. \
+        `commands` also requires the `write` scope, and `cursor` requires `read` or `events`.",
     params(DurabilityQuery),
     request_body = requests::Sync,
-    responses((status = 200, description = "The results of each part, in the order of the request.",
+    responses((status = 200, description = "Results for each part, in request order.",
         body = SyncResult, headers(("Playmark-Durability")))),
 )]
 pub(crate) async fn sync(
@@ -216,10 +216,7 @@ fn parse_command(
 /// Rejects the token of another profile before anything is read for it. It may belong to another cell.
 fn check_profile(profile: &ProfileId, token: &str) -> Result<(), InvalidRequest> {
     if TokenKeys::unverified_profile(token).is_some_and(|named| named != *profile) {
-        return Err(InvalidRequest::new(
-            "profile",
-            "differs from that of the token: sync each profile separately",
-        ));
+        return Err(InvalidRequest::new("profile", "does not match the token: sync each profile separately"));
     }
     Ok(())
 }

@@ -130,10 +130,10 @@ impl CellClient {
         let name = &cell.name;
         let addresses = cell.choose();
         if addresses.is_empty() {
-            return Err(Problem::UNAVAILABLE.because(format!("the cell {name} does not answer; retry later")));
+            return Err(Problem::UNAVAILABLE.because(format!("cell {name} is not responding; retry later")));
         }
         let Ok(_permit) = cell.permits.try_acquire() else {
-            let detail = format!("{FORWARDS_MAX} requests already wait for the cell {name}; retry later");
+            let detail = format!("{FORWARDS_MAX} requests are already waiting for cell {name}; retry later");
             return Err(Problem::UNAVAILABLE.because(detail));
         };
         let attempts = async {
@@ -160,17 +160,15 @@ impl CellClient {
             }
             if addresses.iter().any(|address| address.health() == AddressHealth::Stranger) {
                 return Err(problem.because(format!(
-                    "what answers does not prove that it is the cell {name}: check `urls` in cells_file; all \
-                     cells need the same tokens.secret_file, and clocks that agree"
+                    "cannot verify that the server belongs to cell {name}: check `urls` in cells_file; all \
+                     cells need the same tokens.secret_file and synchronised clocks"
                 )));
             }
-            Err(problem
-                .because(format!("the connection to the cell {name} has failed; send the request again")))
+            Err(problem.because(format!("the connection to cell {name} failed; retry the request")))
         };
         timeout(RESPONSE_TIMEOUT, attempts).await.unwrap_or_else(|_| {
-            let detail = format!(
-                "the cell {name} has not answered within {RESPONSE_TIMEOUT:?}; send the request again"
-            );
+            let detail =
+                format!("cell {name} did not respond within {RESPONSE_TIMEOUT:?}; retry the request");
             Err(Problem::OUTCOME_UNKNOWN.because(detail))
         })
     }
@@ -236,7 +234,7 @@ impl CellClient {
                 (AddressHealth::Stranger, innermost(&*error).to_string())
             }
             Ok(Err(error)) if is_timeout(&*error) => {
-                (AddressHealth::Silent, "no answer to the connection".into())
+                (AddressHealth::Silent, "no answer when connecting".into())
             }
             Ok(Err(error)) => (AddressHealth::Unreachable, innermost(&*error).to_string()),
             Err(_) => (AddressHealth::Silent, format!("no answer within {SILENCE_TIMEOUT:?}")),
@@ -272,9 +270,9 @@ fn record_health(cell: &str, address: &Address, health: AddressHealth, reason: &
     address.set_health(health);
     let url = &address.url;
     if health.is_ready() {
-        tracing::info!(cell, %url, "address of another cell is ready");
+        tracing::info!(cell, %url, "remote cell address is ready");
     } else {
-        tracing::warn!(cell, %url, reason, "address of another cell is not ready");
+        tracing::warn!(cell, %url, reason, "remote cell address is not ready");
     }
 }
 
@@ -289,7 +287,7 @@ pub(crate) async fn describe_error(response: Response) -> String {
     let status = response.status();
     let body = axum::body::to_bytes(response.into_body(), RESPONSE_BYTES_MAX).await.unwrap_or_default();
     let document: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
-    document["detail"].as_str().map_or_else(|| format!("the response is {status}"), str::to_owned)
+    document["detail"].as_str().map_or_else(|| format!("received HTTP {status}"), str::to_owned)
 }
 
 /// The innermost cause of an error. hyper's own messages name only the step.

@@ -41,7 +41,7 @@ const PROOF_BYTES_MAX: usize = 4_096;
 
 /// A response lacks the proof that it comes from the cell for which its request was meant.
 #[derive(Debug, thiserror::Error)]
-#[error("no proof that it is this cell: {0}")]
+#[error("cannot verify the cell's identity: {0}")]
 pub(super) struct Unproven(pub(super) String);
 
 type Stream = MaybeHttpsStream<TokioIo<TcpStream>>;
@@ -96,7 +96,7 @@ impl ProvingConnector {
                 return Err(Unproven(describe_error(response).await).into());
             }
             if headers.get(header::CONNECTION) == Some(&HeaderValue::from_static("close")) {
-                return Err("it closes the connection after one request; enable keep-alive".into());
+                return Err("the server closed the connection after one request; enable keep-alive".into());
             }
             axum::body::to_bytes(response.into_body(), PROOF_BYTES_MAX).await?;
             Ok(())

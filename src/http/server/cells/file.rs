@@ -65,7 +65,7 @@ impl CellEntry {
         let name = &self.name;
         ensure!(
             (1..=URLS_MAX).contains(&self.urls.len()),
-            "cell {name}: `urls` must have 1 to {URLS_MAX} addresses"
+            "cell {name}: `urls` must list 1 to {URLS_MAX} addresses"
         );
         let parse = |text: &String| {
             parse_url(text).with_context(|| {
@@ -96,7 +96,7 @@ mod tests {
             ("urls", "url", "unknown field `url`"),
             ("0-4095", "0-4096", "must be the first and the last shard"),
             ("0-4095", "0-4094", "no cell has shard 4095"),
-            ("\"http://a:7080\"", "", "must have 1 to 32 addresses"),
+            ("\"http://a:7080\"", "", "must list 1 to 32 addresses"),
             ("http://a:7080", "a:7080", "must be a URL"),
             ("a:7080", "a:7080/v1", "must be a URL without a path"),
             (valid, "", "missing field `cells`"),

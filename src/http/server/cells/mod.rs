@@ -128,7 +128,8 @@ impl Cells {
         // Each cell limits the total.
         self.waiting.acquire(viewer, VIEWER_FORWARDS_MAX, usize::MAX).map_err(|_| {
             let detail = format!(
-                "{VIEWER_FORWARDS_MAX} requests of this viewer wait for another cell; send fewer at a time"
+                "{VIEWER_FORWARDS_MAX} requests from this viewer are waiting for another cell; send fewer \
+                 at a time"
             );
             Problem::too_many("forwards", Duration::ZERO, detail)
         })
@@ -157,7 +158,7 @@ impl Cells {
     /// Waits until a cluster that has just been initialised has its descriptor.
     pub(crate) async fn wait_for_descriptor(&self, node: &Handle) {
         while let Err(error) = self.write_first_descriptor(node).await {
-            tracing::warn!(%error, "cannot write the descriptor of the new cell: retrying");
+            tracing::warn!(%error, "cannot write the new cell's descriptor: retrying");
             sleep(INTERVAL).await;
         }
     }
@@ -211,7 +212,7 @@ impl Cells {
             self.wait_for_descriptor(node).await;
             let contradiction = self.contradiction(node);
             if let Some(error) = contradiction.as_ref().filter(|_| contradiction != logged) {
-                tracing::error!(%error, "cells_file contradicts the data of this cell: rejecting requests");
+                tracing::error!(%error, "cells_file contradicts this cell's data: rejecting requests");
             }
             logged = contradiction;
             let directory = self.directory();
@@ -276,7 +277,7 @@ fn read_directory(file: &Path, cluster: &str, node: Option<&Handle>) -> anyhow::
 /// The error of a node whose file contradicts its descriptor.
 impl From<Contradiction> for Problem {
     fn from(error: Contradiction) -> Self {
-        Self::UNAVAILABLE.because(format!("the cells_file of this node is wrong; use another node: {error}"))
+        Self::UNAVAILABLE.because(format!("this node's cells_file is wrong; use another node: {error}"))
     }
 }
 
@@ -287,7 +288,7 @@ pub(crate) fn check_whole_service(node: &Handle) -> Result<(), Problem> {
         return Ok(());
     }
     Err(Problem::UNAVAILABLE.because(format!(
-        "this node has no cells_file, but its cluster is a {} cell with the shards {}; use another node",
+        "this node has no cells_file, but its cluster is a {} cell with shards {}; use another node",
         descriptor.state.as_str(),
         descriptor.shards
     )))

@@ -98,13 +98,11 @@ impl<'a> Forwarding<'a> {
         let is_recent = |time: WallTime| Duration::from_millis(time.as_ms().abs_diff(now.as_ms())) <= AGE_MAX;
         let Some(forwarding) = Self::parse_signed(value, request, tokens).filter(|it| is_recent(it.time))
         else {
-            return Err(
-                Problem::FORBIDDEN.because("the signature of the forwarded request is invalid or old")
-            );
+            return Err(Problem::FORBIDDEN.because("the forwarded request's signature is invalid or expired"));
         };
         if forwarding.cell != own {
             return Err(Problem::UNAVAILABLE.because(format!(
-                "the cell {own} rejects the forwarded request: it is for the cell {}; correct `urls` in cells_file",
+                "cell {own} rejected a forwarded request meant for cell {}; fix `urls` in cells_file",
                 forwarding.cell
             )));
         }
@@ -181,10 +179,10 @@ mod tests {
         let same = request("/v1/heartbeats?cell=a");
         assert_eq!(Forwarding::verify(&same, &tokens(1), "a", time), Ok(Some(sent)));
         for (request, secret, cell, now, reason) in [
-            (&request("/v1/import"), 1, "a", time, "invalid or old"),
-            (&same, 2, "a", time, "invalid or old"),
-            (&same, 1, "b", time, "it is for the cell a"),
-            (&same, 1, "a", time.plus_ms(301_000), "invalid or old"),
+            (&request("/v1/import"), 1, "a", time, "invalid or expired"),
+            (&same, 2, "a", time, "invalid or expired"),
+            (&same, 1, "b", time, "meant for cell a"),
+            (&same, 1, "a", time.plus_ms(301_000), "invalid or expired"),
         ] {
             let error =
                 Forwarding::verify(request, &tokens(secret), cell, now).expect_err(reason).to_string();

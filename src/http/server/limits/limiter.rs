@@ -126,7 +126,7 @@ impl Limiter {
         }
         if in_flight >= IN_FLIGHT_MAX {
             let detail =
-                format!("{in_flight} {} of this viewer are in progress; send fewer at a time", self.units);
+                format!("{in_flight} {} from this viewer are in progress; send fewer at a time", self.units);
             return Err(Problem::too_many(self.policy, Duration::ZERO, detail));
         }
         Ok(())

@@ -72,9 +72,8 @@ impl ClientLocks {
         match Box::pin(timeout(WAIT_MAX, waiting)).await {
             Ok(guard) => Ok(guard),
             Err(_) if is_viewer => Err(waited_too_long()),
-            Err(_) => {
-                Err(Problem::UNAVAILABLE.because("too many large requests wait; retry, or use another node"))
-            }
+            Err(_) => Err(Problem::UNAVAILABLE
+                .because("too many large requests are queued; retry, or use another node")),
         }
     }
 
@@ -90,6 +89,6 @@ impl ClientLocks {
 
 fn waited_too_long() -> Problem {
     let detail =
-        format!("this request has waited {WAIT_MAX:?} for others of its viewer; send fewer at a time");
+        format!("this request waited {WAIT_MAX:?} behind others from the same viewer; send fewer at a time");
     Problem::too_many("long-requests", Duration::ZERO, detail)
 }

@@ -161,7 +161,7 @@ impl RecentFailures {
             let rejects_all = failures > FAILURES_MAX && unproven.contains(&pattern.as_str());
             endpoint.is_failing = has_errors || rejects_most || rejects_all;
             if endpoint.is_failing {
-                let verb = if has_errors { "fails" } else { "rejects most" };
+                let verb = if has_errors { "is failing" } else { "is rejecting most" };
                 verdict =
                     Some(format!("{verb} requests to {pattern}: {failures} of {all} in the last minute"));
             }

@@ -19,19 +19,19 @@ pub(crate) const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(5);
 /// Number of snapshots: half an hour.
 const SNAPSHOTS_MAX: usize = 360;
 
-/// Metrics of a node over a few seconds.
+/// A node's metrics over a few seconds.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize, utoipa::ToSchema)]
 pub(crate) struct MetricsSnapshot {
     /// End of the period, by the node's clock.
     at_ms: u64,
-    /// Requests of players per second.
+    /// Player requests per second.
     requests_per_s: f64,
     /// Requests per second that failed with a 5xx status.
     errors_per_s: f64,
     /// Heartbeats acknowledged per second. Only the health of the node shows them.
     #[serde(skip)]
     heartbeats_per_s: u64,
-    /// 99th percentile of the latency. Absent without requests.
+    /// 99th-percentile latency. Absent if there were no requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     p99_ms: Option<f64>,
     /// Largest lag behind another node. Absent if the replica is restarting.

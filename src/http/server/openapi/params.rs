@@ -8,7 +8,7 @@ use utoipa::IntoParams;
 #[derive(IntoParams)]
 #[into_params(parameter_in = Header)]
 pub(crate) struct IfNoneMatchHeader {
-    /// The entity tag of the cached response. The answer is 304 if it still matches.
+    /// The cached response's entity tag. Returns 304 if it still matches.
     #[param(rename = "If-None-Match")]
     if_none_match: Option<String>,
 }

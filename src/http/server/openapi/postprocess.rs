@@ -88,7 +88,7 @@ fn describe_revalidation(operation: &mut Operation) {
     if !parameters.any(|item| matches!(item, RefOr::T(parameter) if parameter.name == "If-None-Match")) {
         return;
     }
-    let not_modified = ResponseBuilder::new().description("The client has the current version.");
+    let not_modified = ResponseBuilder::new().description("The client's copy is up to date.");
     let responses = &mut operation.responses.responses;
     responses.entry("304".into()).or_insert(not_modified.build().into());
     for status in ["200", "304"] {
@@ -162,8 +162,8 @@ pub(crate) fn query_parameters(operation: &Operation) -> Vec<String> {
 
 /// The servers of operations that exist only at `admin.listen`.
 fn operator_servers() -> Vec<Server> {
-    let default = "`admin.listen` of a node with the default configuration.";
-    let own = "The node that serves this document, if it comes from `admin.listen`.";
+    let default = "The default `admin.listen` address.";
+    let own = "The node serving this document, if fetched from `admin.listen`.";
     vec![
         ServerBuilder::new().url("http://127.0.0.1:7081").description(Some(default)).build(),
         ServerBuilder::new().url("/").description(Some(own)).build(),

@@ -5,11 +5,11 @@ use utoipa::ToSchema;
 
 use crate::auth::Scope;
 
-/// An error (RFC 9457). Its type determines which of the optional fields it has.
+/// An error (RFC 9457). Its type determines which optional fields are present.
 #[derive(ToSchema, Serialize)]
 #[schema(as = Problem)]
 pub(crate) struct ProblemDocument {
-    /// Path of the page that explains the error. Programs identify the error by it.
+    /// Path to the error's documentation. Use it to identify the error in code.
     r#type: String,
     /// Short summary of the error type.
     title: String,
@@ -20,14 +20,14 @@ pub(crate) struct ProblemDocument {
     field: Option<String>,
     /// A session token to continue with.
     token: Option<String>,
-    /// The time from which `elapsed_ms` counts under that token.
+    /// The time from which the new token's `elapsed_ms` is measured.
     anchor_ms: Option<u64>,
     /// The credential needs one of these scopes.
     #[schema(value_type = Option<Vec<Scope>>)]
     scopes: Option<Vec<String>>,
-    /// The exceeded rate limit.
+    /// The rate limit that was exceeded.
     policy: Option<String>,
-    /// Seconds to wait before a retry, as in `Retry-After`.
+    /// Seconds to wait before retrying, as in `Retry-After`.
     retry_after_s: Option<u64>,
     /// Why the node is not ready.
     readiness: Option<String>,
@@ -38,10 +38,10 @@ pub(crate) struct ProblemDocument {
     results: Option<Vec<serde_json::Value>>,
 }
 
-/// An event of a stream (HTML standard, 9.2).
+/// A server-sent event (HTML standard, 9.2).
 #[derive(ToSchema, Serialize)]
 pub(crate) struct ServerSentEvent {
-    /// The type of the event.
+    /// The event type.
     event: Option<String>,
     /// A JSON object.
     data: Option<String>,
