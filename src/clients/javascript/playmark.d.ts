@@ -8,54 +8,54 @@ export interface Stamp {
   counter: number;
 }
 
-/** A region from which a node has not heard for some seconds. The node may lack its latest positions. */
+/** A region the node has not heard from for several seconds, so its positions may be stale. */
 export interface UnreachableRegion {
   region: string;
   /** Milliseconds since 1970. */
   since_ms: number;
 }
 
-/** Why an answer may lack recent writes. Normally, it has neither field. */
+/** Why an answer may lack recent writes. Both fields are normally absent. */
 export interface Warnings {
-  /** Whether the node may lack recent writes of its peers. */
+  /** Whether the node may be missing recent writes from its peers. */
   stale?: boolean;
   /** The regions whose latest writes the answer may lack. */
   unreachable?: UnreachableRegion[];
 }
 
-/** The viewer's progress in a title, as all reads have it. */
+/** The viewer's progress in a title, as returned by every read. */
 export interface Title {
   content: string;
   /** `null` if the viewer has not played the title. */
   position_ms: number | null;
   /** Where to start playing: `position_ms`, or 0 if there is none or the title starts over. */
   resume_position_ms: number;
-  /** Length of the title. Absent for a live stream, and for a next episode that no player has loaded. */
+  /** Absent for a live stream, or a next episode that no player has loaded yet. */
   duration_ms?: number;
   /** Whether the title gets a check mark. */
   watched: boolean;
-  /** Whether it is watched, and was not played since. */
+  /** Whether the title is watched and has not been played since. */
   completed: boolean;
   dismissed: boolean;
-  /** Approximate number of viewings to the end. Absent if `local`. */
+  /** Approximate number of completed viewings. Absent if `local`. */
   plays?: number;
   /** The viewer's latest activity, in milliseconds since 1970. Absent if `local`. */
   time_ms?: number;
   series?: string;
   /** The title that follows. */
   next?: string;
-  /** In a card: the completed title that offers this one as its `next`. */
+  /** On a card, the completed title that offers this one as its `next`. */
   follows?: string;
   device?: string;
-  /** The last text that a player stored. A session that stores none keeps the previous one. */
+  /** The last state a player stored. Sessions that send none leave it unchanged. */
   state?: string;
-  /** Where the player stored `state`. Absent if that is inherited from the episode before. */
+  /** The position at which `state` was stored. Absent if inherited from the previous episode. */
   state_position_ms?: number;
-  /** Computed from what this device knows, without a node. */
+  /** Set if the result comes from this device's data rather than a node. */
   local?: true;
 }
 
-/** Where one session has stopped. */
+/** Where one session stopped. */
 export interface Position {
   session: string;
   device?: string;
@@ -64,47 +64,47 @@ export interface Position {
   series?: string;
   event: PlayerEvent;
   stamp: Stamp;
-  /** The last text that its player stored. */
+  /** The last state this session stored. */
   state?: string;
-  /** Where the player stored `state`. */
+  /** The position at which `state` was stored. */
   state_position_ms?: number;
 }
 
-/** A title with the details of its position. */
+/** A title with details about its position. */
 export interface ResumePoint extends Title, Warnings {
   profile: string;
-  /** The session of the position. */
+  /** The session that reported the position. */
   session?: string;
   event?: PlayerEvent;
   stamp?: Stamp;
-  /** Positions of other sessions, the latest first. Absent if `local`. */
+  /** Other sessions' positions, most recent first. Absent if `local`. */
   alternatives?: Position[];
-  /** Id of the latest write. */
+  /** ID of the latest write. */
   dot?: string;
   erased?: boolean;
 }
 
-/** All that a show's page needs. */
+/** Everything a show's page needs. */
 export interface SeriesProgress extends Warnings {
   profile: string;
   series: string;
-  /** Where the viewer goes on. `null` if no episode is begun, or the last one is finished. */
+  /** The episode to play next. `null` if the viewer finished the series or never started it. */
   up_next: Title | null;
-  /** The episodes that the viewer has played, marked or dismissed, in the order of their ids. */
+  /** The episodes that the viewer has played, marked or dismissed, sorted by ID. */
   titles: Title[];
 }
 
-/** The cards of *continue watching*, and the regions whose latest writes they may lack. */
+/** The *continue watching* cards, plus the regions whose latest writes they may lack. */
 export type Cards = Title[] & Pick<Warnings, "unreachable">;
 
 export interface ContinueWatchingParameters {
   /** From 1 to 100. Default: 20. */
   limit?: number;
-  /** Whether each series has only one card. Default: `series`, unless the parameter `series` selects one. */
+  /** Whether to return one card per series. Default: `series`, unless you filter by series. */
   group?: "series" | "none";
-  /** Only titles whose id starts with this, such as `film/`. */
+  /** Only titles whose ID starts with this prefix, such as `film/`. */
   prefix?: string;
-  /** Only titles of this series. */
+  /** Only titles in this series. */
   series?: string;
 }
 
@@ -113,36 +113,36 @@ export type Cause = "start" | "wake" | "shown" | "unpaused" | "fallback";
 
 export interface Options {
   profile: string;
-  /** Base URLs of nodes. Default: the origin of this module. */
+  /** The nodes' base URLs. Default: this module's origin. */
   servers?: string[];
-  /** A base URL for each region, by its name. The SDK asks a region there if the nearest node cannot reach it. */
+  /** Base URLs by region name, used to query regions that the nearest node cannot reach. */
   regions?: Record<string, string>;
   /** A bearer token or API key, or a function that returns one within 10 s. */
   credential?: string | (() => string | Promise<string>);
   device?: string;
-  /** Whether to fire `changed` for changes while the page was away. Default: `false`. */
+  /** Whether to fire `changed` for changes made while the page was away. Default: `false`. */
   changes?: boolean;
   /** Name of the IndexedDB database for unsent samples. Default: `playmark`. */
   database?: string;
 }
 
 /**
- * What `attach` needs of a player. Media elements have it. Another player needs an object with these
+ * The player interface that `attach` requires. If you have no media element, pass an object with these
  * members and the events `play`, `pause`, `seeking`, `seeked`, `ended`, `error`, `timeupdate`,
- * `emptied`, `loadedmetadata` and `loadeddata`, with the meanings of HTML. Use one for each title.
+ * `emptied`, `loadedmetadata` and `loadeddata`, as defined by HTML. Use one object per title.
  */
 export interface Media {
   /** Position in seconds. Setting it seeks. */
   currentTime: number;
-  /** Length in seconds, or `Infinity`. */
+  /** Duration in seconds, or `Infinity`. */
   readonly duration: number;
   readonly paused: boolean;
   readonly ended: boolean;
   readonly seeking: boolean;
-  /** 0 without a title, 1 if its length is known, at least 2 if there is a picture. */
+  /** 0 if nothing is loaded, 1 once the duration is known, 2 or more once a frame is available. */
   readonly readyState: number;
   readonly playbackRate: number;
-  /** What can be sought to, for example in a live stream. */
+  /** The seekable time ranges, for example in a live stream. */
   readonly seekable?: { readonly length: number; start(index: number): number; end?(index: number): number };
   readonly currentSrc?: string;
   addEventListener(type: string, listener: (event: Event) => void): void;
@@ -150,7 +150,7 @@ export interface Media {
 }
 
 export interface AttachOptions extends SessionOptions {
-  /** Records nothing. Default: `false`, unless the player is still attached to this title incognito. */
+  /** Disables recording. Default: `false`, unless this title is already attached incognito. */
   incognito?: boolean;
 }
 
@@ -161,25 +161,25 @@ export interface SessionOptions {
   next?: string;
   /** Where the credits begin. */
   credits_ms?: number;
-  /** Where the viewer has chosen to start, instead of the resume point. 0 plays from the beginning. */
+  /** Where the viewer chose to start, overriding the resume point. 0 plays from the beginning. */
   start_ms?: number;
   /** Whether to seek to the resume point. Default: `true`. */
   resume?: boolean;
-  /** Whether the stream has no final length yet. Default: detected. */
+  /** Whether the stream is live, with no final duration yet. Default: detected. */
   live?: boolean;
   /** `false` keeps the title out of *continue watching*. */
   row?: boolean;
-  /** Sets the session's `state`, for example to that of a card or of the previous episode. */
+  /** Sets the session's `state`, for example from a card or the previous episode. */
   state?: string;
-  /** The date at the playhead. Makes positions in a live window dates, in ms since 1970. */
+  /** Returns the date at the playhead. Positions in a live window then become ms since 1970. */
   playingDate?: () => Date | null;
-  /** Whether an advertisement plays. Default: whether the source is shorter than 90 s. */
+  /** Returns whether an ad is playing. By default, sources under 90 s count as ads. */
   isAd?: () => boolean;
-  /** Whether the element's sources are the title, wherever they start and however short. Default: detected. */
+  /** Whether to treat every source as the title, whatever its start or duration. Default: detected. */
   isTitle?: boolean;
-  /** Converts seconds of the stream to seconds of the title. Needs `toStreamTime`. */
+  /** Converts stream time to title time, in seconds. Requires `toStreamTime`. */
   toTitleTime?: (stream_s: number) => number;
-  /** Converts seconds of the title to seconds of the stream. */
+  /** Converts title time to stream time, in seconds. */
   toStreamTime?: (title_s: number) => number;
 }
 
@@ -191,26 +191,26 @@ export interface Problem {
   [field: string]: unknown;
 }
 
-/** A sample: what the player observed at one moment. Commands have this type too, without a position. */
+/** What the player observed at one moment. Commands use this type too, without a position. */
 export interface SentSample {
   content: string;
   session: string;
   seq: number;
   position_ms?: number;
   event?: PlayerEvent;
-  /** Playing time of the session. */
+  /** Total playback time in this session. */
   played_ms?: number;
-  /** Whether the viewer has seeked, and the player has not fallen back since. */
+  /** Whether the viewer seeked and the player has not since jumped back on its own. */
   deliberate?: boolean;
-  /** Time of the sample by the device's clock. */
+  /** When the sample was taken, according to the device's clock. */
   taken_at_ms: number;
 }
 
 export interface PlaymarkEvents {
   problem: CustomEvent<Problem>;
-  /** Samples and commands have left the queue, because a node accepted or rejected them. */
+  /** Samples and commands left the queue because a node accepted or rejected them. */
   sent: CustomEvent<{ count: number; samples: SentSample[] }>;
-  /** A title has changed while the page was away, or with `whole_profile` all of them may have. */
+  /** A title changed while the page was away. With `whole_profile`, any title may have changed. */
   changed: CustomEvent<ResumePoint | { profile: string; whole_profile: true }>;
 }
 
@@ -223,48 +223,48 @@ export class Playmark extends EventTarget {
     options?: boolean | AddEventListenerOptions,
   ): void;
   addEventListener(...parameters: Parameters<EventTarget["addEventListener"]>): void;
-  /** Number of samples and commands that no node has accepted. */
+  /** Number of samples and commands not yet accepted by a node. */
   readonly pending: number;
   /** The base URL of the preferred node. */
   readonly server: string;
   /**
-   * Opens a title: starts a new session, at the resume point or at `start_ms`. Ends the player's previous
+   * Opens a title in a new session, at the resume point or `start_ms`. Ends the player's previous
    * session, whichever `Playmark` attached it. To change options, call the session's `update`.
    */
   attach(media: Media, content: string, options?: AttachOptions): Session;
-  /** The resume point of a title: `null` if there is none, `undefined` if no node has answered. */
+  /** Returns a title's resume point: `null` if there is none, `undefined` if no node answers. */
   position(content: string): Promise<ResumePoint | null | undefined>;
-  /** The resume points of titles, in order. */
+  /** Returns the titles' resume points in the order requested. */
   positions(contents: string[]): Promise<(ResumePoint | null | undefined)[]>;
   /**
-   * The titles to go on with, the latest first, or `undefined` if no node has answered. A title appears
-   * from a position of 90 s, or once the viewer has chosen a position.
+   * Returns the titles to continue, most recent first, or `undefined` if no node answers. A title
+   * appears once it reaches 90 s or the viewer chooses a position.
    */
   continueWatching(parameters?: ContinueWatchingParameters): Promise<Cards | undefined>;
-  /** The viewer's progress in a series, or `undefined` if no node has answered. */
+  /** Returns the viewer's progress in a series, or `undefined` if no node answers. */
   series(series: string): Promise<SeriesProgress | undefined>;
   /**
    * Marks a title as watched or unwatched, as of now. Works offline. If the title is attached, `next` and
    * `series` default to its options.
    */
   markWatched(content: string, watched?: boolean, options?: { next?: string; series?: string }): void;
-  /** Removes a title from *continue watching* until it is played, or with `false` undoes that. Works offline. */
+  /** Hides a title from *continue watching* until played again. `false` undoes this. Works offline. */
   dismiss(content: string, dismissed?: boolean): void;
   /** Sends all pending samples and commands now. */
   send(): Promise<void>;
-  /** Ends all sessions, sends what is left, and removes all timers and listeners. For a logout. */
+  /** Ends all sessions, flushes the queue and removes all timers and listeners. Call on logout. */
   close(): Promise<void>;
 }
 
 export interface SessionEvents {
   opened: CustomEvent<{ session: string; resume: ResumePoint | null; unreachable?: UnreachableRegion[] }>;
-  /** The player then seeks to the resume point, unless you call `preventDefault()`. */
+  /** Fires before the player seeks to the resume point. Call `preventDefault()` to cancel. */
   resume: CustomEvent<ResumePoint & { cause: Cause }>;
-  /** The node cannot reach some regions, and the SDK has asked those that it could. These have not answered. */
+  /** Fires after a fallback read, listing the regions that neither the node nor the SDK reached. */
   fallback: CustomEvent<{ unreachable: UnreachableRegion[] }>;
 }
 
-/** One load of one title. */
+/** One playback of one title. */
 export interface Session extends EventTarget {
   addEventListener<K extends keyof SessionEvents>(
     type: K,
@@ -275,14 +275,14 @@ export interface Session extends EventTarget {
   /** The session's ID. `null` until the session is open or continues offline. */
   readonly id: string | null;
   /**
-   * Up to 1 KiB of text, such as the subtitles, that is stored with the position. Until you set it, this is
-   * the title's stored text, from the event `opened` on. An empty text clears that.
+   * Up to 1 KiB of text, such as the subtitle language, stored with the position. After `opened`,
+   * this holds the title's stored state until you set it. An empty string clears it.
    */
   state: string | undefined;
-  /** Changes the given options, and keeps the others. `start_ms` seeks each time it is given. */
+  /** Changes the given options and keeps the rest. Passing `start_ms` always seeks. */
   update(options: SessionOptions): void;
   /** Seeks without counting it as the viewer's action. */
   seekTo(position_ms: number): void;
-  /** Ends the session, and reports its last position. Call it when the viewer leaves the player. */
+  /** Ends the session and reports its final position. Call it when the viewer leaves the player. */
   detach(): void;
 }

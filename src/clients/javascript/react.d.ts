@@ -1,8 +1,8 @@
 import type { AttachOptions, Media, Playmark, Session } from "./playmark.js";
 
 /**
- * Follows a media element. Pass `ref` to the element. `session` is `null` while there is no element,
- * `Playmark` or title. Options take effect when their values change.
+ * Tracks the media element you pass `ref` to. `session` is `null` while the element, `Playmark` or
+ * title is missing. Options take effect when their values change.
  *
  * ```tsx
  * const { ref, session } = usePlaymark(playmark, "metropolis", { series: "silent films" });
