@@ -507,7 +507,7 @@ class Playmark(
             val done = mutableListOf<Sample>()
             for ((sample, result) in samples.zip(reply.results("results", samples.size))) {
                 val problem = result.optJSONObject("problem")
-                (problem ?: result.optJSONObject("ignored"))?.let { log.warning("a node objects to a sample: $it") }
+                (problem ?: result.optJSONObject("ignored"))?.let { log.warning("sample rejected or ignored: $it") }
                 val status = problem?.optInt("status")
                 if (status == 401) { // the token has expired. The sample waits for another one
                     timeline.token = null
@@ -544,7 +544,7 @@ class Playmark(
             for ((entry, result) in batch.zip(reply.results("commands", batch.size))) {
                 val (timeline, command) = entry
                 val problem = result.optJSONObject("problem")
-                if (problem != null) log.warning("a node refuses a command: $problem")
+                if (problem != null) log.warning("command rejected: $problem")
                 // After 401, the command waits for another token.
                 if (problem?.optInt("status") == 401) timeline.token = null else store.removeCommand(timeline, command)
             }
@@ -832,7 +832,7 @@ private class Store(private val file: File, private val monotonicMs: () -> Long)
                 it.fd.sync()
             }
             check(draft.renameTo(file)) { "cannot rename $draft" }
-        }.onFailure { log.warning("the queue is only in memory: $it") }
+        }.onFailure { log.warning("cannot save the queue; keeping it in memory: $it") }
     }
 }
 

@@ -310,7 +310,7 @@ class Playmark:
             done = []
             for sample, result in zip(samples, reply.body["results"]):
                 if mistake := result.get("problem") or result.get("ignored"):
-                    log.warning("a node objects to a sample of %s: %s", timeline.content, mistake)
+                    log.warning("sample rejected or ignored for %s: %s", timeline.content, mistake)
                 status = result.get("problem", {}).get("status")
                 if status == 401:  # the token has expired. The sample waits for another one
                     timeline.token = None
@@ -342,7 +342,7 @@ class Playmark:
         with self._lock:
             for (timeline, command), result in zip(batch, results):
                 if problem := result.get("problem"):
-                    log.warning("a node refuses a command for %s: %s", timeline.content, problem)
+                    log.warning("command rejected for %s: %s", timeline.content, problem)
                 if problem and problem["status"] == 401:  # the command waits for another token
                     timeline.token = None
                 else:
@@ -759,7 +759,7 @@ class _Store:
                 os.fsync(output.fileno())
             draft.replace(self._file)
         except OSError as error:
-            log.warning("the queue is only in memory: %s", error)
+            log.warning("cannot save the queue; keeping it in memory: %s", error)
 
     def _insert(self, timeline: _Timeline) -> None:
         if timeline not in self.timelines:

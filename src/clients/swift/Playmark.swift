@@ -477,7 +477,7 @@ public final class Playmark {
         var done: [Sample] = []
         for (sample, result) in zip(samples, reply.body.results) {
             if let mistake = result.problem?.detail ?? result.ignored?.description {
-                log("a node objects to a sample: \(mistake)")
+                log("sample rejected or ignored: \(mistake)")
             }
             if result.problem?.status == 401 {  // the token has expired. The sample waits for another one
                 timeline.token = nil
@@ -517,7 +517,7 @@ public final class Playmark {
             results = refusal.results(count: batch.count)
         }
         for ((timeline, command), result) in zip(batch, results) {
-            if let detail = result.problem?.detail { log("a node refuses a command: \(detail)") }
+            if let detail = result.problem?.detail { log("command rejected: \(detail)") }
             if result.problem?.status == 401 {  // the command waits for another token
                 timeline.token = nil
             } else {
@@ -822,7 +822,7 @@ private final class Store {
             do {
                 try data.write(to: file, options: .atomic)  // a kill never leaves half a file
             } catch {
-                log("the queue is only in memory: \(error)")
+                log("cannot save the queue; keeping it in memory: \(error)")
             }
         }
     }

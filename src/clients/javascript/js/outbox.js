@@ -139,7 +139,7 @@ export class Outbox {
     const unsent = () => this.#queue.ofTitle(request.profile, request.content);
     if (unsent().length) await this.send();
     const hasFailed = unsent().some((sample) => sample.isRetry && sample.token && !sample.command);
-    if (hasFailed) return { status: 0, body: { detail: "no node has accepted the title's samples" } };
+    if (hasFailed) return { status: 0, body: { detail: "no node accepted the title's samples" } };
     const response = await this.#requestAuthorized("/v1/sessions", () => request, "token");
     if (response.status === 201) {
       this.#recordServerTime(response.body.anchor_ms);

@@ -96,12 +96,12 @@ export class Playmark extends Emitter {
   attach(media, content, options) {
     try {
       if (this.#isClosed) throw new Error("this Playmark is closed");
-      if (!media?.addEventListener) throw new Error("the first argument is no media element");
+      if (!media?.addEventListener) throw new Error("the first argument is not a media element");
       const current = latestSessions.get(media);
       // Only an explicit `false` may end a private viewing.
       const incognito = options?.incognito ?? current?.incognitoFor(content);
       current?.detach();
-      if (!content) throw new Error("the title has no id");
+      if (!content) throw new Error("missing content id");
       const session = new Session(this.#context, this.#outbox, media, content, { ...options, incognito });
       this.#context.sessions.add(session);
       latestSessions.set(media, session);

@@ -18,7 +18,7 @@ const SLEEP_MIN_MS = 10_000;
 /** The threshold for a paused player. Browsers run the timers of a hidden, silent page only once a minute. */
 const PAUSED_SLEEP_MIN_MS = 300_000;
 
-const OTHER_SOURCE = "an advertisement or another title plays: see `isTitle` and `isAd`";
+const OTHER_SOURCE = "an ad or another title is playing: see `isTitle` and `isAd`";
 
 /** One load of one title. */
 export class Session extends Emitter {
@@ -263,7 +263,7 @@ export class Session extends Emitter {
   #handleSeekFailure() {
     this.#startEvent = null;
     this.#owesSample = false;
-    this.#emitProblem("seek-failed", "the player has not moved to the position, and plays from where it is");
+    this.#emitProblem("seek-failed", "seek failed; playing from the current position");
   }
 
   #emitProblem(kind, detail) {
