@@ -21,7 +21,7 @@ PAUSE_S = 10
 LONG_PAUSE_S = 3.5
 # Titles that the viewer tries in a row.
 TITLES = 4
-LOST = "What the viewer has watched in the other region is lost."
+LOST = "What the viewer watched in the other region is lost."
 
 
 def test(stage=PartitionedStage):
@@ -34,7 +34,7 @@ def test(stage=PartitionedStage):
 
 @test()
 def fallback_hangs(stage, tv):
-    """A region hangs. A seek is reported immediately, and the next titles leave that region alone for a while."""
+    """A region hangs. The client must report a seek immediately and back off from that region for later titles."""
     stage.phone_stops_in("eu", 2_400, OTHER_FILM)
     stage.set_fault("eu", stage.network.hanging)
     asked = stage.open_title()
@@ -43,7 +43,8 @@ def fallback_hangs(stage, tv):
     try_titles(stage, tv)
     count = len(stage.requests_to("eu"))
     if count > TITLES:
-        raise Failure("Nothing at first. But such players keep a region from recovering.", f"it got {count} requests")
+        noticed = "Nothing at first, but players like this keep a region from recovering."
+        raise Failure(noticed, f"it received {count} requests")
 
     # The client's requests so far have yet to time out.
     stage.pass_time(FALLBACK_READ_S)
@@ -67,7 +68,7 @@ def fallback_fails_at_first(stage, tv):
 
 @test()
 def fallback_after_closing(stage, tv):
-    """The other region fails until the viewer has closed the film, and has chosen another scene on the phone."""
+    """The other region fails until the viewer has closed the film and chosen another scene on the phone."""
     stage.phone_stops_in("us", 200)
     stage.phone_stops_in("eu", 400)
     stage.set_fault("eu", network.failing)
@@ -79,12 +80,12 @@ def fallback_after_closing(stage, tv):
     stage.phone_stops_in("us", 3_000)
     stage.set_fault("eu", network.healthy)
     if stage.wait_until(lambda: stage.point_in("us")["position_ms"] == 400_000, seconds=PAUSE_S):
-        raise Failure("The film is back at a scene that the viewer has left.", "the client still asks the other region")
+        raise Failure("The film is back at a scene the viewer already left.", "the client kept asking the other region")
 
 
 @test()
 def fallback_keeps_failing(stage, tv):
-    """The other region answers 500 while the film plays for 20 s. The suite counts its requests."""
+    """The other region returns 500 during 20 s of playback. The suite counts the requests."""
     stage.set_fault("eu", network.failing)
     asked = stage.open_title()
     tv.play(20)
@@ -92,13 +93,13 @@ def fallback_keeps_failing(stage, tv):
     seconds = time.monotonic() - asked.arrived
     # The delays are at least 0.5 s, 1 s, 2 s and so on.
     if count > 2 + math.log2(2 * seconds + 1):
-        noticed = "Nothing at first. But such players keep a region from recovering."
-        raise Failure(noticed, f"it got {count} requests in {seconds:.0f} s")
+        noticed = "Nothing at first, but players like this keep a region from recovering."
+        raise Failure(noticed, f"it received {count} requests in {seconds:.0f} s")
 
 
 @test()
 def fallback_too_many_requests(stage, tv):
-    """A region answers 429 with `Retry-After: 600`. That holds for this region, and for no other."""
+    """A region returns 429 with `Retry-After: 600`, which must apply to that region only."""
     stage.set_fault("eu", lambda _request: network.problem(429, "rate-limited", ("Retry-After", "600")))
     asked = stage.open_title()
     expect_prompt_report(stage, tv)
@@ -107,12 +108,12 @@ def fallback_too_many_requests(stage, tv):
     tv.load(OTHER_FILM)
     stage.expect_fallback_to(LOST, 2_400)
     if len(stage.requests_to("eu")) > 1:
-        raise Failure("Nothing at first. But such players overload a region.", "the client ignores its `Retry-After`")
+        raise Failure("Nothing at first, but players like this overload a region.", "the client ignored `Retry-After`")
 
 
 @test(HealingStage)
 def fallback_then_the_heal(stage, tv):
-    """The film moves to a position with a future event time. The viewer seeks back and stops. The link heals."""
+    """Playback jumps to a future-dated position. The viewer seeks back and stops, then the partition heals."""
     tv.send("online")  # starts the app, which must not use up those seconds
     # A session that follows an erasure is timestamped after it, and so 9 s ahead.
     stage.ask_in("eu", "DELETE", f"/titles/{quote(FILM, safe='')}")
@@ -122,12 +123,12 @@ def fallback_then_the_heal(stage, tv):
     tv.seek(700)
     tv.stop()
     stage.heal()
-    stage.expect_position("After the heal, the film is back at the position that the viewer has left.", 700_000)
+    stage.expect_position("After the partition heals, the film returns to a position the viewer left.", 700_000)
 
 
 @test()
 def fallback_latest_position(stage, tv):
-    """The viewer has played a film in all regions, last in `eu`. Another film last had a seek back, in `us`."""
+    """The viewer played one film in every region, most recently `eu`, and last rewound another in `us`."""
     stage.phone_stops_in("us", 600)
     stage.phone_stops_in("ap", 3_000)
     stage.phone_stops_in("eu", 2_400)
@@ -139,19 +140,19 @@ def fallback_latest_position(stage, tv):
     stage.phone_stops_in("eu", 2_400, OTHER_FILM)
     stage.phone_stops_in("us", 600, OTHER_FILM)
     stage.open_title(OTHER_FILM)
-    stage.expect_no_fallback("The film jumps to a position that the viewer has left.", 600)
+    stage.expect_no_fallback("The film jumps to a position the viewer already left.", 600)
 
 
 @test()
 def fallback_film_does_not_wait(stage, tv):
-    """One region hangs, and another has the position. The film starts immediately, and moves after 4 s."""
+    """One region hangs while another holds the position. Playback must start at once and jump after 4 s."""
     stage.phone_stops_in("us", 600)
     stage.phone_stops_in("ap", 2_400)
     stage.set_fault("eu", stage.network.hanging)
     asked = stage.open_title()
     waited_s = time.monotonic() - asked.arrived
     if waited_s > DELAY_S:
-        raise Failure("The film starts late.", f"it has waited {waited_s:.1f} s for a region that hangs")
+        raise Failure("The film starts late.", f"playback waited {waited_s:.1f} s for an unresponsive region")
     stage.expect_fallback_to(LOST, 2_400)
 
 
@@ -170,12 +171,12 @@ def fallback_after_a_seek(stage, tv):
     stage.open_title()
     tv.seek(700)
     has_sought.set()
-    stage.expect_no_fallback("The film jumps away from the scene that the viewer has chosen.", 700)
+    stage.expect_no_fallback("The film jumps away from the scene the viewer chose.", 700)
 
 
 @test()
 def fallback_after_a_pause(stage, tv):
-    """The viewer pauses the television, watches on with the phone in `eu`, and presses play on the television."""
+    """The viewer pauses the TV, continues on the phone in `eu`, then presses play on the TV."""
     stage.open_title()
     tv.seek(1_200)
     tv.play(1)
@@ -189,7 +190,7 @@ def fallback_after_a_pause(stage, tv):
 
 @test()
 def fallback_named_regions(stage, tv):
-    """The app has no address for `ap`, and one for a region that the node does not name."""
+    """The app has no address for `ap`, but has one for a region that the node does not list."""
     stage.configure({"eu": stage.urls["eu"], "sa": stage.urls["ap"]})
     stage.phone_stops_in("eu", 2_400)
     stage.open_title()
@@ -212,31 +213,31 @@ def no_fallback_without_a_partition(stage, tv):
 
 @test()
 def fallback_later_mark(stage, tv):
-    """The viewer has stopped a film in `us`, and then marked it as watched in `eu`."""
+    """The viewer stopped a film in `us`, then marked it as watched in `eu`."""
     stage.phone_stops_in("us", 600)
     stage.ask_in("eu", "PUT", f"/watched/{quote(FILM, safe='')}", {"watched": True})
     stage.open_title()
-    stage.expect_fallback_to("A film that the viewer has finished resumes in its middle.", 0)
+    stage.expect_fallback_to("A finished film resumes partway through.", 0)
 
 
 @test()
 def fallback_failed_start(stage, tv):
-    """After the last viewing, a player has started the film from the beginning: once in `us`, once in `eu`."""
+    """After the last viewing, a player wrongly started from the beginning: once in `us`, once in `eu`."""
     stage.phone_stops_in("eu", 2_400)
     stage.phone_stops_in("us", 40)
     stage.open_title()
-    stage.expect_fallback_to("A failed start has replaced the viewer's place.", 2_400)
+    stage.expect_fallback_to("A failed start replaced the viewer's place.", 2_400)
     tv.stop()
 
     stage.phone_stops_in("us", 600, OTHER_FILM)
     stage.phone_stops_in("eu", 40, OTHER_FILM)
     stage.open_title(OTHER_FILM)
-    stage.expect_no_fallback("A failed start has replaced the viewer's place.", 600)
+    stage.expect_no_fallback("A failed start replaced the viewer's place.", 600)
 
 
 @test()
 def fallback_erased_title(stage, tv):
-    """The viewer erases a title in `us`, and another in `eu`. The other regions still have both positions."""
+    """The viewer erases one title in `us` and another in `eu`. The other regions still hold both positions."""
     erase_in_each_region(stage, tv, lambda content: f"/titles/{quote(content, safe='')}")
 
 
@@ -261,13 +262,13 @@ def fallback_erased_profile(stage, tv):
 
 @test()
 def fallback_closed_account(stage, tv):
-    """`eu` has a later position, but `ap` answers 410, because the service has closed the account there."""
+    """`eu` holds a newer position, but `ap` returns 410 because the account was closed there."""
     stage.phone_stops_in("us", 600)
     stage.phone_stops_in("eu", 2_400)
     stage.ask_in("ap", "DELETE", "/account")
     stage.slow_down("ap")
     stage.open_title()
-    stage.expect_no_fallback("The film jumps to a position of a closed account.", 600)
+    stage.expect_no_fallback("The film jumps to a position from a closed account.", 600)
     # The running session is for its own node to end.
     tv.seek(700)
     expect_report(stage, 700_000)
@@ -290,7 +291,7 @@ def erase_in_each_region(stage, tv, resource_of):
     stage.open_title("dark/s1e2", EPISODE)
     stage.expect_fallback_to(noticed, 0)
     if 2_400_000 in tv.moves:
-        raise Failure(noticed, "the client has moved the film before all regions had answered")
+        raise Failure(noticed, "the client moved the playhead before all regions had answered")
 
 
 def try_titles(stage, tv):
@@ -305,15 +306,15 @@ def expect_prompt_report(stage, tv):
     """The viewer seeks, and the home node hears of it without delay."""
     tv.seek(700)
     if not stage.wait_until(lambda: any(each.has_position(700_000) for each in stage.requests_to("us")), DELAY_S):
-        raise Failure("The phone does not get the new position.", "the report waits because of another region")
+        raise Failure("The phone does not get the new position.", "another region delayed the report")
 
 
 def expect_report(stage, position_ms):
     if not stage.wait_until(lambda: stage.point_in("us")["position_ms"] == position_ms):
-        raise Failure("What the viewer watches is not remembered.", "the home node does not get the position")
+        raise Failure("What the viewer watches is not remembered.", "the home node never received the position")
 
 
 def expect_no_request(stage, region):
     if stage.requests_to(region):
-        noticed = "Nothing at first. But each such player sends requests around the world."
-        raise Failure(noticed, "the client asks a region that its node has not named")
+        noticed = "Nothing at first, but every player like this sends requests around the world."
+        raise Failure(noticed, "the client asked a region that its node did not list")

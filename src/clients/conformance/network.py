@@ -71,7 +71,7 @@ def forbidding_gateway(_request):
 
 def problem(status, kind, *headers):
     """A response that looks like the error of a node."""
-    document = {"type": f"/problems/{kind}", "title": kind, "status": status, "detail": "the suite says so"}
+    document = {"type": f"/problems/{kind}", "title": kind, "status": status, "detail": "injected by the suite"}
     return status, [("Content-Type", "application/problem+json"), *headers], json.dumps(document).encode()
 
 

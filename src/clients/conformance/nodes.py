@@ -116,7 +116,7 @@ class Cluster:
         deadline = time.monotonic() + START_TIMEOUT_S
         while not is_ready(published):
             if process.poll() is not None or time.monotonic() > deadline:
-                sys.exit(f"the node {region} did not start:\n{log.read_text()}")
+                sys.exit(f"node {region} failed to start:\n{log.read_text()}")
             time.sleep(0.05)
         self.addresses.append(published.read_text().strip())
 

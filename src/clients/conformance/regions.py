@@ -157,7 +157,7 @@ class PartitionedStage(RegionStage):
         silent = set(self._cluster.regions[1:])
         while {each["region"] for each in self.point_in("us").get("unreachable", [])} != silent:
             if time.monotonic() > self.deadline - 1:
-                raise RuntimeError("the node does not name the unreachable regions")
+                raise RuntimeError("the node did not list the unreachable regions")
             time.sleep(0.25)
 
     def slow_down(self, region):
@@ -174,7 +174,7 @@ class PartitionedStage(RegionStage):
         known = len(self.requests_to("eu"))
         self.tv.load(content, episode=episode)
         if not self.wait_until(lambda: len(self.requests_to("eu")) > known, seconds=FALLBACK_READ_S + REACTION_S):
-            raise Failure("The film starts at an old position.", "the client does not ask the unreachable region")
+            raise Failure("The film starts at an old position.", "the client did not ask the unreachable region")
         return self.requests_to("eu")[known]
 
     def expect_fallback_to(self, noticed, position_s):
@@ -188,7 +188,7 @@ class PartitionedStage(RegionStage):
             return tv.position_ms == position_ms
 
         if not self.wait_until(has_moved, seconds=FALLBACK_READ_S + 2 * REACTION_S):
-            raise Failure(noticed, f"the player is at {show(tv.position_ms)}, and was not moved to {show(position_ms)}")
+            raise Failure(noticed, f"the player is at {show(tv.position_ms)} and never moved to {show(position_ms)}")
 
     def expect_no_fallback(self, noticed, position_s):
         """Plays for a while. The film must go on from this position."""

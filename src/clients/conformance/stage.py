@@ -157,7 +157,7 @@ class Stage:
         end = time.monotonic() + max(0, seconds)
         while (left := end - time.monotonic()) > 0:
             if time.monotonic() > self.deadline:
-                raise ClientFailure("The app is very slow.", "the client has used up the time of the test")
+                raise ClientFailure("The app is very slow.", "the client exceeded the test's time limit")
             time.sleep(min(left, 0.5))
         note_stall(end)
 
@@ -223,7 +223,7 @@ class Stage:
             return
         found = self.points(content)[0]["position_ms"]
         expected = show(position_ms) + (f" to {show(up_to_ms)}" if up_to_ms else "")
-        raise Failure(noticed, f"the nodes have {show(found)} instead of {expected}")
+        raise Failure(noticed, f"the nodes stored {show(found)} instead of {expected}")
 
     def expect_arrival(self, noticed, position_ms, content=FILM):
         """Waits until both nodes have a session at this position, whether it wins or not."""
@@ -237,13 +237,13 @@ class Stage:
     def expect_watched(self, noticed, content=FILM):
         if not self.wait_until(lambda: all(point["watched"] for point in self.points(content))):
             found = self.points(content)[0]["position_ms"]
-            raise Failure(noticed, f"the title is not watched, and the nodes have {show(found)}")
+            raise Failure(noticed, f"the title is not watched, and the nodes stored {show(found)}")
 
     def expect_field(self, noticed, name, value, content=FILM):
         """Waits until the title's resume point has this value at both nodes."""
         if not self.wait_until(lambda: all(point.get(name) == value for point in self.points(content))):
             found = self.points(content)[0].get(name)
-            raise Failure(noticed, f"the nodes have {found} as `{name}` instead of {value}")
+            raise Failure(noticed, f"the nodes report `{name}` as {found} instead of {value}")
 
     def wait_for_queue(self):
         """Waits until the client has sent what it had, so that a test can check that nothing has changed.
@@ -266,7 +266,7 @@ class Stage:
                 return json.loads(answer) if answer else None
             # A busy node asks for a retry, and so does one whose limit the client has used up.
             if status not in (429, 503):
-                raise RuntimeError(f"a node answers the suite's {method} {path} with {status} {answer}")
+                raise RuntimeError(f"a node answered the suite's {method} {path} with {status} {answer}")
             self.pass_time(0.25)
 
 
@@ -362,7 +362,7 @@ class Television:
             return self.position_ms == position_ms or position_ms in self.moves
 
         if not self._stage.wait_until(has_moved):
-            cause = f"the player is at {show(self.position_ms)}, and was not moved to {show(position_ms)}"
+            cause = f"the player is at {show(self.position_ms)} and never moved to {show(position_ms)}"
             raise Failure(noticed, cause)
 
     def expect_list(self, noticed, contents, command=("list",)):
@@ -374,7 +374,7 @@ class Television:
             return found == contents
 
         if not self._stage.wait_until(is_listed):
-            raise Failure(noticed, f"the client lists {found} instead of {contents}")
+            raise Failure(noticed, f"the client listed {found} instead of {contents}")
 
     def send(self, *words):
         """Sends a command, and returns the text after the `ok`. Starts the app if it does not run."""
@@ -389,7 +389,7 @@ class Television:
         except BrokenPipeError:
             answer = None
         except queue.Empty:
-            cause = f"the client hangs: it has not answered `{line}` with `ok` within {waiting_s:.0f} s"
+            cause = f"the client hung: it did not answer `{line}` with `ok` within {waiting_s:.0f} s"
             raise ClientFailure("The app freezes.", cause) from None
         if answer is None:
             raise self._crash(f"at `{line}`")
@@ -467,11 +467,11 @@ class Television:
             how = "closed its input or output"
         for reader in self._readers:  # the client's final output belongs in the log
             reader.join(timeout=1)
-        return ClientFailure("The app crashes.", f"the client has crashed: it {how} {moment}")
+        return ClientFailure("The app crashes.", f"the client crashed: it {how} {moment}")
 
     def _parse_position(self, command, answer):
         if not answer.isdecimal():
-            cause = f"the client answers `{command}` with {answer} instead of whole milliseconds"
+            cause = f"the client answered `{command}` with {answer} instead of whole milliseconds"
             raise ClientFailure("The player does not know where to start.", cause)
         return int(answer)
 

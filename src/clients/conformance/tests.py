@@ -32,7 +32,7 @@ LATE_MAX_S = 60
 # With a second for a busy machine. That is still less than the 4 s of a request.
 WAIT_MAX_S = WAIT_S + 1
 # What a viewer notices of a client that sends too much.
-OVERLOAD = "Nothing at first. But at the peak of the evening, such players overload the nodes."
+OVERLOAD = "Nothing at first, but players like this overload the nodes at the evening peak."
 
 
 def test(section):
@@ -71,7 +71,7 @@ def token_expires(stage, tv):
 
 @test("asking-for-the-resume-point")
 def answer_after_a_minute(stage, tv):
-    """Offline, the viewer watches from the beginning for a minute, at double speed. Then the network returns."""
+    """Offline, the viewer watches from the start for a minute at double speed. Then the network returns."""
     stage.phone_stops_at(1_000)
     stage.go_offline()
     tv.load()
@@ -84,14 +84,14 @@ def answer_after_a_minute(stage, tv):
     stage.go_online()
     tv.play(3)
     if tv.moves:
-        raise Failure("The film jumps away from what the viewer has been watching.", "the client has moved the film")
+        raise Failure("The film jumps away from what the viewer has been watching.", "the client moved the playhead")
     tv.stop()
     stage.expect_position("What the viewer watched offline is lost.", tv.position_ms)
 
 
 @test("asking-for-the-resume-point")
 def closed_during_a_long_outage(stage, tv):
-    """During a pause, the viewer watches on with the phone. All nodes fail for a minute. The TV plays briefly."""
+    """The viewer pauses and continues on the phone. The TV then plays briefly during a one-minute outage."""
     tv.load()
     tv.seek(1_200)
     tv.pause()
@@ -106,7 +106,7 @@ def closed_during_a_long_outage(stage, tv):
     stage.pass_time(end - time.monotonic())
     stage.go_online()
     stage.wait_for_queue()
-    stage.expect_position("A few seconds at an old position have replaced the viewer's place.", 2_400_000)
+    stage.expect_position("A few seconds at an old position replaced the viewer's place.", 2_400_000)
 
 
 def wake_after_the_phone(stage, tv, clock_stops):
@@ -191,7 +191,7 @@ def offline_before_sleep(stage, tv):
 
 @test("retries")
 def network_returns(stage, tv):
-    """The viewer seeks offline. When the retry delay has grown, the system says that the network is back."""
+    """The viewer seeks offline. Once the client has backed off, the OS reports that the network is back."""
     tv.load()
     stage.go_offline()
     began = time.monotonic()
@@ -202,7 +202,7 @@ def network_returns(stage, tv):
     began = time.monotonic()
     stage.go_online()
     if not stage.wait_until(lambda: stage.network.heartbeats_since(began), seconds=6):
-        raise Failure("The phone gets the position up to a minute late.", "the client waits for its planned retry")
+        raise Failure("The phone gets the position up to a minute late.", "the client waited for its scheduled retry")
 
 
 @test("retries")
@@ -218,7 +218,7 @@ def long_outage(stage, tv):
     rounds = 1 + math.log2(2 * seconds + 1) + 2
     if count > rounds * len(stage.network.urls):
         noticed = "A million such players keep the nodes from coming back."
-        raise Failure(noticed, f"the client has sent {count} requests in {seconds:.0f} s")
+        raise Failure(noticed, f"the client sent {count} requests in {seconds:.0f} s")
     stage.go_online()
     tv.stop()
     stage.expect_position("What the viewer watched during the outage is lost.", tv.position_ms)
@@ -226,12 +226,12 @@ def long_outage(stage, tv):
 
 @test("asking-for-the-resume-point")
 def credential_hangs(stage, tv):
-    """The viewer opens the film, and the app's first call for the credential never returns."""
+    """The viewer opens the film, and the app's first credential callback never returns."""
     stage.phone_stops_at(1_000)
     tv.send("credential-hangs")
     tv.load()
     tv.play(10)
-    tv.expect_move("The film plays on from the beginning.", 1_000_000)
+    tv.expect_move("The film keeps playing from the beginning.", 1_000_000)
 
 
 @test("samples")
@@ -250,15 +250,15 @@ def rare_reports(stage, tv):
 
 @test("asking-for-the-resume-point")
 def resume(stage, tv):
-    """The viewer stops on the phone, continues on the television, and stops again."""
+    """The viewer stops on the phone, continues on the TV and stops again."""
     continue_film(stage, tv)
     tv.stop()
-    stage.expect_position("The phone does not continue where the television stopped.", tv.position_ms)
+    stage.expect_position("The phone does not resume where the TV stopped.", tv.position_ms)
 
 
 @test("asking-for-the-resume-point")
 def watch_again(stage, tv):
-    """The viewer opens a film after seeing it to its end."""
+    """The viewer reopens a film after finishing it."""
     stage.phone_stops_at(FILM_MS // 1_000, event="ended")
     tv.load()
     tv.expect_at("The film starts at its last second.", 0)
@@ -275,19 +275,19 @@ def expect_short_wait(stage, start):
             return
         if seconds > 2 * WAIT_MAX_S:
             break
-    raise Failure("The viewer looks at a still screen.", f"the film has waited {seconds:.1f} s for the nodes")
+    raise Failure("The viewer stares at a frozen screen.", f"playback waited {seconds:.1f} s for the nodes")
 
 
 @test("asking-for-the-resume-point")
 def nodes_hang_at_the_start(stage, tv):
-    """The viewer opens the film while all nodes accept connections, and do not answer."""
+    """The viewer opens the film while all nodes accept connections but never respond."""
     tv.send("online")  # the start of the app does not count
     expect_short_wait(stage, tv.load)
 
 
 @test("asking-for-the-resume-point")
 def nodes_hang_after_a_pause(stage, tv):
-    """The viewer presses play after a pause, while all nodes accept connections, and do not answer."""
+    """The viewer unpauses while all nodes accept connections but never respond."""
     continue_film(stage, tv)
     tv.pause()
     stage.pass_time(WHILE_S)
@@ -296,14 +296,14 @@ def nodes_hang_after_a_pause(stage, tv):
 
 @test("asking-for-the-resume-point")
 def slow_start(stage, tv):
-    """The nodes answer only when the film has played for a second."""
+    """The nodes do not answer until the film has played for a second."""
     stage.phone_stops_at(1_000)
     gate = network.Gate()
     stage.network.set_all(gate)
     tv.load()
     tv.play(1)
     gate.open()
-    tv.expect_move("The film plays on from the beginning.", 1_000_000)
+    tv.expect_move("The film keeps playing from the beginning.", 1_000_000)
     tv.play(WHILE_S)
     tv.stop()
     stage.expect_position("What the viewer watched after the jump is lost.", tv.position_ms)
@@ -311,7 +311,7 @@ def slow_start(stage, tv):
 
 @test("asking-for-the-resume-point")
 def seek_before_the_answer(stage, tv):
-    """The nodes answer only when the film has started, and the viewer has chosen a scene."""
+    """The nodes do not answer until the film has started and the viewer has chosen a scene."""
     stage.phone_stops_at(1_000)
     gate = network.Gate()
     stage.network.set_all(gate)
@@ -322,13 +322,13 @@ def seek_before_the_answer(stage, tv):
     tv.play(WHILE_S)
     tv.stop()
     if tv.moves:
-        raise Failure("The film jumps away from the scene that the viewer has chosen.", "the client has moved the film")
-    stage.expect_position("The scene that the viewer has chosen is lost.", tv.position_ms)
+        raise Failure("The film jumps away from the scene the viewer chose.", "the client moved the playhead")
+    stage.expect_position("The scene the viewer chose is lost.", tv.position_ms)
 
 
 @test("asking-for-the-resume-point")
 def slow_after_a_pause(stage, tv):
-    """The viewer watches on with the phone during a pause. The nodes answer only when the television plays again."""
+    """The viewer pauses and continues on the phone. The nodes do not answer until the TV is playing again."""
     continue_film(stage, tv)
     tv.pause()
     stage.expect_position("The pause is not remembered.", tv.position_ms)
@@ -339,7 +339,7 @@ def slow_after_a_pause(stage, tv):
     tv.unpause()
     tv.play(1)
     gate.open()
-    tv.expect_move("The television repeats what the viewer has seen on the phone.", 2_400_000)
+    tv.expect_move("The TV repeats what the viewer has seen on the phone.", 2_400_000)
 
 
 def leave_an_old_position(stage, tv):
@@ -360,11 +360,11 @@ def start_during_an_outage(stage, tv):
 
 @test("asking-for-the-resume-point")
 def outage_at_the_start(stage, tv):
-    """The viewer has watched on the television, and then on the phone. Back there, all nodes fail for the first 5 s."""
+    """The viewer moves from the TV to the phone and back. All nodes fail for the first 5 s of playback."""
     start_during_an_outage(stage, tv)
     # Nodes that have just come back are slow. The network was never gone, so the system says nothing.
     stage.network.set_all(network.slow)
-    tv.expect_move("The outage has cost the viewer's place.", 2_400_000)
+    tv.expect_move("The viewer's place is lost in the outage.", 2_400_000)
     stage.network.set_all(network.healthy)
     tv.play(WHILE_S)
     tv.stop()
@@ -378,12 +378,12 @@ def closed_during_an_outage(stage, tv):
     tv.stop()
     stage.go_online()
     stage.wait_for_queue()
-    stage.expect_position("A few seconds at an old position have replaced the viewer's place.", 2_400_000)
+    stage.expect_position("A few seconds at an old position replaced the viewer's place.", 2_400_000)
 
 
 @test("asking-for-the-resume-point")
 def opened_twice_during_an_outage(stage, tv):
-    """All nodes fail. The viewer watches, closes the film, and opens it again. Then the nodes return."""
+    """During an outage, the viewer watches, closes and reopens the film. Then the nodes recover."""
     tv.load()
     tv.seek(200)
     tv.stop()
@@ -398,12 +398,12 @@ def opened_twice_during_an_outage(stage, tv):
     tv.play(WHILE_S)
     # A client without local positions has started at 0, and rightly moves there.
     if start_ms > 200_000 and 200_000 in tv.moves:
-        raise Failure("The film jumps back to its own older position.", "the client has moved the film to 200 s")
+        raise Failure("The film jumps back to its own older position.", "the client moved the playhead to 200 s")
 
 
 @test("asking-for-the-resume-point")
 def erased_during_a_pause(stage, tv):
-    """The viewer pauses the television, erases the film from the history, and presses play."""
+    """The viewer pauses the TV, erases the film from the history and presses play."""
     continue_film(stage, tv)
     tv.pause()
     paused_ms = tv.position_ms
@@ -423,16 +423,16 @@ def killed_during_an_outage(stage, tv):
     tv.kill()
     stage.go_online()
     stage.wait_for_queue()
-    stage.expect_position("A few seconds at an old position have replaced the viewer's place.", 2_400_000)
+    stage.expect_position("A few seconds at an old position replaced the viewer's place.", 2_400_000)
 
 
 @test("offline-use")
 def reopen_during_an_outage(stage, tv):
-    """The viewer closes the film, and the nodes have all of it. The app restarts, and opens it while all nodes fail."""
+    """The viewer closes the film and the nodes store its position. The app restarts and opens it in an outage."""
     continue_film(stage, tv)
     tv.stop()
     stopped_ms = tv.position_ms
-    stage.expect_position("The phone does not continue where the television stopped.", stopped_ms)
+    stage.expect_position("The phone does not resume where the TV stopped.", stopped_ms)
     stage.pass_time(2)
     tv.kill()
     stage.network.set_all(network.failing)
@@ -454,25 +454,25 @@ def fall_back_after_a_seek(tv):
 
 @test("samples")
 def falls_back_after_a_seek(stage, tv):
-    """The viewer seeks, and watches. After an error, the player plays from 0, and is closed."""
+    """The viewer seeks and watches. After an error, the player restarts from 0 and is closed."""
     reached_ms = fall_back_after_a_seek(tv)
     stage.wait_for_queue()
-    noticed = "The first seconds of the film have replaced the viewer's place."
+    noticed = "The first seconds of the film replaced the viewer's place."
     stage.expect_position(noticed, 1_860_000, up_to_ms=reached_ms)
 
 
 @test("offline-use")
 def reopen_after_a_fall_offline(stage, tv):
-    """Offline, the player falls back to 0 after a seek. The viewer opens the film again, still offline."""
+    """Offline, the player resets to 0 after a seek. The viewer reopens the film, still offline."""
     stage.go_offline()
     reached_ms = fall_back_after_a_seek(tv)
     tv.load()
-    tv.expect_at("The first seconds of the film have replaced the viewer's place.", 1_860_000, reached_ms)
+    tv.expect_at("The first seconds of the film replaced the viewer's place.", 1_860_000, reached_ms)
 
 
 @test("samples")
 def rewind(stage, tv):
-    """The viewer seeks back to the first minute, and watches on from there."""
+    """The viewer seeks back to the first minute and keeps watching."""
     continue_film(stage, tv)
     tv.seek(30)
     tv.play(2)
@@ -482,7 +482,7 @@ def rewind(stage, tv):
 
 @test("samples")
 def start_over(stage, tv):
-    """The viewer chooses "play from the beginning", and stops after a few seconds."""
+    """The viewer chooses "play from the beginning" and stops after a few seconds."""
     stage.phone_stops_at(1_000)
     tv.load()
     tv.report("restarted", 0)
@@ -536,34 +536,34 @@ def opened_by_mistake(stage, tv):
     tv.play(1)
     tv.stop()
     stage.wait_for_queue()
-    stage.expect_position("One second of a wrong scene has replaced the viewer's place.", 1_000_000)
+    stage.expect_position("One second of the wrong scene replaced the viewer's place.", 1_000_000)
 
 
 @test("samples")
 def stop_in_the_credits(stage, tv):
-    """The viewer stops at 98 % of the film."""
+    """The viewer stops 98 % of the way through the film."""
     tv.load()
     tv.seek(5_880)
     tv.play(2)
     tv.stop()
-    stage.expect_watched("The film has no check mark, and stays in continue watching.")
+    stage.expect_watched("The film has no check mark and stays in continue watching.")
 
 
 @test("samples")
 def unknown_length(stage, tv):
-    """The player does not know the length of the title."""
+    """The player does not know the title's duration."""
     tv.load(duration_ms=0)
     tv.seek(700)
     tv.play(2)
     tv.stop()
     stage.expect_position("The title starts from the beginning.", tv.position_ms)
     if stage.points()[0]["watched"]:
-        raise Failure("The title has a check mark, although the viewer is in its middle.", "the title is watched")
+        raise Failure("The title has a check mark, although the viewer is partway through.", "the title is watched")
 
 
 @test("samples")
 def paused_television_closes(stage, tv):
-    """The viewer pauses the television, and watches on with the phone. Later, the television is turned off."""
+    """The viewer pauses the TV and continues on the phone. Later, the TV is turned off."""
     continue_film(stage, tv)
     tv.pause()
     stage.expect_position("The pause is not remembered.", tv.position_ms)
@@ -572,45 +572,45 @@ def paused_television_closes(stage, tv):
     # Players still show a frame or two after they have reported the pause.
     tv.report("stopped", tv.position_ms + 40)
     stage.wait_for_queue()
-    stage.expect_position("The film jumps back to where the television was paused.", 2_400_000)
+    stage.expect_position("The film jumps back to where the TV was paused.", 2_400_000)
 
 
 @test("asking-for-the-resume-point")
 def play_after_the_phone(stage, tv):
-    """The viewer pauses the television, watches on with the phone, and presses play on the television."""
+    """The viewer pauses the TV, continues on the phone, then presses play on the TV."""
     continue_film(stage, tv)
     tv.pause()
     stage.expect_position("The pause is not remembered.", tv.position_ms)
     stage.phone_stops_at(2_400)
     stage.pass_time(WHILE_S)
     tv.unpause()
-    tv.expect_at("The television repeats what the viewer has seen on the phone.", 2_400_000)
+    tv.expect_at("The TV repeats what the viewer has seen on the phone.", 2_400_000)
     tv.play(WHILE_S)
     tv.stop()
-    stage.expect_position("What the viewer then watched on the television is lost.", tv.position_ms)
+    stage.expect_position("What the viewer then watched on the TV is lost.", tv.position_ms)
 
 
 @test("asking-for-the-resume-point")
 def hardly_begun(stage, tv):
-    """The viewer pauses the television after a second, watches on the phone, and presses play on the television."""
+    """The viewer pauses the TV after a second, watches on the phone, then presses play on the TV."""
     tv.load()
     tv.play(1)
     tv.pause()
     stage.pass_time(LATER_S)
     stage.phone_stops_at(2_400)
     tv.unpause()
-    tv.expect_at("The television repeats what the viewer has seen on the phone.", 2_400_000)
+    tv.expect_at("The TV repeats what the viewer has seen on the phone.", 2_400_000)
 
 
 @test("asking-for-the-resume-point")
 def first_play_after_the_phone(stage, tv):
-    """The television has loaded the film, and waits. The viewer watches on the phone, and only then presses play."""
+    """The TV loads the film and waits. The viewer watches on the phone before pressing play on the TV."""
     stage.phone_stops_at(1_000)
     tv.load()
     stage.pass_time(WHILE_S)
     stage.phone_stops_at(2_400)
     tv.unpause()
-    tv.expect_at("The television repeats what the viewer has seen on the phone.", 2_400_000)
+    tv.expect_at("The TV repeats what the viewer has seen on the phone.", 2_400_000)
 
 
 @test("asking-for-the-resume-point")
@@ -632,7 +632,7 @@ def busy_nodes(stage, tv):
     interval_s = 5
     stage.network.set_all(network.requesting_interval(interval_s * 1_000))
     continue_film(stage, tv)
-    stage.expect_position("Other devices learn nothing while the film plays.", 1_000_001, up_to_ms=tv.position_ms)
+    stage.expect_position("Other devices see no progress during playback.", 1_000_001, up_to_ms=tv.position_ms)
     # Only from here on must the client know the interval.
     began = time.monotonic()
     tv.play(12)
@@ -640,12 +640,12 @@ def busy_nodes(stage, tv):
     seconds = time.monotonic() - began
     # One request may have been on its way, and one may have been planned before.
     if count > seconds / interval_s + 3:
-        raise Failure(OVERLOAD, f"the client has sent {count} requests with heartbeats in {seconds:.0f} s")
+        raise Failure(OVERLOAD, f"the client sent {count} heartbeat requests in {seconds:.0f} s")
 
 
 @test("sending")
 def steady_interval(stage, tv):
-    """The nodes ask for a heartbeat every 2 s, and get one that often."""
+    """The nodes ask for a heartbeat every 2 s, and the client must keep to that interval."""
     interval_s = 2
     stage.network.set_all(network.requesting_interval(interval_s * 1_000))
     continue_film(stage, tv)
@@ -655,34 +655,34 @@ def steady_interval(stage, tv):
     # The median, because a busy machine delays some requests.
     gap_s = statistics.median(later - earlier for earlier, later in pairwise(times))
     if not 0.75 < gap_s / interval_s < 1.3:
-        noticed = OVERLOAD if gap_s < interval_s else "The phone is further behind the television than it should be."
-        raise Failure(noticed, f"the client sends every {gap_s:.1f} s instead of every {interval_s} s")
+        noticed = OVERLOAD if gap_s < interval_s else "The phone is further behind the TV than it should be."
+        raise Failure(noticed, f"the client reported every {gap_s:.1f} s instead of every {interval_s} s")
 
 
 @test("less-traffic")
 def one_heartbeat_a_request(stage, tv):
-    """The nodes ask for a heartbeat every 3 s. Each request has only the latest sample, as a single object."""
+    """The nodes ask for a heartbeat every 3 s. Each request must carry only the latest sample, as an object."""
     stage.network.set_all(network.requesting_interval(3_000))
     began = time.monotonic()
     continue_film(stage, tv)
     tv.play(WHILE_S)
-    stage.expect_position("Other devices learn nothing while the film plays.", 1_000_001, up_to_ms=tv.position_ms)
+    stage.expect_position("Other devices see no progress during playback.", 1_000_001, up_to_ms=tv.position_ms)
     requests = stage.network.heartbeats_since(began)
     if (most := max(len(each.heartbeats) for each in requests)) > 1:
-        raise Failure(OVERLOAD, f"a request has {most} heartbeats, of which the node keeps one")
+        raise Failure(OVERLOAD, f"a request carried {most} heartbeats, of which the node keeps one")
     if any(each.body.lstrip().startswith(b"[") for each in requests):
-        raise Failure(OVERLOAD, "the client sends a list of one heartbeat, so each response has a body")
+        raise Failure(OVERLOAD, "the client sent a single heartbeat as an array, so each response has a body")
     if len({each.heartbeats[0].get("seq") for each in requests}) < len(requests):
-        raise Failure(OVERLOAD, "the client repeats a heartbeat that a node has acknowledged with 204")
+        raise Failure(OVERLOAD, "the client resent a heartbeat already acknowledged with 204")
 
 
 @test("sending")
 def watch_at_busy_nodes(stage, tv):
-    """The nodes ask for a heartbeat every 10 s. The viewer watches on without a seek, a pause or a stop."""
+    """The nodes ask for a heartbeat every 10 s during uninterrupted playback."""
     stage.network.set_all(network.requesting_interval(10_000))
     continue_film(stage, tv)
     tv.play(2 * WHILE_S)
-    stage.expect_position("Other devices learn nothing while the film plays.", 1_003_000, up_to_ms=tv.position_ms)
+    stage.expect_position("Other devices see no progress during playback.", 1_003_000, up_to_ms=tv.position_ms)
 
 
 @test("sending")
@@ -709,13 +709,13 @@ def events_are_kept(stage, tv):
     expected = ["playing", "paused", "playing", "seeked", "playing", "stopped"]
     if not stage.wait_until(lambda: sent_events() == expected, seconds=WHILE_S):
         events = sent_events()
-        noticed = OVERLOAD if len(events) > len(expected) else "After some outages, a place or a check mark is lost."
-        raise Failure(noticed, f"the client has sent {events} instead of {expected}")
+        noticed = OVERLOAD if len(events) > len(expected) else "After some outages, a position or a check mark is lost."
+        raise Failure(noticed, f"the client sent {events} instead of {expected}")
 
 
 @test("sending")
 def two_titles_offline(stage, tv):
-    """Offline, the viewer changes to another title. The player does not say that the first has stopped."""
+    """Offline, the viewer switches titles. The player never reports that the first one stopped."""
     continue_film(stage, tv)
     stage.go_offline()
     tv.play(10)
@@ -728,7 +728,7 @@ def two_titles_offline(stage, tv):
 
 @test("sending")
 def player_falls_back(stage, tv):
-    """Offline, the player falls back to 0 without a seek, and plays on. The viewer closes it."""
+    """Offline, the player resets to 0 without a seek and keeps playing. The viewer closes it."""
     continue_film(stage, tv)
     stage.go_offline()
     tv.play(10)
@@ -752,27 +752,27 @@ def drag(stage, tv, start_s):
 
 @test("less-traffic")
 def drag_the_slider(stage, tv):
-    """The viewer drags the slider for 3 s, with 20 seeks a second. The phone has the last position within a second."""
+    """The viewer drags the slider for 3 s at 20 seeks per second. The final position must arrive within 1 s."""
     tv.load()
     # A busy machine can delay one request, so the client has three attempts to be in time.
     for start_s in (1_000, 2_000, 3_000):
         began = time.monotonic()
         times = drag(stage, tv, start_s)
-        stage.expect_position("The phone does not know where the viewer has dragged the slider.", tv.position_ms)
+        stage.expect_position("The phone does not know where the viewer dragged the slider.", tv.position_ms)
         requests = stage.network.heartbeats_since(began)
         # If the machine has held up the suite, the client has seen one drag end and another begin.
         drags = 1 + sum(later - earlier > 5 * DRAG_STEP_S for earlier, later in pairwise(times))
         if len(requests) > 3 + 2 * drags:
-            raise Failure(OVERLOAD, f"the client has sent {len(requests)} requests for {DRAG_SEEKS} seeks")
+            raise Failure(OVERLOAD, f"the client sent {len(requests)} requests for {DRAG_SEEKS} seeks")
         delay_s = next(each.arrived for each in requests if each.has_position(tv.position_ms)) - times[-1]
         if delay_s <= 1:
             return
-    raise Failure("The phone learns late of the seek.", f"the last position has arrived after {delay_s:.1f} s")
+    raise Failure("The seek reaches the phone late.", f"the final position arrived after {delay_s:.1f} s")
 
 
 @test("offline-use")
 def few_writes(stage, tv):
-    """The film plays, and the nodes answer. The client writes its files only every few seconds."""
+    """The film plays while the nodes are healthy. The client must write its files only every few seconds."""
     continue_film(stage, tv)
     began = time.monotonic()
     versions = [stage.file_versions()]
@@ -783,32 +783,32 @@ def few_writes(stage, tv):
     count = sum(earlier != later for earlier, later in pairwise(versions))
     seconds = time.monotonic() - began
     if count > seconds / 2:
-        noticed = "Nothing at first. But the flash memory of the television wears out."
-        raise Failure(noticed, f"the client has written its files at least {count} times in {seconds:.0f} s")
+        noticed = "Nothing at first, but the TV's flash memory wears out."
+        raise Failure(noticed, f"the client wrote its files at least {count} times in {seconds:.0f} s")
 
 
 @test("sending")
 def pause_at_busy_nodes(stage, tv):
-    """The nodes ask for a heartbeat every 10 minutes. The viewer pauses, and picks up the phone."""
+    """The nodes ask for a heartbeat every 10 minutes. The viewer pauses and picks up the phone."""
     stage.network.set_all(network.requesting_interval(600_000))
     tv.load()
     tv.seek(1_000)
     # With the response to this seek, the client knows the interval.
-    stage.expect_position("The phone does not know of the seek.", 1_000_000)
+    stage.expect_position("The phone does not see the seek.", 1_000_000)
     tv.play(WHILE_S)
     tv.pause()
-    stage.expect_position("The phone does not know of the pause.", tv.position_ms)
+    stage.expect_position("The phone does not see the pause.", tv.position_ms)
 
 
 @test("continue-watching")
 def home_screen(stage, tv):
-    """The viewer has begun one film on the phone, and then another on the television."""
+    """The viewer starts one film on the phone, then another on the TV."""
     stage.phone_stops_at(1_000, content="nosferatu")
     tv.load()
     tv.seek(700)
     tv.stop()
     stage.expect_position("The film starts from the beginning.", 700_000)
-    tv.expect_list("The home screen does not offer what the viewer has begun.", [FILM, "nosferatu"])
+    tv.expect_list("The home screen does not offer what the viewer started.", [FILM, "nosferatu"])
 
 
 @test("continue-watching")
@@ -819,12 +819,12 @@ def one_card_a_show(stage, tv):
         tv.seek(700)
         tv.stop()
         stage.expect_position("The episode starts from the beginning.", 700_000, content=content)
-    tv.expect_list("The home screen does not show the latest episode alone.", ["dark/s1e2"])
+    tv.expect_list("The home screen does not show just the latest episode.", ["dark/s1e2"])
 
 
 @test("episodes-and-short-titles")
 def next_episode(stage, tv):
-    """The viewer watches an episode to its end."""
+    """The viewer watches an episode to the end."""
     tv.load("dark/s1e1", episode=("dark", "dark/s1e2"))
     tv.seek(FILM_MS // 1_000 - 2)
     tv.play(1.5)
@@ -836,7 +836,7 @@ def next_episode(stage, tv):
 
 @test("audio-and-subtitles")
 def choose_the_audio(stage, tv):
-    """The viewer chooses the audio offline, and the app restarts. Later sessions keep the choice, and clear it."""
+    """The viewer picks an audio track offline and the app restarts. Later sessions keep, then clear, the choice."""
     continue_film(stage, tv)
     stage.go_offline()
     tv.send("state", "audio=de")
@@ -859,7 +859,7 @@ def choose_the_audio(stage, tv):
 
 @test("live-streams")
 def live_stream(stage, tv):
-    """The viewer watches a match 10 s behind its live edge. The player's length grows with the position."""
+    """The viewer watches a match 10 s behind the live edge. The duration grows as it plays."""
     tv.load(duration_ms=1_800_000)
     tv.send("length", 1_800_000, "live")
     tv.seek(1_790)
@@ -868,13 +868,13 @@ def live_stream(stage, tv):
         tv.send("length", tv.position_ms + 10_000, "live")
     tv.stop()
     stage.expect_position("The match starts from the beginning.", tv.position_ms)
-    stage.expect_field("The match has a check mark, although it still runs.", "watched", False)
+    stage.expect_field("The match has a check mark, although it is still in progress.", "watched", False)
     tv.expect_list("The home screen does not offer the match.", [FILM])
 
 
 @test("live-streams")
 def stream_breaks_off(stage, tv):
-    """The stream ends at 2,400 s of 6,000 s, and the player takes that for the film's length."""
+    """The stream is cut off at 2,400 s of 6,000 s, which the player mistakes for the film's duration."""
     tv.load()
     tv.seek(2_396)
     tv.play(2)
@@ -882,13 +882,13 @@ def stream_breaks_off(stage, tv):
     tv.play(1.5)
     tv.report("ended", 2_400_000)
     tv.stop()
-    stage.expect_position("The film does not resume where it broke off.", 2_400_000)
-    stage.expect_field("The film has a check mark, although the viewer has not seen half of it.", "watched", False)
+    stage.expect_position("The film does not resume where it was cut off.", 2_400_000)
+    stage.expect_field("The film has a check mark, although the viewer saw less than half of it.", "watched", False)
 
 
 @test("marks-and-dismissals")
 def skip_to_the_next_episode(stage, tv):
-    """The viewer presses "next episode" long before the credits. The player runs on for a moment."""
+    """The viewer presses "next episode" long before the credits. Playback continues briefly."""
     tv.load("dark/s1e1", episode=("dark", "dark/s1e2"))
     tv.seek(5_000)
     tv.play(2)
@@ -901,7 +901,7 @@ def skip_to_the_next_episode(stage, tv):
 
 @test("marks-and-dismissals")
 def mark_offline(stage, tv):
-    """Offline, the viewer marks a film as watched, and another as unwatched. The app restarts before it is online."""
+    """Offline, the viewer marks one film watched and another unwatched. The app restarts before reconnecting."""
     stage.phone_stops_at(1_000)
     stage.phone_stops_at(FILM_MS // 1_000, content="nosferatu", event="ended")
     stage.go_offline()
@@ -918,7 +918,7 @@ def mark_offline(stage, tv):
 
 @test("marks-and-dismissals")
 def dismiss_and_undo(stage, tv):
-    """The viewer removes a film from the row, and undoes that. Offline, two are removed, and one is put back."""
+    """The viewer dismisses and restores a film, then goes offline, dismisses two and restores one."""
     stage.phone_stops_at(1_000, content="nosferatu")
     stage.phone_stops_at(1_000)
     stage.pass_time(2)
@@ -931,7 +931,7 @@ def dismiss_and_undo(stage, tv):
     tv.send("dismissed", "nosferatu", "true")
     tv.send("dismissed", FILM, "false")
     stage.go_online()
-    tv.expect_list("The row is not as the viewer has left it offline.", [FILM])
+    tv.expect_list("The row does not reflect the viewer's offline changes.", [FILM])
 
     # The slower a request for a token, the later its anchor. That must not reorder two commands.
     gate = network.Gate()
@@ -946,7 +946,7 @@ def dismiss_and_undo(stage, tv):
 
 @test("marks-and-dismissals")
 def marks_are_forbidden(stage, tv):
-    """The credential lacks the scope `write`. The viewer marks another title, and opens the film."""
+    """The credential lacks the `write` scope. The viewer marks another title, then opens the film."""
 
     def forbid_commands(request):
         return network.problem(403, "forbidden") if b'"commands"' in request.body else network.healthy(request)
@@ -961,7 +961,7 @@ def marks_are_forbidden(stage, tv):
 
 @test("continue-watching")
 def page_of_a_show(stage, tv):
-    """The viewer marks the first two episodes of a show as watched, and opens its page."""
+    """The viewer marks a show's first two episodes as watched and opens its page."""
     show = "shows/dark"
     tv.send("watched", "dark/s1e1", "true", show, "dark/s1e2")
     tv.send("watched", "dark/s1e2", "true", show, "dark/s1e3")
@@ -971,7 +971,7 @@ def page_of_a_show(stage, tv):
 
 @test("less-traffic")
 def nearest_node(stage, tv):
-    """The first node of the list is far away. Then the device changes its network, and the second is."""
+    """The first node in the list is far away. After a network change, the second is the distant one."""
     first, second = stage.network.faults
 
     def expect_reports_at(near):
@@ -984,7 +984,7 @@ def nearest_node(stage, tv):
             return False
 
         if not stage.wait_until(reports_there):
-            raise Failure("Each film starts late.", "the client stays with the node that is far away")
+            raise Failure("Each film starts late.", "the client kept using the distant node")
 
     stage.network.faults = {first: network.slow, second: network.healthy}
     began = time.monotonic()
@@ -997,7 +997,7 @@ def nearest_node(stage, tv):
 
 @test("retries")
 def node_hangs(stage, tv):
-    """While the film plays, its node stops responding."""
+    """The client's node stops responding during playback."""
     continue_film(stage, tv)
     stage.network.set_current(stage.network.hanging)
     tv.play(2)
@@ -1007,7 +1007,7 @@ def node_hangs(stage, tv):
 
 @test("retries")
 def gateway_forbids(stage, tv):
-    """While the film plays, a gateway in front of its node begins to answer 403."""
+    """During playback, a gateway in front of the client's node starts returning 403."""
     continue_film(stage, tv)
     stage.network.set_current(network.forbidding_gateway)
     tv.play(2)
@@ -1017,7 +1017,7 @@ def gateway_forbids(stage, tv):
 
 @test("retries")
 def credential_refused(stage, tv):
-    """The app's access token has expired, so nodes answer 401. The viewer watches. Later, it works again."""
+    """The viewer watches while nodes reject an expired access token with 401. Later, authentication succeeds."""
     stage.network.set_all(lambda _request: network.problem(401, "unauthorized"))
     tv.load()
     tv.seek(2_000)
@@ -1030,7 +1030,7 @@ def credential_refused(stage, tv):
 
 @test("retries")
 def captive_portal(stage, tv):
-    """For a while, the captive portal of a hotel's network answers all requests with 200."""
+    """For a while, a hotel's captive portal answers every request with 200."""
     continue_film(stage, tv)
     stage.network.set_all(network.captive_portal)
     tv.play(2)
@@ -1042,7 +1042,7 @@ def captive_portal(stage, tv):
 
 @test("retries")
 def empty_captive_portal(stage, tv):
-    """For a while, a hotel's network answers with 204 or 200, without a body or a header of Playmark."""
+    """For a while, a hotel network returns 204 or 200 with no body or Playmark headers."""
     tv.load()
     began = time.monotonic()
     stage.network.faults = dict(zip(stage.network.faults, map(network.empty_success, (204, 200))))
@@ -1055,7 +1055,7 @@ def empty_captive_portal(stage, tv):
 
 @test("retries")
 def too_many_requests(stage, tv):
-    """The nodes answer 429 with `Retry-After: 5`, while the viewer seeks back and forth."""
+    """The nodes return 429 with `Retry-After: 5` while the viewer seeks back and forth."""
     refused = []
 
     def limit(request):
@@ -1073,14 +1073,14 @@ def too_many_requests(stage, tv):
     stage.wait_until(lambda: refused and time.monotonic() > refused[0].arrived + 5)
     # A second request may have been on its way.
     if len(refused) > 2:
-        noticed = "The limit lasts longer, and it also hits the viewer's other devices."
-        raise Failure(noticed, f"the client has sent {len(refused) - 1} more requests during the 5 s")
-    stage.expect_position("The phone does not get the position when the limit has ended.", tv.position_ms)
+        noticed = "The limit lasts longer and also affects the viewer's other devices."
+        raise Failure(noticed, f"the client sent {len(refused) - 1} more requests during the 5 s")
+    stage.expect_position("The phone does not get the position after the rate limit ends.", tv.position_ms)
 
 
 @test("samples")
 def late_request(stage, tv):
-    """The viewer seeks forward and then back. The request with the first seek arrives seconds after the second."""
+    """The viewer seeks forward, then back. The first request arrives several seconds after the second."""
     is_held = threading.Event()
     may_arrive = threading.Event()
     has_arrived = threading.Event()
@@ -1098,17 +1098,17 @@ def late_request(stage, tv):
     stage.network.set_all(delay)
     tv.seek(3_000)
     if not stage.wait_until(is_held.is_set):
-        raise Failure("The phone does not know of the seek.", "the client has not sent the seek to 3000 s")
+        raise Failure("The phone does not see the seek.", "the client did not send the seek to 3000 s")
     tv.seek(300)
     stage.expect_position("One slow request holds up all later positions.", 300_000)
     may_arrive.set()
     stage.wait_until(has_arrived.is_set)
-    stage.expect_position("The film resumes at a scene that the viewer has left.", 300_000)
+    stage.expect_position("The film resumes at a scene the viewer already left.", 300_000)
 
 
 @test("tokens")
 def single_heartbeat_refused(stage, tv):
-    """The nodes no longer accept the session's token. The viewer seeks, so the 401 is that of the whole request."""
+    """The nodes stop accepting the session token. A seek is sent on its own, so the whole request gets a 401."""
     refused = []
 
     def damage_first_token(request):
@@ -1122,7 +1122,7 @@ def single_heartbeat_refused(stage, tv):
     # A new token has another anchor than the first.
     stage.pass_time(1)
     tv.seek(2_000)
-    stage.expect_position("The phone never learns of the seek.", 2_000_000)
+    stage.expect_position("The phone never sees the seek.", 2_000_000)
 
 
 def expect_renewal(stage, tv, drift_ms):
@@ -1147,26 +1147,26 @@ def expect_renewal(stage, tv, drift_ms):
     stage.network.set_all(drift)
     tv.load()
     if not stage.wait_until(uses_new_token):
-        raise Failure("The viewer's positions get wrong event times.", "the client ignores the new token in a response")
+        raise Failure("The viewer's positions get the wrong event times.", "the client ignored the renewed token")
 
 
 @test("tokens")
 def token_is_renewed(stage, tv):
-    """The device's clock has drifted a little. A node accepts the heartbeat, and answers with a new token."""
+    """The device's clock has drifted slightly. A node accepts the heartbeat and returns a new token."""
     expect_renewal(stage, tv, drift_ms=3_500)
 
 
 @test("tokens")
 def token_beside_an_error(stage, tv):
-    """The device's clock has drifted far. A node refuses the heartbeat with 401, and answers with a new token."""
+    """The device's clock has drifted badly. A node rejects the heartbeat with 401 and returns a new token."""
     expect_renewal(stage, tv, drift_ms=30_000)
 
 
 @test("tokens")
 def erased_while_playing(stage, tv):
-    """The viewer erases the film from the history while it plays, and watches on."""
+    """The viewer erases the film from the history during playback and keeps watching."""
     continue_film(stage, tv)
-    stage.expect_position("Other devices learn nothing while the film plays.", 1_000_001, up_to_ms=tv.position_ms)
+    stage.expect_position("Other devices see no progress during playback.", 1_000_001, up_to_ms=tv.position_ms)
     stage.phone_erases()
     erased_ms = tv.position_ms
 
@@ -1182,7 +1182,7 @@ def erased_while_playing(stage, tv):
 
 @test("samples")
 def offline_then_the_phone(stage, tv):
-    """The television loses its network. The viewer stops, watches on with the phone, and then the network returns."""
+    """The TV goes offline. The viewer stops and continues on the phone before the TV reconnects."""
     continue_film(stage, tv)
     stage.go_offline()
     tv.play(2)
@@ -1192,12 +1192,12 @@ def offline_then_the_phone(stage, tv):
     stage.pass_time(WHILE_S)
     stage.go_online()
     stage.expect_arrival("What the viewer watched offline never reaches the nodes.", tv.position_ms)
-    stage.expect_position("The film jumps back to where the television stopped.", 2_400_000)
+    stage.expect_position("The film jumps back to where the TV stopped.", 2_400_000)
 
 
 @test("tokens")
 def begun_offline(stage, tv):
-    """The viewer opens a downloaded film without a network, watches, and goes online."""
+    """The viewer starts watching a downloaded film offline, then goes online."""
     stage.phone_stops_at(1_000)
     stage.go_offline()
     tv.load()
@@ -1234,7 +1234,7 @@ def kill_while_offline(stage, tv):
 
 @test("offline-use")
 def killed_then_online(stage, tv):
-    """The app is killed while it plays offline. The viewer opens the film again, with a network."""
+    """The app is killed during offline playback. The viewer reopens the film online."""
     allowed = kill_while_offline(stage, tv)
     stage.go_online()
     tv.load()
@@ -1244,7 +1244,7 @@ def killed_then_online(stage, tv):
 
 @test("offline-use")
 def killed_then_offline(stage, tv):
-    """The app is killed while it plays offline. The viewer opens the film again, still without a network."""
+    """The app is killed during offline playback. The viewer reopens the film, still offline."""
     allowed = kill_while_offline(stage, tv)
     tv.load()
     tv.expect_at("The film does not start where the app was killed.", *allowed)
@@ -1252,7 +1252,7 @@ def killed_then_offline(stage, tv):
 
 @test("offline-use")
 def killed_after_a_seek(stage, tv):
-    """All nodes hang. The viewer seeks, and the app is killed before its request has failed."""
+    """All nodes hang. The viewer seeks, and the app is killed before the request times out."""
     tv.load()
     stage.pass_time(1)
     stage.network.set_all(stage.network.hanging)
@@ -1275,7 +1275,7 @@ def reopen_offline(stage, tv):
     tv.stop()
     stage.go_offline()
     tv.load()
-    tv.expect_at("The film starts at a position that the television knows to be old.", 2_400_000)
+    tv.expect_at("The film starts at a position that the TV knows is stale.", 2_400_000)
 
 
 @test("offline-use")
@@ -1286,12 +1286,12 @@ def start_over_offline(stage, tv):
     tv.report("restarted", 0)
     tv.stop()
     tv.load()
-    tv.expect_at("The film starts in its middle, although the viewer has started over.", 0)
+    tv.expect_at("The film resumes partway through, although the viewer started over.", 0)
 
 
 @test("sending")
 def end_and_rewind_offline(stage, tv):
-    """Offline, the viewer watches the film to its end, and then goes back to a favourite scene."""
+    """Offline, the viewer finishes the film, then goes back to a favourite scene."""
     continue_film(stage, tv)
     stage.go_offline()
     tv.seek(FILM_MS // 1_000 - 2)
@@ -1301,12 +1301,12 @@ def end_and_rewind_offline(stage, tv):
     tv.stop()
     stage.go_online()
     stage.expect_position("The film does not resume at the chosen scene.", 2_000_000)
-    stage.expect_watched("The film has no check mark, although the viewer has seen its end.")
+    stage.expect_watched("The film has no check mark, although the viewer finished it.")
 
 
 @test("sending")
 def stop_at_zero_offline(stage, tv):
-    """Offline, the viewer closes the film. The player resets its position to 0 before it says that it has stopped."""
+    """Offline, the viewer closes the film. The player resets its position to 0 before reporting `stopped`."""
     continue_film(stage, tv)
     stage.go_offline()
     tv.play(10)
@@ -1318,7 +1318,7 @@ def stop_at_zero_offline(stage, tv):
 
 @test("offline-use")
 def reopen_after_zero_offline(stage, tv):
-    """Offline, the player says that it has stopped at 0. The viewer opens the film again, still without a network."""
+    """Offline, the player reports `stopped` at 0. The viewer reopens the film, still offline."""
     continue_film(stage, tv)
     stage.go_offline()
     tv.play(10)
@@ -1330,7 +1330,7 @@ def reopen_after_zero_offline(stage, tv):
 
 @test("offline-use")
 def watch_again_offline(stage, tv):
-    """Offline, the viewer watches the film to its end, closes it, and opens it again, still without a network."""
+    """The viewer finishes, closes and reopens the film, all while offline."""
     continue_film(stage, tv)
     stage.go_offline()
     tv.seek(FILM_MS // 1_000 - 2)
