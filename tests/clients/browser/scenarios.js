@@ -823,6 +823,33 @@ const scenarios = {
     await page.expectRow(["premiere"]);
   },
 
+  async guideAnnouncesANewSeasonFromTheHistory(page) {
+    const { newEpisodes } = await import("/shows-guide.js");
+    const { playmark } = page;
+    const successors = { s1e1: "s1e2" };
+    async function expectAnnounced(wanted) {
+      await page.sendAll();
+      const history = await (await page.request("GET", "history?limit=100")).json();
+      const found = newEpisodes(history.titles, await playmark.continueWatching(), (id) => successors[id]);
+      check(found.join() === wanted, { found, wanted });
+    }
+    playmark.markWatched("s1e2", true, { series: "show" });
+    playmark.markWatched("s1e1", true, { series: "show", next: "s1e2" });
+    await expectAnnounced("");
+    successors.s1e2 = "s2e1";
+    await expectAnnounced("s2e1");
+    await page.request("PUT", "resume-points/s2e1", { position_ms: 100_000, series: "show" });
+    await page.expectRow(["s2e1"]);
+    await expectAnnounced("");
+
+    await page.request("PUT", "watched/s2e1", { watched: true, series: "show" });
+    await expectAnnounced("");
+    successors.s2e1 = "s2e2";
+    await expectAnnounced("s2e2");
+    playmark.dismiss("s2e2");
+    await expectAnnounced("");
+  },
+
   // Failures of nodes, of the identity provider, and of the page
 
   async unknownDiffersFromEmpty(page) {

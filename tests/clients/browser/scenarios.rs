@@ -28,6 +28,7 @@ async fn titles_end_and_shows_go_on() {
         "dismissalCanBeUndone",
         "rowHasOneCardForAShowAlsoOffline",
         "newSeasonGetsIntoTheRow",
+        "guideAnnouncesANewSeasonFromTheHistory",
     ])
     .await;
 }
@@ -137,11 +138,15 @@ async fn tell(scenarios: &[&str]) {
     }
 }
 
-/// The page, its script, and a film in which a browser cannot seek.
+/// The page, its script, the function in the Shows guide, and a film in which a browser cannot seek.
 pub(super) fn router() -> Router {
     let script = async || {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/browser/scenarios.js");
         ([(header::CONTENT_TYPE, "text/javascript")], std::fs::read(path).expect("it is there"))
+    };
+    let guide = async || {
+        let code = pages::first_block(include_str!("../../../docs/guides/shows.md"), "js");
+        ([(header::CONTENT_TYPE, "text/javascript")], code)
     };
     let film = async || {
         let file = std::fs::read(media().await.path().join("film.mp4")).expect("it was made");
@@ -150,5 +155,6 @@ pub(super) fn router() -> Router {
     Router::new()
         .route("/scenarios", get(async || Html(PAGE)))
         .route("/scenarios.js", get(script))
+        .route("/shows-guide.js", get(guide))
         .route("/film-without-ranges.mp4", get(film))
 }
