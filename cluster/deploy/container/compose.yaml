@@ -1,4 +1,4 @@
-# Three regions on one machine, to try Playmark. In this folder, run `docker compose up`.
+# Try Playmark with three regions on one machine: run `docker compose up` in this folder.
 #
 #   region   players                  console
 #   eu       http://127.0.0.1:7080    http://127.0.0.1:7081
@@ -18,7 +18,7 @@ x-settings: &settings
   PLAYMARK_CLUSTER: demo
   PLAYMARK_ADMIN__LISTEN: 0.0.0.0:7081
   PLAYMARK_HTTP__UNAUTHENTICATED: "true"
-  # With a list, a node rejects all other names but those of loopback. That keeps web pages out (DNS rebinding).
+  # Reject all other host names except loopback, to prevent DNS rebinding.
   PLAYMARK_HTTP__ALLOWED_HOSTS: '["eu", "us", "ap"]'
   # There is no load balancer to wait for.
   PLAYMARK_HTTP__DRAIN_S: 0
@@ -35,7 +35,7 @@ services:
     build:
       context: ../../..
       dockerfile: cluster/deploy/container/Containerfile
-    # A new volume takes the owner of this folder of the image.
+    # A new volume inherits its owner from this directory in the image.
     volumes: [certs:/var/lib/playmark]
     entrypoint: [sh, -ec]
     command:
@@ -81,12 +81,12 @@ services:
       PLAYMARK_REPLICATION__CERTIFICATE: /certs/ap-1.crt
       PLAYMARK_REPLICATION__KEY: /certs/ap-1.key
 
-  # Initialises the cluster as soon as eu reaches both peers. It changes nothing in a cluster that has data.
+  # Initialises the cluster once eu reaches both peers. Does nothing if it already holds data.
   init:
     image: localhost/playmark
     pull_policy: never
     depends_on: [eu, us, ap]
-    # Without it, the shell would ignore the signal that stops the container.
+    # The shell would ignore the default stop signal.
     stop_signal: SIGKILL
     entrypoint: [sh, -c]
     command: ["until playmark init --admin eu:7081; do sleep 1; done"]

@@ -33,7 +33,7 @@ test_cells() {
   disks=$(identities statefulset/playmark persistentvolumeclaim/data-playmark-{0,1})
 
   expect has 'a would start empty' set_cells "$NEW"
-  expect has 'has no file of cells yet' set_cells "$OLD,$NEW"
+  expect has 'has no cells file yet' set_cells "$OLD,$NEW"
   set_cells "$OLD"
   rolled_out
   expect is "$disks" identities statefulset/playmark persistentvolumeclaim/data-playmark-{0,1}
@@ -45,15 +45,15 @@ test_cells() {
   new=$(identities pods "${new_pods[@]}")
   paste_block 'kubectl annotate'
   # Checks of the hook are repeated, because it refuses with another reason if a pod is slow.
-  wait_until has 'the cell a is not serving' set_cells "$RETIRED,$NEW"
-  expect has 'keep the order' set_cells "$OLD,"'{"name":"b","shards":"2048-4095"},{"name":"a","shards":"0-2047"}'
-  expect has 'a keeps the shards 0-2047' set_cells "$OLD,"'{"name":"a","shards":"0-4095"}'
+  wait_until has 'cell a is not serving' set_cells "$RETIRED,$NEW"
+  expect has 'keep the installed cells in order' set_cells "$OLD,"'{"name":"b","shards":"2048-4095"},{"name":"a","shards":"0-2047"}'
+  expect has 'a is permanently assigned shards 0-2047' set_cells "$OLD,"'{"name":"a","shards":"0-4095"}'
   wait_until all_list "playmark:serving a:filling b:filling" "${old_pods[@]}" "${new_pods[@]}"
   expect_no_failure
   step "added two cells"
 
   paste_block 'playmark reshard' '-- playmark' "-- timeout $LIMIT playmark"
-  wait_until has 'the cell playmark is not serving' set_cells "$OLD"
+  wait_until has 'cell playmark is not serving' set_cells "$OLD"
   expect has 'nodes still send requests to playmark' set_cells "$NEW"
   wait_until all_list "playmark:retired a:serving b:serving" "${new_pods[@]}"
   expect_no_failure

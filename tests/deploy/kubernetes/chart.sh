@@ -82,20 +82,20 @@ expect_errors_of_cells() {
   while IFS='|' read -r list reason; do expect has "$reason" with_cells "$list"; done <<'END'
 A=0-4095|at '/cells/0/name'
 a=0-4095,"urls":[]|'urls' not allowed
-a=0-4096|must be the first and the last one
-a=all|must be the first and the last one
-a=1-4095|no cell has shard 0
-a=0-2046 b=2048-4095|no cell has shard 2047
+a=0-4096|must be a range within 0-4095
+a=all|must be a range within 0-4095
+a=1-4095|no cell covers shard 0
+a=0-2046 b=2048-4095|no cell covers shard 2047
 a=0-2048 b=2048-4095|a is the only cell of shard 0, but the old cell of shard 2048
 old=0-4095 a=0-2047|old is the old cell of shard 0, but the only cell of shard 2048
 a=0-2047 old=0-4095 b=2048-4095|old is the new cell of shard 0, but the old cell of shard 2048
 x=0-4095 y=0-4095 z=0-4095|shard 0 is in x, y, z
-a=0-2047 a=2048-4095|two cells have the name a
-a=0-2047 a-peers=2048-4095|choose another name than a-peers
+a=0-2047 a=2048-4095|two cells are named a
+a=0-2047 a-peers=2048-4095|cannot use the name a-peers
 a=0-4095,"retired":true|a is retired, but no later cell
 a=0-2047,"retired":true b=2048-4095 ab=0-4095|ab is the only cell of shard 0
 END
-  expect has 'set certificates.secret of a' with_cells a=0-4095 --set certificates.secret=nodes
+  expect has 'set certificates.secret for a' with_cells a=0-4095 --set certificates.secret=nodes
   expect has 'would start a second cluster' with_cells 'a=0-4095,"replication":{"join":["us:7090"]}' --set existingSecret=
 }
 

@@ -28,7 +28,7 @@ test_one_region() {
   expect has 'storage.size cannot change from 20Gi' upgrade --set storage.size=30Gi
   expect has 'the Secret missing does not exist' upgrade --set auth.secret=missing
   kubectl create secret generic stranger --from-literal cluster.secret=0 >/dev/null
-  expect has 'stranger is of another cluster' upgrade --set existingSecret=stranger
+  expect has 'stranger belongs to another cluster' upgrade --set existingSecret=stranger
   expect is "$installed" kubectl get configmap/playmark statefulset/playmark --output 'jsonpath={.items[*].data} {.items[*].spec}'
   step "refused wrong upgrades, and changed nothing"
 

@@ -7,7 +7,7 @@ out=/run/playmark
 rm -f $out/*
 
 if [[ $POD_IP = *:* ]]; then
-  echo "the pod has the IPv6 address $POD_IP, but the chart needs IPv4 as the first address family" >&2
+  echo "the pod has the IPv6 address $POD_IP, but the chart needs IPv4 as the primary address family" >&2
   exit 2
 fi
 

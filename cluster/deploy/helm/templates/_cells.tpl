@@ -14,7 +14,7 @@ The cells of the release, as JSON. A release without `cells` has one. Each entry
   {{- $first := first $bounds | atoi }}
   {{- $last := last $bounds | atoi }}
   {{- if or (ne .shards (printf "%d-%d" $first $last)) (gt $first $last) (gt $last 4095) }}
-    {{- fail (printf "cells: the shards %q of %s must be the first and the last one, from 0 to 4095, such as 0-2047" .shards .name) }}
+    {{- fail (printf "cells: shards %q of %s must be a range within 0-4095, such as 0-2047" .shards .name) }}
   {{- end }}
   {{- $isOriginal := eq .name $.Values.cluster }}
   {{- $service := print $name "-" .name }}
@@ -73,7 +73,7 @@ Takes the root context and the name of a template, and renders that once for eac
   {{- end }}
   {{- $values = mergeOverwrite $values (pick . "replicas" "resources" "storage" "nodeSelector" "tolerations" "affinity" "replication" "certificates") }}
   {{- if and $root.Values.certificates.secret (not $values.certificates.secret) }}
-    {{- fail (printf "cells: set certificates.secret of %s, to a Secret with a certificate for *.%s.%s" .name $values.region .name) }}
+    {{- fail (printf "cells: set certificates.secret for %s to a Secret holding a certificate for *.%s.%s" .name $values.region .name) }}
   {{- end }}
 ---
   {{- include (index $ 1) (dict "Cell" . "Cluster" $root.Values.cluster "Values" $values "Release" $root.Release "Chart" $root.Chart "Files" $root.Files) }}
@@ -116,15 +116,15 @@ after the upgrade, and no pod could then restart.
     {{- $names = append $names .name }}
   {{- end }}
   {{- if not $names }}
-    {{- fail (printf "cells: no cell has shard %d: together, those that are not retired must have all shards from 0 to 4095" $shard) }}
+    {{- fail (printf "cells: no cell covers shard %d: the cells that are not retired must cover shards 0 to 4095" $shard) }}
   {{- else if gt (len $names) 2 }}
-    {{- fail (printf "cells: shard %d is in %s, but the maximum is two cells: finish one change before you begin the next" $shard (join ", " $names)) }}
+    {{- fail (printf "cells: shard %d is in %s, but the maximum is two cells: finish one change before starting the next" $shard (join ", " $names)) }}
   {{- end }}
   {{- range $index, $name := $names }}
     {{- $role := eq (len $names) 1 | ternary "the only cell" (eq $index 0 | ternary "the old cell" "the new cell") }}
     {{- $earlier := get $roles $name | default (dict "role" $role "shard" $shard) }}
     {{- if ne $earlier.role $role }}
-      {{- fail (printf "cells: %s is %s of shard %d, but %s of shard %d: list old cells first, then new ones with exactly their shards" $name $earlier.role $earlier.shard $role $shard) }}
+      {{- fail (printf "cells: %s is %s of shard %d, but %s of shard %d: list old cells first, then new ones covering exactly the same shards" $name $earlier.role $earlier.shard $role $shard) }}
     {{- end }}
     {{- $_ := set $roles $name $earlier }}
   {{- end }}

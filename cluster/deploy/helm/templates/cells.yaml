@@ -12,13 +12,13 @@ profiles, or start an empty cell for them.
   {{- $record := list }}
   {{- range $cells }}
     {{- if has .name $names }}
-      {{- fail (printf "cells: two cells have the name %s: a new cell needs a new name" .name) }}
+      {{- fail (printf "cells: two cells are named %s: a new cell needs a new name" .name) }}
     {{- else if regexMatch "(^|-)(cells|check|peers|replication|ticket)$" .name }}
-      {{- fail (printf "cells: choose another name than %s: the chart's own objects have names with that ending" .name) }}
+      {{- fail (printf "cells: cannot use the name %s: its suffix is reserved for the chart's own objects" .name) }}
     {{- else if or (gt (len .set) 51) (gt (len .service) 63) }}
       {{- fail (printf "cells: choose a shorter name than %s: %s is too long for Kubernetes" .name .service) }}
     {{- else if and .retired (eq .name (include "playmark.overlappingCells" (list $cells .) | fromJsonArray | last).name) }}
-      {{- fail (printf "cells: %s is retired, but no later cell has its shards" .name) }}
+      {{- fail (printf "cells: %s is retired, but no later cell covers its shards" .name) }}
     {{- end }}
     {{- $names = append $names .name }}
     {{- $record = append $record (pick . "name" "shards" "first" "last" "retired") }}
@@ -48,11 +48,11 @@ data:
     {{- $before := include "playmark.findCell" (list $installed .name) | fromJson }}
     {{- if $before }}
       {{- if ne $before.shards .shards }}
-        {{- fail (printf "cells: %s keeps the shards %s for life: to move them, list new cells after it" .name $before.shards) }}
+        {{- fail (printf "cells: %s is permanently assigned shards %s: to move them, list new cells after it" .name $before.shards) }}
       {{- end }}
       {{- $kept = append $kept . }}
     {{- else if eq .name (include "playmark.overlappingCells" (list $cells .) | fromJsonArray | first).name }}
-      {{- fail (printf "cells: %s would start empty, and serve at once: first list the cells that have the data, %s" .name $summary) }}
+      {{- fail (printf "cells: %s would start empty and serve immediately: first list the cells that hold the data, %s" .name $summary) }}
     {{- else if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (print "data-" .set "-0") }}
       {{- fail (printf "cells: the volume data-%s-0 belongs to an earlier cell: choose a new name for %s, or bring that cell back with `helm rollback`" .set .name) }}
     {{- end }}
@@ -62,7 +62,7 @@ data:
   {{- if and (gt (len $cells) 1) (eq (len $installed) 1) (eq (first $installed).name .Values.cluster) }}
     {{- range (lookup "v1" "Pod" .Release.Namespace "").items }}
       {{- if and (regexMatch (printf "^%s-[0-9]+$" (regexQuoteMeta $name)) .metadata.name) (not (dig "labels" "playmark/cell" "" .metadata)) }}
-        {{- fail (printf "cells: the pod %s has no file of cells yet: first list only %s, and wait until all pods have restarted" .metadata.name $summary) }}
+        {{- fail (printf "cells: pod %s has no cells file yet: first list only %s, and wait until all pods have restarted" .metadata.name $summary) }}
       {{- end }}
     {{- end }}
   {{- end }}
@@ -75,7 +75,7 @@ data:
     {{- $others := include "playmark.overlappingCells" (list $kept .) | fromJsonArray }}
     {{- if $after }}
       {{- if ne .name (index $kept $position).name }}
-        {{- fail (printf "cells: keep the order of the installed cells, %s" $summary) }}
+        {{- fail (printf "cells: keep the installed cells in order: %s" $summary) }}
       {{- end }}
       {{- $position = add1 $position }}
     {{- else if .retired }}
@@ -100,7 +100,7 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ $name }}-check-cells
-  # Without the labels that the Service for players selects.
+  # Omits the labels that the player Service selects on.
   labels: { app.kubernetes.io/name: playmark-check-cells, app.kubernetes.io/instance: {{ quote .Release.Name }} }
   annotations:
     helm.sh/hook: pre-upgrade
@@ -112,7 +112,7 @@ spec:
     - name: check
       image: {{ include "playmark.image" . | quote }}
       imagePullPolicy: {{ .Values.image.pullPolicy }}
-      # Only the default user may enter that of the image.
+      # The image's working directory is only accessible to its default user.
       workingDir: /
       command: [playmark, probe, cells, --key-file, /etc/playmark/operator.key]
       args: {{ uniq $checks | toJson }}

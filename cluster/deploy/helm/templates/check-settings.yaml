@@ -30,14 +30,14 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ .Cell.set }}-check
-  # Without the labels that the Service for players selects.
+  # Omits the labels that the player Service selects on.
   labels:
     app.kubernetes.io/name: playmark-check
     app.kubernetes.io/instance: {{ quote .Release.Name }}
     apps.kubernetes.io/pod-index: "0"
   annotations:
     helm.sh/hook: pre-upgrade
-    # Before the ticket of a new cell.
+    # Runs before a new cell's ticket is created.
     helm.sh/hook-weight: "-1"
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
     helm.sh/hook-output-log-policy: hook-failed
@@ -55,7 +55,7 @@ containers:
     {{- include "playmark.container" . | nindent 4 }}
     resources:
       requests: { cpu: 10m, memory: 64Mi }
-      # The node's own, because it compares its caches with the limit.
+      # Use the node's limit, because cache sizes are checked against it.
       limits: {{ pick (.Values.resources.limits | default dict) "memory" | toJson }}
     volumeMounts:
       - { name: config, mountPath: /etc/playmark/config }

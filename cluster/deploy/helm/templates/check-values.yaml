@@ -34,12 +34,12 @@
   {{- $reserved = include "playmark.settings" . | fromYaml | include "playmark.keys" | splitList " " | concat $reserved }}
   {{- range include "playmark.keys" $values.config | splitList " " }}
     {{- if and (has . $reserved) (ne . "http.drain_s") }}
-      {{- fail (printf "config: the chart sets %s itself, or from another of its values: remove it" .) }}
+      {{- fail (printf "config: the chart sets %s itself or derives it from another value: remove it" .) }}
     {{- end }}
   {{- end }}
   {{- range keys $values.env }}
     {{- if or (hasPrefix "PLAYMARK_" .) (has . (list "CELL" "ORDINAL" "POD_IP" "POD_NAME" "SIGN_CERTIFICATE" "UPLOAD")) }}
-      {{- fail (printf "env: remove %s: the chart uses that name, and settings of the node belong in `config`" .) }}
+      {{- fail (printf "env: remove %s: the name is reserved, and node settings belong in `config`" .) }}
     {{- end }}
   {{- end }}
   {{- range $field, $own := dict "podLabels" (list "app.kubernetes.io/name" "app.kubernetes.io/instance" "playmark/cell") "podAnnotations" (list "checksum/config" "kubectl.kubernetes.io/default-container") }}
@@ -85,7 +85,7 @@
   {{- range $key, $new := dict "region" (index . 1) "cluster" (index . 2) }}
     {{- $old := dig (print "playmark/" $key) $new $annotations }}
     {{- if ne $old $new }}
-      {{- fail (printf "%s cannot change from %s to %s, because it is part of the name of each node: check that these are the values of this release" $key $old $new) }}
+      {{- fail (printf "%s cannot change from %s to %s, because it is part of every node's name: check that these values belong to this release" $key $old $new) }}
     {{- end }}
   {{- end }}
 {{- end }}
@@ -101,11 +101,11 @@
   {{- $claim := (first $installed.volumeClaimTemplates).spec }}
   {{- $size := $claim.resources.requests.storage }}
   {{- if and (regexMatch "[MGT]i?$" $size) (ne (include "playmark.bytes" $size) (include "playmark.bytes" $values.storage.size)) }}
-    {{- fail (printf "storage.size cannot change from %s: raise the size of each PersistentVolumeClaim instead" $size) }}
+    {{- fail (printf "storage.size cannot change from %s: expand each PersistentVolumeClaim instead" $size) }}
   {{- end }}
   {{- $class := dig "storageClassName" "" $claim }}
   {{- if ne $class $values.storage.className }}
-    {{- fail (printf "storage.className cannot change from %q: Kubernetes fixes it for a StatefulSet" $class) }}
+    {{- fail (printf "storage.className cannot change from %q: it is immutable in a StatefulSet" $class) }}
   {{- end }}
 
   {{- /* A pod that restarts would wait for it. */}}
@@ -119,7 +119,7 @@
     {{- if eq .name "cluster" }}
       {{- $old := dig "data" "cluster.secret" "" (lookup "v1" "Secret" $namespace .secret.secretName) }}
       {{- if and $old (ne $old (dig "data" "cluster.secret" "" (lookup "v1" "Secret" $namespace $secret))) }}
-        {{- fail (printf "existingSecret: %s is of another cluster: it lacks the cluster.secret of %s, which the pods use" $secret .secret.secretName) }}
+        {{- fail (printf "existingSecret: %s belongs to another cluster: its cluster.secret differs from the one the pods use in %s" $secret .secret.secretName) }}
       {{- end }}
     {{- end }}
   {{- end }}

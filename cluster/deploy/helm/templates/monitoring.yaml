@@ -29,7 +29,7 @@ spec:
       relabelings:
         # The alerts expect this job.
         - { action: replace, targetLabel: job, replacement: playmark }
-        # The node's name, because its address changes with each restart.
+        # Use the node's name, because its address changes on every restart.
         - action: replace
           sourceLabels: [__meta_kubernetes_pod_label_apps_kubernetes_io_pod_index]
           targetLabel: instance

@@ -18,7 +18,7 @@ Each cell is a cluster with its own ticket. A cell that replaces others gets it 
 {{- end }}
 {{- /* Each cluster answers with a list, even for a namespace that does not exist yet. Helm itself needs this permission. */}}
 {{- if not (lookup "v1" "Secret" .Release.Namespace "") }}
-{{- fail "set existingSecret: without a connection to Kubernetes, each rendering would replace the CA and permit a second cluster. For a preview, use --dry-run=server" }}
+{{- fail "set existingSecret: without a connection to Kubernetes, every render would replace the CA and permit a second cluster. For a preview, use --dry-run=server" }}
 {{- end }}
 {{- range $cells }}
 {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (print "data-" .set "-0") }}

@@ -8,7 +8,7 @@ metadata:
 spec:
   type: {{ .Values.service.type }}
   {{- if eq .Values.service.type "LoadBalancer" }}
-  # Keeps the addresses of viewers, by which nodes limit requests.
+  # Preserves viewers' addresses for rate limiting.
   externalTrafficPolicy: Local
   {{- end }}
   selector: {{- include "playmark.selector" . | nindent 4 }}
@@ -17,7 +17,7 @@ spec:
 
 {{- define "playmark.cellServices" }}
 {{- if .Values.cells }}
-# For the requests that other cells forward, and for those with a hint.
+# For requests that carry a hint or are forwarded by other cells.
 apiVersion: v1
 kind: Service
 metadata:
@@ -28,7 +28,7 @@ spec:
   ports: [{ name: http, port: 7080, targetPort: http }]
 ---
 {{- end }}
-# The pods of this region find each other by this name, also before they are ready.
+# This region's pods find each other by this name, even before they are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -42,7 +42,7 @@ spec:
 {{- with .Values.replication.service }}
 {{- if .type }}
 ---
-# The stable address for other regions. It leads only to pods that are ready, and so have data.
+# The stable address for other regions. Routes only to ready pods, which hold data.
 apiVersion: v1
 kind: Service
 metadata:

@@ -16,9 +16,9 @@ metadata:
 spec:
   replicas: {{ int .Values.replicas }}
   serviceName: {{ $name }}-peers
-  # After an outage of all pods, the first would otherwise serve without the writes of the others.
+  # Otherwise, after a full outage, the first pod would serve without the others' writes.
   podManagementPolicy: Parallel
-  # A pod deletes its volume itself, after the remaining pods have its data (src/cli/kubernetes.rs).
+  # A pod deletes its own volume once the remaining pods have its data (src/cli/kubernetes.rs).
   persistentVolumeClaimRetentionPolicy: { whenDeleted: Retain, whenScaled: Retain }
   selector:
     {{- /* A selector cannot change. That of the original cell matches all pods, but a StatefulSet ignores those of others. */}}
@@ -27,7 +27,7 @@ spec:
     metadata:
       labels: {{ merge (include "playmark.podLabels" . | fromYaml) .Values.podLabels | toJson }}
       annotations:
-        # A change restarts the pods in turn.
+        # A change triggers a rolling restart.
         checksum/config: {{ sha256sum $files }}
         kubectl.kubernetes.io/default-container: playmark
         {{- with .Values.podAnnotations }}
@@ -35,9 +35,9 @@ spec:
         {{- end }}
     spec:
       serviceAccountName: {{ $name }}
-      # The node would warn of variables such as PLAYMARK_PORT.
+      # The node would warn about variables such as PLAYMARK_PORT.
       enableServiceLinks: false
-      # After the draining: 10 s for the shutdown, 30 s for a handover, and time to leave the members.
+      # After draining: 10 s to shut down, 30 s to hand over, and time to leave the cluster.
       terminationGracePeriodSeconds: {{ dig "http" "drain_s" 7 .Values.config | int | add 90 }}
       {{- if .Values.replication.hostNetwork }}
       hostNetwork: true
@@ -160,7 +160,7 @@ spec:
   volumeClaimTemplates:
     - metadata:
         name: data
-        # Kubernetes refuses to change these, also under Argo CD. They stay with the volumes.
+        # Kubernetes refuses to change these, even under Argo CD. They stay with the volumes.
         annotations: { playmark/region: {{ quote .Values.region }}, playmark/cluster: {{ quote .Cluster }} }
       spec:
         accessModes: [ReadWriteOnce]
