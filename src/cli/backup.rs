@@ -64,15 +64,16 @@ pub(super) fn restore_data_dir(from: &Path, data: &Path, options: RestoreOptions
             return Failure::Runtime(error);
         }
         Failure::Usage(anyhow!(
-            "{error}\nnothing was restored: put the latest `*.erasures` of the nodes' `backup.dir` there, or add \
-             `--force` and repeat the missing erasures before players use the node"
+            "{error}\nnothing was restored: copy the latest `*.erasures` there from each node's \
+             `backup.dir`, or add `--force` and repeat the missing erasures before admitting players"
         ))
     })?;
     give_to_owner_of_parent(data).with_context(|| data.display().to_string())?;
     let next = match options.mode {
-        RestoreMode::JoinPeers => "start the node: it serves requests once it has caught up with a peer",
+        RestoreMode::JoinPeers => "start the node: it will serve requests once it has caught up with a peer",
         RestoreMode::LastCopy => {
-            "start the node: it serves the backup's data, unless it finds a peer with newer data within 10 s"
+            "start the node: it will serve the backup's data unless it finds a peer with newer data \
+             within 10 s"
         }
     };
     let source = format!("{}.{}.{}", manifest.node, manifest.region, manifest.cluster);
@@ -94,7 +95,7 @@ pub(super) fn restore_data_dir(from: &Path, data: &Path, options: RestoreOptions
             ))?;
         }
         None => print_line(format_args!(
-            "erasures after the backup: applied {erasures}; without a log, the erased data is back"
+            "erasures after the backup: applied {erasures}; no log was found, so erased data has reappeared"
         ))?,
     }
     Ok(())

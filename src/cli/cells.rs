@@ -54,7 +54,7 @@ pub(super) fn format_cells(cells: &[CellView]) -> String {
         }
         if !cell.nodes_with_other_file.is_empty() {
             let nodes = cell.nodes_with_other_file.join(", ");
-            let _ = writeln!(text, "no cells_file, or other cells than this node: {nodes}");
+            let _ = writeln!(text, "cells_file is missing or differs from this node's on: {nodes}");
         }
         if cell.state == Some(CellState::Retired) {
             let _ = writeln!(text, "{name} is retired: {}", next_step(cell, &cells[index + 1..]));
@@ -81,7 +81,7 @@ fn next_step(retired: &CellView, later: &[CellView]) -> &'static str {
     let mut successors = later.iter().filter(|cell| cell.shards.overlaps(retired.shards));
     // A successor that does not answer may still need the data.
     if successors.all(|cell| cell.state == Some(CellState::Serving)) {
-        "when `playmark reshard` has said `done`, remove it from cells_file of all nodes, then delete it"
+        "once `playmark reshard` reports `done`, remove it from every node's cells_file, then delete it"
     } else {
         "keep it. If `playmark reshard` was interrupted, run it again"
     }
@@ -92,17 +92,18 @@ pub(super) fn backup_note(own: &str, cells: &[CellView]) -> Option<String> {
     let cell = cells.iter().find(|cell| cell.name == own)?;
     match cell.state {
         Some(CellState::Filling) => Some(format!(
-            "The cell {own} is still filling, so this backup is incomplete. Make another after `playmark reshard`."
+            "Cell {own} is still filling, so this backup is incomplete. Take another after `playmark \
+             reshard`."
         )),
         Some(CellState::Retired) => {
-            Some(format!("The cell {own} is retired. Back up the cells that replace it."))
+            Some(format!("Cell {own} is retired. Back up the cells that replace it."))
         }
         Some(CellState::Serving) | None => {
             let others = cells.iter().filter(|other| !other.shards.overlaps(cell.shards));
             let in_use = others.filter(|other| other.state.is_none_or(|state| state == CellState::Serving));
             let names: Vec<_> = in_use.map(|other| other.name.as_str()).collect();
             (!names.is_empty())
-                .then(|| format!("This backup has only the cell {own}. Also back up {}.", names.join(", ")))
+                .then(|| format!("This backup covers only cell {own}. Also back up {}.", names.join(", ")))
         }
     }
 }
@@ -121,7 +122,7 @@ mod tests {
             a     0-2047     serving    5/6    61000         45%\n\
             b     2048-4095  no answer  -      -             -\n\
             demo is retired: keep it. If `playmark reshard` was interrupted, run it again\n\
-            no cells_file, or other cells than this node: eu-2.eu.a\n\
+            cells_file is missing or differs from this node's on: eu-2.eu.a\n\
             no answer from b: refused\n";
         assert_eq!(format_cells(&cells), expected);
     }
@@ -135,7 +136,7 @@ mod tests {
         for (own, cells, part) in [
             ("a", &before, "this backup is incomplete"),
             ("demo", &after, "Back up the cells that replace it"),
-            ("a", &after, "only the cell a. Also back up b."),
+            ("a", &after, "only cell a. Also back up b."),
         ] {
             let note = backup_note(own, cells).expect(part);
             assert!(note.contains(part), "{note}");

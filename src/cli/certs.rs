@@ -29,10 +29,7 @@ pub(super) fn run(command: CertsCommand) -> Result<(), Failure> {
             let files = certs::make_region(&ca, &region, cluster.as_deref(), &out, Clock::wall())
                 .map_err(to_failure)?;
             print_line(format_args!("created {} for {}", files.certificate.display(), files.name))?;
-            print_line(format_args!(
-                "created {}: copy it to the nodes of this region only",
-                files.key.display()
-            ))?;
+            print_line(format_args!("created {}: copy it to this region's nodes only", files.key.display()))?;
         }
     }
     Ok(())

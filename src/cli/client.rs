@@ -71,13 +71,13 @@ impl fmt::Display for Address {
 /// Credentials for nodes, and the CA that verifies them.
 #[derive(Args, Debug)]
 pub(super) struct Credentials {
-    /// File with an API key or token, for nodes with authentication.
+    /// File containing an API key or token, if the node requires one.
     ///
-    /// The key needs the scope `write` for imports, `read` for comparisons with a file, and
-    /// otherwise `admin`.
+    /// The key needs the `write` scope for `import`, `read` for `compare`, and `admin` for
+    /// everything else.
     #[arg(long, env = "PLAYMARK_KEY_FILE", value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// File with the CA certificates for `https` addresses, instead of the system's.
+    /// CA bundle for verifying `https` addresses. Default: the system trust store.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
 }
@@ -85,13 +85,14 @@ pub(super) struct Credentials {
 /// The address of one node, with credentials.
 #[derive(Args, Debug)]
 pub(super) struct OneNode {
-    /// `admin.listen` of the node. Default: the node of this machine.
+    /// The node's `admin.listen` address. Default: the local node.
     ///
-    /// Put `https://` before it for TLS. Imports and comparisons also work at `http.listen`. Without this flag,
-    /// the default of `--key-file` is `operator.key` beside the node's `auth.keys_file`.
+    /// Prefix it with `https://` for TLS. `import` and `compare` also accept the `http.listen`
+    /// address. Without this flag, `--key-file` defaults to `operator.key` next to the node's
+    /// `auth.keys_file`.
     #[arg(long, env = "PLAYMARK_ADMIN", value_name = "HOST:PORT")]
     admin: Option<Address>,
-    /// Configuration of the node on this machine. Default: /etc/playmark/playmark.toml, if it exists.
+    /// The local node's configuration file. Default: /etc/playmark/playmark.toml, if it exists.
     #[arg(long, env = "PLAYMARK_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(flatten)]
@@ -134,14 +135,12 @@ impl OneNode {
 /// Finds the address of the node on this machine.
 fn find_local_node(config: Option<&Path>) -> anyhow::Result<LocalNode> {
     let node = LocalNode::find(config).map_err(|error| {
-        anyhow!(
-            "{error}\ncannot find the node of this machine: check its configuration, use sudo, or add --admin"
-        )
+        anyhow!("{error}\ncannot find the local node: check its configuration, use sudo, or add --admin")
     })?;
     let port = node.address.port();
-    ensure!(port != 0, "the node chooses its port: add --admin with the address in DATA_DIR/admin.addr");
+    ensure!(port != 0, "the node uses a dynamic port: add --admin with the address in DATA_DIR/admin.addr");
     // The certificate has a name, and the configuration only an address.
-    ensure!(!node.has_tls, "admin.tls: add --admin https://NAME:{port}, with a name of the certificate");
+    ensure!(!node.has_tls, "admin.tls: add --admin https://NAME:{port}, where NAME matches the certificate");
     Ok(node)
 }
 
@@ -163,7 +162,7 @@ impl Credentials {
         } else if self.ca.is_some() {
             // A user who passes `--ca` expects TLS, so the key must not be sent in the clear.
             return Err(Failure::Usage(anyhow!(
-                "--ca: has no effect without TLS: put https:// before the address"
+                "--ca: has no effect without TLS: prefix the address with https://"
             )));
         } else {
             TlsConfig::default()
@@ -195,7 +194,7 @@ fn read_key(path: &Path) -> anyhow::Result<String> {
     let text = fs::read_to_string(path).with_context(|| format!("--key-file {}", path.display()))?;
     let key = text.trim();
     let is_key = !key.is_empty() && !key.contains(char::is_control);
-    ensure!(is_key, "--key-file {}: expected one line with a key or token", path.display());
+    ensure!(is_key, "--key-file {}: expected one line containing a key or token", path.display());
     Ok(key.to_owned())
 }
 
@@ -282,8 +281,8 @@ impl Client {
         // The node's own text is for authors of clients, and names a header.
         if status == StatusCode::UNAUTHORIZED && self.key.is_none() {
             let message = format!(
-                "the node requires a key: add --key-file FILE. Without --admin, commands on the node's machine \
-                 also find it in {OPERATOR_KEY}, beside auth.keys_file"
+                "the node requires a key: add --key-file FILE, or omit --admin on the node's machine to \
+                 use the {OPERATOR_KEY} next to auth.keys_file"
             );
             bail!(ErrorResponse { status, message, retry_after: None });
         }
@@ -292,7 +291,7 @@ impl Client {
 
     fn read<T: DeserializeOwned>(&self, response: Result<Response<Body>, ureq::Error>) -> anyhow::Result<T> {
         let body = self.read_body(response).with_context(|| format!("--admin {}", self.address))?;
-        let hint = "unknown response: use a playmark binary of the same version as the node";
+        let hint = "unrecognised response: use the same playmark version as the node";
         serde_json::from_slice(&body).context(hint).with_context(|| format!("--admin {}", self.address))
     }
 }
@@ -340,7 +339,7 @@ fn read_body(mut response: Response<Body>) -> anyhow::Result<Vec<u8>> {
         let message = match serde_json::from_slice(&body) {
             Ok(ErrorDocument { kind, detail }) => format!("{detail} ({})", kind.trim_start_matches(PROBLEMS)),
             // From a proxy.
-            Err(_) => format!("the response is {status}"),
+            Err(_) => format!("the node returned {status}"),
         };
         let header = response.headers().get(header::RETRY_AFTER);
         let retry_after = header.and_then(|value| value.to_str().ok()?.parse().ok()).map(Duration::from_secs);

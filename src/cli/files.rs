@@ -56,8 +56,8 @@ impl Credentials {
         let Some((file, expires)) = &self.expiry else { return Ok(()) };
         ensure!(
             now < *expires,
-            "replication: {}: the certificate has expired: check the system clock, or create another \
-             certificate with `playmark certs node`",
+            "replication: {}: the certificate has expired: check the system clock, or issue a new one \
+             with `playmark certs node`",
             file.display()
         );
         Ok(())
@@ -92,7 +92,8 @@ pub(super) fn check_data_dir(data_dir: &Path) -> anyhow::Result<()> {
     }
     ensure!(
         !data_dir.join("restore.partial").exists(),
-        "data_dir: {} has an unfinished restore: wait for it, or delete `restore.partial` and restore again",
+        "data_dir: {} contains an unfinished restore: let it finish, or delete `restore.partial` and \
+         restore again",
         data_dir.display()
     );
     // The parent of a relative path can be empty.
@@ -101,7 +102,7 @@ pub(super) fn check_data_dir(data_dir: &Path) -> anyhow::Result<()> {
     for other in [&data_dir.join(DEFAULT_DATA_DIR), parent] {
         ensure!(
             !other.join("store").exists(),
-            "data_dir: {} is empty, but {} has data: use that one, or move it away",
+            "data_dir: {} is empty, but {} contains data: use that directory, or move it aside",
             data_dir.display(),
             other.display()
         );
@@ -120,7 +121,7 @@ pub(super) fn check_owner(data_dir: &Path) -> anyhow::Result<()> {
     let Ok(store) = fs::metadata(data_dir.join("store")) else { return Ok(()) };
     ensure!(
         !rustix::process::geteuid().is_root() || store.uid() == 0,
-        "data_dir: {} belongs to the user {}: run the node as that user, not as root",
+        "data_dir: {} is owned by user {}: run the node as that user, not as root",
         data_dir.display(),
         store.uid()
     );

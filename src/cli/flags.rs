@@ -11,16 +11,16 @@ use playmark::config::{self, Flags};
 use super::kubernetes::KubernetesFlags;
 
 #[derive(Args, Debug)]
-#[command(after_help = "All other settings are keys of the configuration file, or variables: \
+#[command(after_help = "Set everything else in the configuration file or the environment: \
     PLAYMARK_BACKUP__DIR sets backup.dir. See docs/reference/configuration.md.")]
 pub(super) struct ServeFlags {
     /// TOML configuration file.
     #[arg(long, env = "PLAYMARK_CONFIG", value_name = "FILE")]
     pub(super) config: Option<PathBuf>,
-    /// Data directory. Overrides the key `data_dir`.
+    /// Data directory. Overrides `data_dir`.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
-    /// Address for players. Operators use the next port. Overrides the key `http.listen`.
+    /// Address to serve players on. The admin API uses the next port. Overrides `http.listen`.
     #[arg(long, value_name = "ADDRESS:PORT")]
     http_listen: Option<String>,
     #[command(flatten)]

@@ -14,18 +14,18 @@ use super::{Failure, output::print};
 
 #[derive(Args, Debug)]
 pub(super) struct HaproxyFlags {
-    /// Address for players. Add TLS here if HAProxy has the certificate.
+    /// Address to serve players on. Append TLS options if HAProxy terminates TLS.
     #[arg(long, default_value = ":80")]
     bind: String,
-    /// `http.listen` of a node, HOST:PORT. Repeat it for each node of the region.
+    /// A node's `http.listen` address, as HOST:PORT. Repeat for each node in the region.
     #[arg(long, required_unless_present = "cells", value_parser = parse_node)]
     node: Vec<String>,
-    /// `cells_file` of the region, in place of `--node`. Requests with `?cell=NAME` go to the nodes of that cell.
-    /// If the file lists addresses in other regions, name those with `--fallback` too.
+    /// The region's `cells_file`, instead of `--node`. Requests with `?cell=NAME` go to that cell's
+    /// nodes. If the file lists addresses in other regions, also pass those with `--fallback`.
     #[arg(long, value_name = "FILE", conflicts_with = "node")]
     cells: Option<PathBuf>,
-    /// `http.listen` of a node of another region, for the time in which no `--node` is ready. Repeatable: the
-    /// first that is ready gets the requests.
+    /// The `http.listen` address of a node in another region, used while no `--node` is ready. If
+    /// repeated, requests go to the first one that is ready.
     #[arg(long, value_parser = parse_node)]
     fallback: Vec<String>,
 }
@@ -51,7 +51,7 @@ pub(super) struct CellNodes {
 /// Everything but the nodes. Nodes send a byte to event streams at least every 15 s.
 const CONFIGURATION: &str = "\
 global
-    # HAProxy can repeat only requests that fit into its buffer: a head of 16 KiB, and a body of 64 KiB.
+    # HAProxy can only retry requests that fit its buffer: 16 KiB of headers and a 64 KiB body.
     tune.bufsize 98304
 
 defaults
@@ -59,15 +59,15 @@ defaults
     timeout connect 2s
     timeout client 60s
     timeout server 60s
-    # Until its check notices, a node that has just failed costs no request: another one gets it.
+    # Retry on another node, so no request is lost before the health check notices a failure.
     retries 3
     retry-on conn-failure empty-response junk-response 503
-    # Waits for the body. Otherwise a request whose body arrives after its head cannot be repeated.
+    # Wait for the body, or a request whose body arrives late cannot be retried.
     option http-buffer-request
     timeout http-request 10s
     timeout http-keep-alive 60s
     option redispatch 1
-    # Add the address of HAProxy to `http.trusted_proxies` of the nodes.
+    # Add HAProxy's address to `http.trusted_proxies` on the nodes.
     option forwardfor
 {order}
 frontend playmark
@@ -75,7 +75,7 @@ frontend playmark
     # Nodes with a full disk or a wrong clock still answer reads.
     acl read method GET HEAD
     acl read path_end :batchGet
-{hints}    # If no node is ready for a request, it goes to one that still serves something. Old reads are marked as stale.
+{hints}    # If no node is ready for a request, use any that is still serving. Stale reads are marked.
     use_backend playmark_last_resort if read { nbsrv(playmark_reads) eq 0 }
     use_backend playmark_last_resort if !read { nbsrv(playmark) eq 0 }
     use_backend playmark_reads if read
@@ -103,14 +103,13 @@ const HINT_RULES: &str = "    acl hint_{cell} url_param(cell) -m str {cell}
 
 /// With cells, a node that hangs also delays requests for the profiles of other cells.
 const LEAST_CONNECTIONS: &str =
-    "    # Requests pile up at a node that hangs, so it gets hardly any more until its check fails.
+    "    # Requests pile up on a hung node, so it gets few new ones even before its check fails.
     balance leastconn
 ";
 
 /// HAProxy repeats no request at a `backup` server while another server passes its check. So the only node of a
 /// region would get its own retries. To mark it down after a 503 is no way out, because clients can cause one.
-const IN_ORDER: &str =
-    "    # The first server that is ready gets all requests, and the next one gets those that it rejects.
+const IN_ORDER: &str = "    # The first ready server gets all requests; any it rejects go to the next.
     balance first
 ";
 
@@ -140,7 +139,7 @@ impl Balancer {
             for url in entry.parse_urls()? {
                 ensure!(
                     url.scheme_str() == Some("http"),
-                    "cell {}: this configuration reaches nodes without TLS, so it cannot use {url}",
+                    "cell {}: cannot use {url}: this configuration connects to nodes without TLS",
                     entry.name
                 );
                 let host = url.host().expect("a URL with a scheme has a host");

@@ -61,14 +61,14 @@ impl Verdict {
             let mut predecessors = earlier.iter().filter(|other| other.shards.overlaps(cell.shards));
             let is_unused = predecessors.any(|other| other.state == Some(CellState::Serving));
             let list = if is_unused { &mut self.warnings } else { &mut self.critical };
-            list.push(format!("the cell {name} does not answer"));
+            list.push(format!("cell {name} is not responding"));
         }
-        self.critical.extend(cell.alarms.iter().map(|alarm| format!("in the cell {name}, {alarm}")));
+        self.critical.extend(cell.alarms.iter().map(|alarm| format!("in cell {name}, {alarm}")));
         if !cell.nodes_with_other_file.is_empty() {
-            self.warnings.push(format!("nodes of the cell {name} list other cells"));
+            self.warnings.push(format!("nodes in cell {name} have a different cells file"));
         }
         if cell.state == Some(CellState::Retired) {
-            self.warnings.push(format!("the cell {name} is retired"));
+            self.warnings.push(format!("cell {name} is retired"));
         }
     }
 

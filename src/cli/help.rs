@@ -12,9 +12,9 @@ use super::{Cli, Failure, output::print};
 const TASKS: [(&str, &[&str]); 5] = [
     ("Run a node", &["serve", "check"]),
     ("Set up and change a cluster", &["generate", "certs", "keys", "init", "remove", "reshard"]),
-    ("Find a problem", &["status", "verify", "support-bundle"]),
+    ("Troubleshoot", &["status", "verify", "support-bundle"]),
     ("Back up and erase", &["backup", "restore", "purge"]),
-    ("Move from another store", &["import", "compare"]),
+    ("Migrate from another store", &["import", "compare"]),
 ];
 
 /// The definitions of all commands, with a help that lists them by task.

@@ -49,15 +49,17 @@ pub(super) fn run(command: KeysCommand) -> Result<(), Failure> {
         return Err(Failure::Usage(anyhow!("--profile: {error}")));
     }
     if profile.is_empty() && scope.iter().any(|scope| scope.is_for_viewers()) {
-        print_note("playmark: warning: without --profile, the key may access no profile: '*' allows all");
+        print_note(
+            "playmark: warning: without --profile, the key cannot access any profile; use '*' to allow all",
+        );
     }
     let created = CreatedKey::new(&name, &scope, &profile);
     if let Some(path) = out {
         created.save(&path).map_err(Failure::Usage)?;
     } else {
-        print_note("The key, which is not shown again:");
+        print_note("Your key (it will not be shown again):");
         print_line(&created.key)?;
-        print_note("Add these lines to the file `auth.keys_file`. Running nodes reload it:\n");
+        print_note("Add these lines to `auth.keys_file`. Running nodes will reload it:\n");
     }
     Ok(print(created.entry)?)
 }

@@ -57,13 +57,13 @@ const ADMIN_PORT: u16 = 7081;
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Set by the Helm chart")]
 pub(super) struct KubernetesFlags {
-    /// Name of this pod. If its stateful set shrinks, the node hands over its data, and deletes its volume.
+    /// This pod's name. When scaled away, the node hands over its data and deletes its volume.
     #[arg(long = "kubernetes-pod", value_name = "SET-ORDINAL", requires = "key_file")]
     pod: Option<PodName>,
-    /// File with a key of scope `admin`, with which the node then leaves the members.
+    /// File containing the `admin` key used to leave the cluster after a handover.
     #[arg(long = "kubernetes-key-file", requires = "pod")]
     key_file: Option<PathBuf>,
-    /// Config map that permits a new cluster. The node that deletes it initialises one.
+    /// ConfigMap that authorises a new cluster. Whichever node deletes it initialises the cluster.
     #[arg(long = "kubernetes-ticket", value_name = "NAME", requires = "pod")]
     ticket: Option<String>,
 }
@@ -104,7 +104,7 @@ impl Pod {
                 Err(error) if !is_logged => {
                     is_logged = true;
                     let error = format!("{error:#}");
-                    tracing::warn!(error, "cannot ask Kubernetes whether the cluster is new: trying again");
+                    tracing::warn!(error, "cannot ask Kubernetes whether the cluster is new: retrying");
                 }
                 Err(_) => {}
             }
@@ -112,7 +112,9 @@ impl Pod {
         }
         // After the deletion: a crash in between leaves no cluster, which is better than two.
         match node.operator().init_cluster().await {
-            Ok(()) => tracing::info!("ticket claimed: initialising a cluster, unless this node knows one"),
+            Ok(()) => {
+                tracing::info!("ticket claimed: initialising a cluster unless this node already knows of one")
+            }
             Err(error) => tracing::error!(%error, "cannot initialise the cluster: run `playmark init`"),
         }
     }
@@ -124,7 +126,7 @@ impl Pod {
             Err(error) => {
                 tracing::warn!(
                     error = format!("{error:#}"),
-                    "cannot hand over: the volume stays, also if the pod was scaled away"
+                    "handover failed: keeping the volume even if the pod was scaled away"
                 );
                 None
             }
@@ -148,10 +150,9 @@ impl Pod {
                 node.name().cluster(),
             )?);
         }
-        tracing::info!(replicas, "scaled down: waiting until the remaining pods have all data of this one");
+        tracing::info!(replicas, "scaled down: waiting for the remaining pods to replicate this pod's data");
         let synced = timeout(HANDOVER_TIMEOUT, node.operator().wait_until_synced_by(&remaining)).await;
-        synced
-            .map_err(|_| anyhow!("not all remaining pods have confirmed within {HANDOVER_TIMEOUT:?}"))??;
+        synced.map_err(|_| anyhow!("some remaining pods did not confirm within {HANDOVER_TIMEOUT:?}"))??;
         Ok(Some(Departure { pod: self, node: node.name().clone() }))
     }
 }
@@ -160,9 +161,12 @@ impl Departure {
     /// Removes the node from the members, and deletes its volume. Call it after the node has closed its links.
     pub(super) async fn finish(self) {
         match run_blocking(move || self.remove_and_delete()).await {
-            Ok(()) => tracing::info!("left the cluster: Kubernetes deletes the volume"),
+            Ok(()) => tracing::info!("left the cluster: Kubernetes will delete the volume"),
             Err(error) => {
-                tracing::warn!(error = format!("{error:#}"), "volume kept, although peers have its data");
+                tracing::warn!(
+                    error = format!("{error:#}"),
+                    "volume not deleted, although its data is replicated"
+                );
             }
         }
     }
@@ -196,7 +200,7 @@ impl FromStr for PodName {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const EXPECTED: &str = "expected the name of a stateful set, a hyphen and a number";
+        const EXPECTED: &str = "expected a StatefulSet name, a hyphen and a number";
         let (set, ordinal) = text.rsplit_once('-').ok_or(EXPECTED)?;
         Ok(Self { set: set.to_owned(), ordinal: ordinal.parse().map_err(|_| EXPECTED)? })
     }

@@ -57,11 +57,11 @@ use status::Format;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Stores the watch positions of video viewers.
+/// Remembers where viewers stopped watching.
 #[derive(Parser, Debug)]
 #[command(name = "playmark", version = VERSION, propagate_version = true)]
-#[command(after_help = "`playmark help COMMAND` explains a command. \
-    Exit codes: 0 success, 1 trying again may help, 2 you must change something.")]
+#[command(after_help = "See `playmark help COMMAND` for details. Exit codes: 0 success, 1 retrying may \
+    help, 2 fix the problem before retrying.")]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -80,93 +80,97 @@ enum Command {
     /// Generate files for machines, HAProxy, shells or `man`.
     #[command(subcommand)]
     Generate(GenerateCommand),
-    /// Create the certificates of a cluster.
+    /// Create cluster certificates.
     #[command(subcommand)]
     Certs(CertsCommand),
     /// Create API keys for gateways and scripts.
     #[command(subcommand)]
     Keys(KeysCommand),
-    /// Show the health of all nodes. Fails if one is not ready.
+    /// Show cluster health. Fails if any node is not ready.
     Status {
-        /// Print all of it as JSON, with the fields of `GET /v1/admin/status`.
+        /// Print the full status as JSON, as returned by `GET /v1/admin/status`.
         #[arg(long)]
         json: bool,
         #[command(flatten)]
         node: OneNode,
     },
-    /// Print the status, metrics and configuration of a node, without secrets.
+    /// Print a node's status, metrics and configuration, omitting secrets.
     SupportBundle(OneNode),
-    /// Run a check of the Helm chart.
+    /// Run one of the Helm chart's checks.
     #[command(subcommand, hide = true)]
     Probe(ProbeCommand),
     /// Back up a running node into its `backup.dir`.
     Backup(OneNode),
-    /// Create a data directory from a backup, for a node that is not running.
+    /// Create a data directory from a backup. The node must be stopped.
     Restore {
-        /// Directory of the backup.
+        /// Backup directory to restore.
         #[arg(long)]
         from: PathBuf,
         /// Data directory to create.
         #[arg(long)]
         data_dir: PathBuf,
-        /// No other node has any data, so serve the data of the backup.
+        /// Serve the backup's data. Use this when no other node has any.
         #[arg(long)]
         last_copy: bool,
-        /// Merge the backup into a cluster with another ID, such as one that was initialised after a disaster.
+        /// Merge the backup into a cluster with a different ID, such as one initialised after a
+        /// disaster.
         ///
-        /// The backup's positions, erasures and closed accounts then spread to all its nodes, for good.
+        /// The backup's positions, erasures and closed accounts spread to every node. This cannot
+        /// be undone.
         #[arg(long)]
         join_other_cluster: bool,
-        /// Restore even if the erasure logs next to the backup are missing or old. Erased data may then return.
+        /// Restore even if the erasure logs next to the backup are missing or stale. Erased data
+        /// may reappear.
         #[arg(long)]
         force: bool,
     },
-    /// Remove erased data from the files of a node now.
+    /// Remove erased data from a node's files now.
     ///
-    /// Nodes also purge by themselves, once a week.
+    /// Nodes also purge automatically once a week.
     Purge(OneNode),
     /// Import positions from another store.
     ///
-    /// Positions keep their event times, and a repeated import changes nothing.
+    /// Positions keep their event times, and repeating an import changes nothing.
     Import(ImportFlags),
-    /// Compare with the export of another store.
+    /// Compare positions with another store's export.
     ///
     /// Fails if viewers would notice a difference.
     Compare(CompareFlags),
-    /// Initialise a new cluster. Run this once, for one node.
+    /// Initialise a new cluster. Run this once, on one node.
     ///
-    /// The other nodes join it.
+    /// The other nodes then join it.
     Init {
-        /// Initialise it even if the node does not reach all of its configured peers. If the cluster already runs
-        /// there, the node serves without its data until the link is up.
+        /// Initialise even if some configured peers are unreachable. If they already run the
+        /// cluster, this node will serve without their data until it connects.
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         node: OneNode,
     },
-    /// Remove a node that is down from the members.
+    /// Remove a dead node from the cluster.
     ///
-    /// Run this for any other node. The other nodes stop dialling and listing it. If it connects again, it is a member again, and they
-    /// receive its writes.
+    /// Run this on any other node. The cluster stops dialling and listing the removed node. If that
+    /// node reconnects, it rejoins and its writes are replicated.
     Remove {
         /// Name of the node to remove, or `NAME.REGION`.
         name: String,
-        /// Remove it even if the node that runs the command reaches only half of the members or fewer, or if other
-        /// cells replace this one.
+        /// Remove the node even if a majority of members cannot be reached, or the cell is being
+        /// replaced.
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         node: OneNode,
     },
-    /// Split or merge cells while viewers play.
+    /// Split or merge cells without interrupting playback.
     ///
-    /// List the new cells after the old ones in `cells_file` of all nodes, and start them. Then run this for any
-    /// node of any cell. It copies the old cells, and switches their viewers over. After an interruption, run it
-    /// again.
+    /// List the new cells after the old ones in every node's `cells_file`, start them, then run
+    /// this on any node in any cell. It copies the old cells and switches their viewers over. If
+    /// interrupted, run it again.
     Reshard(ReshardFlags),
-    /// Compare the stored data of several nodes and show the registers that differ.
+    /// Compare data across nodes and show the registers that differ.
     Verify {
-        /// `admin.listen` of a node, HOST:PORT, or with `https://` before it. Repeat it for each node.
+        /// A node's `admin.listen` address, as HOST:PORT or `https://HOST:PORT`. Repeat for each
+        /// node.
         #[arg(long, required = true)]
         admin: Vec<Address>,
         #[command(flatten)]
@@ -176,43 +180,43 @@ enum Command {
 
 #[derive(Subcommand, Debug)]
 enum GenerateCommand {
-    /// Write a complete folder for each machine of a cluster, from a description of its regions.
+    /// Generate an installation folder for each machine from a cluster description.
     Machines(MachinesFlags),
-    /// Print a configuration of HAProxy for the nodes of a region.
+    /// Print an HAProxy configuration for a region.
     Haproxy(HaproxyFlags),
-    /// Print the script that completes commands and flags in a shell.
+    /// Print a shell completion script.
     Completions {
-        /// The shell.
+        /// Target shell.
         shell: Shell,
     },
     /// Write the manual pages.
     Manual {
-        /// Directory for the pages, such as /usr/local/share/man/man1.
+        /// Output directory, such as /usr/local/share/man/man1.
         #[arg(long)]
         out: PathBuf,
     },
-    /// Print the API description, the same as docs/reference/openapi.json.
+    /// Print the OpenAPI description (docs/reference/openapi.json).
     #[command(hide = true)]
     Openapi,
-    /// Print the error types of the API, as Markdown.
+    /// Print the API's error types as Markdown.
     #[command(hide = true)]
     Problems,
 }
 
 #[derive(Subcommand, Debug)]
 enum KeysCommand {
-    /// Create a key and print it, with its entry for the key file. Nodes store only its hash.
+    /// Create a key and print it along with its keys file entry. Nodes store only the hash.
     New {
-        /// Name of the key's owner. Its requests are counted under this name.
+        /// The key's owner. Requests are counted under this name.
         #[arg(long)]
         name: String,
-        /// Scope of the key: play, read, write, events, metrics or admin. Repeatable.
+        /// Scope to grant: play, read, write, events, metrics or admin. Repeatable.
         #[arg(long, required = true, value_parser = Scope::parse)]
         scope: Vec<Scope>,
         /// Profile that the key may access, or "*" for all. Repeatable.
         #[arg(long)]
         profile: Vec<String>,
-        /// Write the key to this new file, which only you can read, and print only its entry.
+        /// Write the key to a new file readable only by you, and print just the entry.
         #[arg(long)]
         out: Option<PathBuf>,
     },
@@ -222,40 +226,40 @@ enum KeysCommand {
 enum CertsCommand {
     /// Create a cluster's certificate authority (CA) and its token secret.
     Ca {
-        /// Name of the cluster.
+        /// Cluster name.
         #[arg(long)]
         cluster: String,
         /// Directory for ca.crt, ca.key and cluster.secret.
         #[arg(long)]
         out: PathBuf,
     },
-    /// Create the certificate of a node.
+    /// Create a node certificate.
     Node {
-        /// Directory with ca.crt and ca.key.
+        /// Directory containing ca.crt and ca.key.
         #[arg(long)]
         ca: PathBuf,
-        /// Name of the node.
+        /// Node name.
         #[arg(long)]
         name: String,
-        /// Region of the node.
+        /// The node's region.
         #[arg(long)]
         region: Region,
-        /// Name of the cluster, for a cell other than the one for which the CA was created.
+        /// Cluster name, if the CA was created for a different cell.
         #[arg(long)]
         cluster: Option<String>,
         /// Directory for the certificate and its key.
         #[arg(long)]
         out: PathBuf,
     },
-    /// Create one certificate for all nodes of a region, whatever their names.
+    /// Create a wildcard certificate for all nodes in a region.
     Region {
-        /// Directory with ca.crt and ca.key.
+        /// Directory containing ca.crt and ca.key.
         #[arg(long)]
         ca: PathBuf,
-        /// The region.
+        /// Region name.
         #[arg(long)]
         region: Region,
-        /// Name of the cluster, for a cell other than the one for which the CA was created.
+        /// Cluster name, if the CA was created for a different cell.
         #[arg(long)]
         cluster: Option<String>,
         /// Directory for the certificate and its key.
@@ -354,12 +358,12 @@ fn generate(command: GenerateCommand) -> Result<(), Failure> {
 fn init(node: &OneNode, force: bool) -> Result<(), Failure> {
     let cluster: InitializedClusterView = node.connect()?.post(&format!("/v1/admin/init?force={force}"))?;
     print_line(format_args!(
-        "{} initialised the cluster {}: the other nodes join it now",
+        "{} initialised cluster {}: the other nodes will now join it",
         cluster.node, cluster.cluster
     ))?;
     if !cluster.replaces.is_empty() {
         print_line(format_args!(
-            "The cell is empty, and forwards all requests. To fill it, run `playmark reshard --from {}`",
+            "The cell is empty and is forwarding all requests. To fill it, run `playmark reshard --from {}`",
             cluster.replaces.join(" --from ")
         ))?;
     }
@@ -370,23 +374,24 @@ fn init(node: &OneNode, force: bool) -> Result<(), Failure> {
 fn remove(node: &OneNode, name: &str, force: bool) -> Result<(), Failure> {
     let path = format!("/v1/admin/nodes/{}?force={force}", encode_path(name));
     let removed: RemovedNodeView = node.connect()?.delete(&path)?;
-    print_line(format_args!("removed {} at {}", removed.node, removed.confirmed_by.join(", ")))?;
+    print_line(format_args!("removed {}, confirmed by {}", removed.node, removed.confirmed_by.join(", ")))?;
     if !removed.unconfirmed_by.is_empty() {
         print_line(format_args!(
-            "not reached, and will remove it when they connect: {}",
+            "unreachable nodes will remove it when they reconnect: {}",
             removed.unconfirmed_by.join(", ")
         ))?;
     }
     if removed.loses_reports {
         print_line(format_args!(
-            "Reports and erasures that only {} holds are lost, unless it joins again before `playmark reshard` is \
-             done. Stop it, so that it accepts no more.",
+            "Reports and erasures held only by {} will be lost unless it rejoins before `playmark \
+             reshard` finishes. Stop it so it cannot accept any more.",
             removed.node
         ))?;
         return Ok(());
     }
     print_line(format_args!(
-        "If {} is only isolated, keep its data directory: it joins again when it can, and hands over its writes.",
+        "If {} is only isolated, keep its data directory: it will rejoin when it can and hand over its \
+         writes.",
         removed.node
     ))?;
     Ok(())

@@ -13,7 +13,7 @@ use anyhow::Context;
 /// Prints a text to the standard output. A command fails if its result does not arrive.
 pub(super) fn print(text: impl Display) -> anyhow::Result<()> {
     let mut output = io::stdout().lock();
-    write!(output, "{text}").and_then(|()| output.flush()).context("cannot write to the standard output")
+    write!(output, "{text}").and_then(|()| output.flush()).context("cannot write to standard output")
 }
 
 /// Like [`print`], with a line break.

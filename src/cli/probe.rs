@@ -25,25 +25,27 @@ const PEERS_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) enum ProbeCommand {
     /// Succeed if a node accepts writes, or if it serves reads and no other node accepts writes.
     ///
-    /// A service of Kubernetes has no backup servers as HAProxy has, so each pod decides that itself.
+    /// Unlike HAProxy, a Kubernetes Service has no backup servers, so each pod decides for itself.
     Ready {
-        /// `http.listen` of the node.
+        /// The node's `http.listen` address.
         #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7080")]
         node: SocketAddr,
-        /// A name that resolves to all nodes of the region, with the port of `http.listen`.
+        /// A name that resolves to every node in the region, with the `http.listen` port.
         #[arg(long, value_name = "HOST:PORT")]
         peers: String,
     },
-    /// Succeed if it is safe to remove a cell. Each HOST resolves to the nodes of a cell, and PORT is that of
-    /// `admin.listen`.
+    /// Succeed if it is safe to remove a cell. Each HOST resolves to a cell's nodes, and PORT is
+    /// the `admin.listen` port.
     Cells {
-        /// This cell must have all data of its shards, so that it needs no other cell. Repeatable.
+        /// Require this cell to hold all its shards' data, without relying on another cell.
+        /// Repeatable.
         #[arg(long, value_name = "CELL=HOST:PORT", required_unless_present = "unlisted")]
         serving: Vec<Question>,
-        /// No node may forward requests to this cell any more. HOST is another cell. Repeatable.
+        /// Require that no node still forwards requests to this cell. HOST is another cell.
+        /// Repeatable.
         #[arg(long, value_name = "CELL=HOST:PORT")]
         unlisted: Vec<Question>,
-        /// File with an API key of scope `admin`, for nodes with authentication.
+        /// File containing an `admin` API key, if the nodes require one.
         #[arg(long)]
         key_file: Option<PathBuf>,
     },
@@ -83,7 +85,7 @@ fn check_ready(node: SocketAddr, find_peers: impl FnOnce() -> Vec<SocketAddr>) -
     }
     Client::for_pod(node, None)?.get_text("/readyz/reads")?;
     if let Some(peer) = find_writable(find_peers()) {
-        bail!("this node serves only reads, and {peer} accepts writes");
+        bail!("this node is read-only, but {peer} accepts writes");
     }
     Ok(())
 }
@@ -117,8 +119,8 @@ fn check_cells(serving: &[Question], unlisted: &[Question], key_file: Option<&Pa
 
 /// The cells, as the first ready node sees them. Another one may not know the state of its own cell.
 fn list_cells(nodes: &str, key_file: Option<&Path>) -> anyhow::Result<Vec<CellView>> {
-    let context = || format!("no node of {nodes} is ready and answers");
-    let mut last_error = anyhow!("the name has no address");
+    let context = || format!("no ready node responded at {nodes}");
+    let mut last_error = anyhow!("the name does not resolve");
     for address in resolve(nodes).with_context(context)? {
         let client = Client::for_pod(address, key_file)?;
         match client.get_text("/readyz").and_then(|_| client.get::<CellsView>("/v1/admin/cells")) {
@@ -132,7 +134,7 @@ fn list_cells(nodes: &str, key_file: Option<&Path>) -> anyhow::Result<Vec<CellVi
 fn expect_serving(name: &str, cells: &[CellView]) -> anyhow::Result<()> {
     ensure!(
         cells.iter().any(|cell| cell.name == name && cell.state == Some(CellState::Serving)),
-        "the cell {name} is not serving: finish `playmark reshard`, and keep the new cells\n{}",
+        "cell {name} is not serving: finish `playmark reshard` and keep the new cells\n{}",
         format_cells(cells)
     );
     Ok(())
@@ -143,8 +145,7 @@ fn expect_unlisted(name: &str, cells: &[CellView]) -> anyhow::Result<()> {
         // Nodes that have not answered, or have another file, may have the old one.
         ensure!(
             cell.name != name && cell.error.is_none() && cell.nodes_with_other_file.is_empty(),
-            "some nodes may still list the cell {name}: retire it in all regions, and try again in two \
-             minutes\n{}",
+            "some nodes may still list cell {name}: retire it in all regions and retry in two minutes\n{}",
             format_cells(cells)
         );
     }

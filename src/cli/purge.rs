@@ -25,12 +25,12 @@ pub(super) fn run(node: &OneNode) -> Result<(), Failure> {
         return Err(anyhow!("purge failed: {error}").into());
     }
     if status.purge.purged_up_to_ms == requested.purged_up_to_ms {
-        return Err(anyhow!("the node has restarted during the purge: run the command again").into());
+        return Err(anyhow!("the node restarted during the purge: run the command again").into());
     }
-    print_line(format_args!("{}.{}: the store's files have no erased data", status.name, status.region))?;
+    print_line(format_args!("{}.{}: the store's files contain no erased data", status.name, status.region))?;
     if status.damage.is_some() {
         print_line(
-            "if the data directory has `store.damaged`, that may still have some: remove it yourself",
+            "`store.damaged` in the data directory may still contain some: if it exists, remove it manually",
         )?;
     }
     Ok(())

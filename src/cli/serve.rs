@@ -89,7 +89,7 @@ pub(super) fn run(flags: &ServeFlags) -> Result<(), Failure> {
     let mut config = Config::load(flags.config.as_deref(), &flags.overrides()).map_err(Failure::usage)?;
     let (filter, log_writer) = start_log(&config.log).map_err(Failure::Usage)?;
     let file = flags.config.as_deref().map(|file| tracing::field::display(file.display()));
-    tracing::info!(version = VERSION, config = file, "playmark starts");
+    tracing::info!(version = VERSION, config = file, "starting Playmark");
     log_warnings(&config);
     raise_files_limit(files_per_connection(&config));
     config.node.rocks.open_files = store_files(files_per_connection(&config));
@@ -125,10 +125,10 @@ async fn serve(config: Config, pod: Option<Pod>) -> Result<(), Failure> {
     let terminate = signal(SignalKind::terminate())?;
     let interrupt = signal(SignalKind::interrupt())?;
     if http.unauthenticated {
-        tracing::warn!("http.unauthenticated: clients can read and write all profiles without a credential");
+        tracing::warn!("http.unauthenticated: clients can read and write all profiles without credentials");
     }
     if clock_offset_ms != 0 {
-        tracing::warn!(clock_offset_ms, "system time has a test offset: do not use in production");
+        tracing::warn!(clock_offset_ms, "clock is offset for testing: do not use in production");
     }
     // The sockets refuse connections until they listen.
     let player_socket = retry(async || bind("http.listen", http.listen)).await.map_err(Failure::startup)?;
@@ -247,7 +247,7 @@ impl RunningNode {
             self.connections.start_draining();
             tracing::info!(
                 seconds = drain.as_secs(),
-                "node drains: health checks fail, and requests are served"
+                "draining: failing health checks but still serving requests"
             );
             ended = tokio::select! {
                 () = sleep(drain) => None,
@@ -264,7 +264,7 @@ impl RunningNode {
             let _ = servers.await;
             return Ok(ended?);
         }
-        tracing::info!("node shuts down");
+        tracing::info!("shutting down");
         let too_slow = |_| anyhow!("the node did not shut down within {SHUTDOWN_TIMEOUT:?}");
         let stopping_since = Instant::now();
         let _ = timeout(SHUTDOWN_TIMEOUT, servers).await.map_err(too_slow)?;
@@ -298,7 +298,7 @@ fn listen(key: &str, socket: TcpSocket) -> anyhow::Result<TcpListener> {
 
 fn listen_error(key: &str, address: SocketAddr, error: io::Error) -> anyhow::Error {
     let hint = if error.kind() == io::ErrorKind::AddrInUse {
-        " (a node takes two ports: that of http.listen, and the next one unless you set admin.listen)"
+        " (a node uses two ports: http.listen and, unless you set admin.listen, the next one)"
     } else {
         ""
     };
@@ -313,7 +313,7 @@ fn open_socket(address: SocketAddr) -> io::Result<TcpSocket> {
 }
 
 fn start_workers() -> anyhow::Result<Workers> {
-    Workers::start().context("cannot start the threads that serve requests")
+    Workers::start().context("cannot start the HTTP worker threads")
 }
 
 /// Waits until the node has caught up. Tells the operator and the service manager if that needs an
@@ -326,7 +326,7 @@ async fn wait_until_caught_up(node: &Handle) {
             Some(Readiness::CaughtUp) => return,
             Some(Readiness::Uninitialized) if !is_notified && started_at.elapsed() >= OPERATOR_DELAY => {
                 if let Some(refusal) = node.operator().refusal() {
-                    tracing::warn!(refusal, "node cannot catch up: a peer has refused it");
+                    tracing::warn!(refusal, "cannot catch up: a peer refused this node");
                 } else if node.operator().is_restored() {
                     tracing::warn!(
                         "node was restored, and no reachable peer has caught up: check the network"
@@ -390,15 +390,12 @@ fn start_failure(error: StartError) -> Failure {
 /// Raises the soft limit of open files to the hard one, because each connection needs a file.
 fn raise_files_limit(files_per_connection: usize) {
     if let Err(error) = platform::raise_files_limit() {
-        tracing::warn!(%error, "cannot raise the limit of open files");
+        tracing::warn!(%error, "cannot raise the open-file limit");
     }
     grow_files_table();
     let connections = connections_for_files(files_per_connection);
     if connections < listener::CONNECTIONS_MAX {
-        tracing::warn!(
-            connections,
-            "the limit of open files allows few connections: raise it (`ulimit -Hn`)"
-        );
+        tracing::warn!(connections, "low open-file limit restricts connections: raise it (`ulimit -Hn`)");
     }
 }
 
@@ -507,10 +504,7 @@ fn watch_log_filter(flags: &ServeFlags, filter: FilterHandle) -> anyhow::Result<
         let config = Config::load(Some(&file), &flags)?;
         filter.reload(parse_filter(&config.log)?)?;
         if previous.is_some() {
-            tracing::info!(
-                filter = config.log.filter,
-                "log.filter applied: other changed keys need a restart"
-            );
+            tracing::info!(filter = config.log.filter, "log.filter applied: other changes require a restart");
         }
         anyhow::Ok(())
     })?;

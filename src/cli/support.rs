@@ -21,9 +21,7 @@ pub(super) fn run(node: &OneNode) -> Result<(), Failure> {
     let config =
         node.config().filter(|file| *file != Path::new(INSTALLED_CONFIG) || fs::File::open(file).is_ok());
     if config.is_none() {
-        print_note(
-            "The bundle has no configuration: run this as root on the node's machine, or add --config.",
-        );
+        print_note("Configuration not included: run this as root on the node's machine, or add --config.");
     }
     Ok(print(collect(&node.connect()?, config)?)?)
 }

@@ -51,7 +51,7 @@ fn check_one_cluster(statuses: &[StatusView]) -> anyhow::Result<()> {
     let clusters: BTreeSet<_> = statuses.iter().map(|status| status.cluster.as_str()).collect();
     if clusters.len() > 1 {
         let names = Vec::from_iter(clusters).join(", ");
-        bail!("these nodes belong to different clusters or cells ({names}): verify each one by itself");
+        bail!("these nodes belong to different clusters or cells ({names}): verify each separately");
     }
     Ok(())
 }
@@ -62,7 +62,7 @@ fn compare_settings(statuses: &[StatusView]) -> anyhow::Result<()> {
         for other in &statuses[1..] {
             if other.settings.get(key) != Some(value) {
                 let first = &statuses[0].name;
-                bail!("{key} differs between {first} and {}: set the same on every node", other.name);
+                bail!("{key} differs between {first} and {}: use the same value on every node", other.name);
             }
         }
     }
@@ -153,8 +153,8 @@ fn print_findings(findings: &Findings) -> anyhow::Result<()> {
         let count = in_flight.len();
         let others = usize::from(SHARDS) - in_flight.len();
         bail!(
-            "{count} shards had writes in flight at every comparison; in the {others} others, {names} have \
-             the same data: check that all links are up, and run this again"
+            "{count} shards had writes in flight at every comparison; {names} have the same data in the \
+             other {others}: check that all links are up, then retry"
         );
     }
     print_line(format_args!("{names} have the same data: {registers} registers in {SHARDS} shards"))?;
@@ -191,12 +191,12 @@ fn compare(one: &ShardView, other: &ShardView) -> (Vec<String>, usize) {
         }
         let separator = if content.is_empty() { "" } else { " / " };
         let register = if profile == ProfileId::of_cell().as_str() {
-            "the descriptor of the cell".to_owned()
+            "the cell descriptor".to_owned()
         } else {
             format!("{profile}{separator}{content}, {slot}")
         };
         differences.push(format!(
-            "{register}: {} at {}; {} at {}",
+            "{register}: {} on {}; {} on {}",
             describe(first),
             one.name,
             describe(second),
@@ -245,8 +245,8 @@ mod tests {
     fn compares_the_content_of_registers_without_writes_in_flight() {
         let [ada, bo] = [register("ada", 5, "a"), register("bo", 6, "b")];
         let rewritten = ShardRegisterView { version: 7, ..register("ada", 5, "a") };
-        let missing = "ada / film, session 1: 5 ms, count 1 at eu; nothing at us";
-        let corrupt = "ada / film, session 1: 5 ms, count 1 at eu; 5 ms, count 1 at us";
+        let missing = "ada / film, session 1: 5 ms, count 1 on eu; nothing on us";
+        let corrupt = "ada / film, session 1: 5 ms, count 1 on eu; 5 ms, count 1 on us";
         for (up_to, registers, expected) in [
             (9, vec![bo.clone()], (vec![missing], 0)),
             (4, vec![bo.clone()], (vec![], 2)),

@@ -24,7 +24,9 @@ pub(super) fn create_or_check(directory: &Path) -> Result<(), StoreError> {
             check_format(directory, &format)?;
             finish_creation(directory).map_err(|error| io_error(directory, &error))
         }
-        Ok(None) => Err(cannot_open(directory, &"the directory has a database that is not a playmark store")),
+        Ok(None) => {
+            Err(cannot_open(directory, &"the directory contains a database that is not a playmark store"))
+        }
         Err(error) if is_transient(&error) => Err(io_error(directory, &error)),
         Err(error) => Err(cannot_open(directory, &error)),
     }
@@ -136,7 +138,7 @@ pub(super) fn open_error(directory: &Path, error: rocksdb::Error) -> StoreError 
     let is_unreadable =
         text.contains("Direct I/O is not supported") || text.contains("options incompatible with filesystem");
     if is_locked {
-        io_error(directory, &"another process has it open; stop that process, or wait until it ends")
+        io_error(directory, &"another process has it open; stop that process or wait for it to exit")
     } else if is_unreadable {
         io_error(directory, &error)
     } else if matches!(error.kind(), ErrorKind::InvalidArgument | ErrorKind::NotSupported) {

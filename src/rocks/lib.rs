@@ -181,7 +181,7 @@ impl RocksStore {
     fn check_not_failed(&self) -> Result<(), StoreError> {
         match &self.failed {
             Some(error) => {
-                Err(StoreError::Io(format!("an earlier write failed, and may be stored: {error}")))
+                Err(StoreError::Io(format!("an earlier write failed but may have been stored: {error}")))
             }
             None => Ok(()),
         }

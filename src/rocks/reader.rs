@@ -322,7 +322,7 @@ impl RocksReader {
 }
 
 fn corrupt_title() -> StoreError {
-    StoreError::Corrupt("a title has a wrong checksum".into())
+    StoreError::Corrupt("a title failed its checksum".into())
 }
 
 impl Read for RocksReader {

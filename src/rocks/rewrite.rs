@@ -137,7 +137,7 @@ impl Rewrite {
             let family = Family::ALL.into_iter().find(|family| family.name() == column_family_name);
             // The library does not return the errors of compactions.
             let Some(family) = family.filter(|_| self.repeated.insert(name.clone())) else {
-                return Err(StoreError::Io(format!("RocksDB has not compacted {name}: see its LOG")));
+                return Err(StoreError::Io(format!("RocksDB did not compact {name}: see its LOG")));
             };
             self.steps.push_back(KeyRange { family, first: start_key, last: end_key });
         }

@@ -116,7 +116,7 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
                     // been replaced.
                     Err(error) => {
                         RELOAD_ERRORS.lock().insert(first.clone(), error.to_string());
-                        tracing::warn!(%error, "cannot reload file: keeping its last valid content");
+                        tracing::warn!(%error, "cannot reload file: keeping the last valid version");
                     }
                 }
             }
@@ -166,7 +166,7 @@ impl<T: Send + Sync + 'static> Reloaded<T> {
 fn read<T>(path: &Path, parse: fn(&[u8]) -> Result<T, String>) -> Result<T, Box<dyn Error>> {
     let length = fs::metadata(path)?.len();
     if length > FILE_BYTES_MAX {
-        return Err(format!("it has {length} bytes, but the maximum is {FILE_BYTES_MAX}").into());
+        return Err(format!("file is {length} bytes, but the maximum is {FILE_BYTES_MAX}").into());
     }
     Ok(parse(&fs::read(path)?)?)
 }

@@ -29,7 +29,7 @@ impl PemError {
 /// Reads the certificates of a file, which must contain at least one.
 pub fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, PemError> {
     match CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
-        Ok(certificates) if certificates.is_empty() => Err(PemError::new(path, "no certificate in it")),
+        Ok(certificates) if certificates.is_empty() => Err(PemError::new(path, "no certificate found")),
         Ok(certificates) => Ok(certificates),
         Err(error) => Err(PemError::new(path, &error)),
     }

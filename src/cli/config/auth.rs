@@ -26,8 +26,8 @@ pub(super) fn read(reader: &mut Reader<'_>) -> AuthOptions {
         if claims.audiences == Audiences::Only(Vec::new()) {
             reader.add_problem(
                 "auth.audience",
-                "is required with bearer tokens, or those for the issuer's other services would work here: \
-                 set it to the `aud` of tokens for Playmark, or to \"*\" if the issuer signs no others",
+                "is required with bearer tokens, to reject those meant for other services: set it to the \
+                 `aud` of Playmark's tokens, or to \"*\" if the issuer signs no others",
             );
         }
     } else {
@@ -82,7 +82,7 @@ fn read_audiences(reader: &mut Reader<'_>) -> Audiences {
         return Audiences::Any;
     }
     if names.iter().any(|name| name.is_empty() || name == "*") {
-        reader.add_problem("auth.audience", "must be names that are not empty, or \"*\" alone");
+        reader.add_problem("auth.audience", "must be non-empty names, or just \"*\"");
     }
     Audiences::Only(names)
 }
@@ -93,7 +93,7 @@ fn read_viewer_scopes(reader: &mut Reader<'_>) -> BTreeSet<Scope> {
         if let Some(scope) = Scope::parse(&name).ok().filter(|scope| scope.is_for_viewers()) {
             scopes.insert(scope);
         } else {
-            let fix = "is not a scope for viewers; use play, read, write, events";
+            let fix = "is not a viewer scope; use play, read, write or events";
             reader.add_problem("auth.viewer_scopes", &format!("\"{name}\" {fix}"));
         }
     }
@@ -118,12 +118,12 @@ fn discover(reader: &mut Reader<'_>, issuers: &[String]) -> Option<JwksLocation>
     let location = match issuers {
         [] => return None,
         [issuer] => JwksLocation::discover(issuer),
-        _ => Err("it has several"),
+        _ => Err("found several"),
     };
     let fix = "or set auth.jwks_url, auth.jwks_file or auth.jwt_secret_file";
     reader.check(
         "auth.issuer",
-        location.map_err(|error| format!("must be one URL to find its keys at ({error}); {fix}")),
+        location.map_err(|error| format!("must be a single URL for key discovery ({error}); {fix}")),
     )
 }
 
@@ -137,7 +137,7 @@ fn read_jwks(reader: &mut Reader<'_>, location: Option<JwksLocation>) -> Option<
         return file.map(Jwks::File);
     };
     if file.is_some() {
-        reader.add_problem("auth.jwks_url", "contradicts auth.jwks_file: remove one of them");
+        reader.add_problem("auth.jwks_url", "conflicts with auth.jwks_file: remove one of them");
     }
     Some(Jwks::Remote { location, ca })
 }

@@ -46,7 +46,7 @@ impl Environment {
         if self.ignored.is_empty() {
             return None;
         }
-        Some(format!("the node ignores these variables, which set no key: {}", self.ignored.join(", ")))
+        Some(format!("ignoring unknown environment variables: {}", self.ignored.join(", ")))
     }
 
     fn add(&mut self, name: &str, value: &OsStr) {
@@ -69,9 +69,9 @@ impl Environment {
         let distance = |key: &str| damerau_levenshtein(&flat, &key.replace('.', "_"));
         let closest = keys().into_iter().min_by_key(|key| distance(key)).expect("there are keys");
         if rest == INIT_CLUSTER {
-            self.problems.push(format!("{name}: sets no key: {RUN_INIT}"));
+            self.problems.push(format!("{name}: unknown variable: {RUN_INIT}"));
         } else if rest.contains("__") || distance(closest) <= (flat.len() / CHARS_PER_MISTAKE).max(1) {
-            self.problems.push(format!("{name}: sets no key; did you mean {}?", variable_name(closest)));
+            self.problems.push(format!("{name}: unknown variable; did you mean {}?", variable_name(closest)));
         } else {
             self.ignored.push(name.to_owned());
         }
@@ -91,7 +91,7 @@ fn parse_value(value: &OsStr) -> Result<Value, &'static str> {
         // A name such as `0x10` or `1_000` must stay as it is.
         Ok(Value::Integer(number)) if number.to_string() == text => Ok(number.into()),
         Err(_) if text.starts_with('[') && text.ends_with(']') => {
-            Err(r#"must be a list as in TOML, such as ["a", "b"]"#)
+            Err(r#"must be a TOML list, such as ["a", "b"]"#)
         }
         Ok(_) | Err(_) => Ok(text.into()),
     }

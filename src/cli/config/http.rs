@@ -64,7 +64,7 @@ fn default_admin_address(listen: SocketAddr) -> SocketAddr {
 fn check(reader: &mut Reader<'_>, options: &HttpOptions) {
     let is_anonymous = !options.auth.is_enabled();
     if options.unauthenticated && !is_anonymous {
-        reader.add_problem("http.unauthenticated", "contradicts the section `auth`: remove one of them");
+        reader.add_problem("http.unauthenticated", "conflicts with the `auth` section: remove one of them");
     }
     for (key, listen) in [("http.listen", options.listen), ("admin.listen", options.admin_listen)] {
         if !is_anonymous || options.unauthenticated || listen.ip().is_loopback() {
@@ -83,16 +83,16 @@ fn check(reader: &mut Reader<'_>, options: &HttpOptions) {
     if overlaps(options.listen, options.admin_listen) {
         reader.add_problem(
             "admin.listen",
-            &format!("overlaps http.listen, {}: choose another port", options.listen),
+            &format!("conflicts with http.listen ({}): choose another port", options.listen),
         );
     }
     if options.listen.port() == u16::MAX && reader.value("admin.listen").is_none() {
-        reader.add_problem("admin.listen", "is required, because no port follows that of http.listen");
+        reader.add_problem("admin.listen", "is required when http.listen uses the highest port");
     }
     if options.trusted_proxies.iter().any(|network| network.prefix_len() == 0) {
         reader.add_warning(
             "http.trusted_proxies",
-            "has all addresses, so any client can evade its rate limit: list only those of your proxies",
+            "matches every address, so any client can evade its rate limit: list only your proxies",
         );
     }
     if options.admin_tls && reader.value("http.certificate").is_none() {
@@ -161,8 +161,8 @@ fn read_limits(reader: &mut Reader<'_>) -> limits::LimitOptions {
         reader.add_problem(
             "limits.titles_per_profile",
             &format!(
-                "must be at least {titles_min}, or 0 for no limit, \
-                 because a node permanently erases the titles beyond it in every region"
+                "must be at least {titles_min}, or 0 for no limit, because excess titles are permanently \
+                 erased in every region"
             ),
         );
     }

@@ -40,8 +40,7 @@ fn read_path(
         return reader.file(key);
     }
     let Some(dir) = reader.string(CERTS_DIR) else {
-        let fix =
-            format!("is required: set it, or {CERTS_DIR} to a folder with the files of `playmark certs`");
+        let fix = format!("is required: set it, or point {CERTS_DIR} at the output of `playmark certs`");
         reader.add_problem(key, &fix);
         return None;
     };
@@ -62,8 +61,8 @@ fn find_certificate(reader: &mut Reader<'_>, dir: &Path) -> Option<PathBuf> {
     found.retain(|path| path.extension().is_some_and(|it| it == "crt") && !path.ends_with(CA_CERTIFICATE));
     if found.len() != 1 {
         let fix = format!(
-            "{} has {} files *.crt besides {CA_CERTIFICATE}: keep only this node's certificate there, or set \
-             replication.certificate",
+            "{} contains {} *.crt files besides {CA_CERTIFICATE}: keep only this node's certificate \
+             there, or set replication.certificate",
             dir.display(),
             found.len()
         );
@@ -91,7 +90,7 @@ pub(super) fn read_name(reader: &mut Reader<'_>, paths: Option<&TlsPaths>) -> Op
                 let names: Vec<_> = candidates.iter().map(|labels| labels.join(".")).collect();
                 reader.add_problem(
                     key,
-                    &format!("is required, because the certificate is for {}", names.join(" and ")),
+                    &format!("is required because the certificate is for {}", names.join(" and ")),
                 );
                 return None;
             }

@@ -38,7 +38,7 @@ pub(super) fn read(reader: &mut Reader<'_>) -> Log {
     if let Err(error) = check_filter(&filter) {
         reader.add_problem(
             "log.filter",
-            &format!("\"{filter}\": {error}; use for example \"info\" or \"info,playmark_transport=debug\""),
+            &format!("\"{filter}\": {error}; try \"info\" or \"info,playmark_transport=debug\""),
         );
     }
     let format = match reader.string("log.format").as_deref() {
@@ -56,12 +56,12 @@ fn check_filter(filter: &str) -> Result<(), String> {
     let targets = filter.parse::<Targets>().map_err(|error| error.to_string())?;
     // A word such as `warning` counts as the name of a module, and would hide the errors of all others.
     if targets.default_level().is_none() {
-        return Err("needs one of the levels error, warn, info, debug and trace for all modules".to_owned());
+        return Err("needs a default level: error, warn, info, debug or trace".to_owned());
     }
     for (target, _) in &targets {
         let name = target.split("::").next().unwrap_or_default();
         if name.contains(['-', ' ']) || (name.starts_with("playmark") && !CRATES.contains(&name)) {
-            return Err(format!("no module has the name \"{name}\""));
+            return Err(format!("unknown module \"{name}\""));
         }
     }
     Ok(())

@@ -13,7 +13,7 @@ pub(super) const INIT_CLUSTER: &str = "init_cluster";
 
 /// The remedy for [`INIT_CLUSTER`].
 pub(super) const RUN_INIT: &str =
-    "remove it; for a new cluster, start all nodes and run `playmark init` for one";
+    "remove it; for a new cluster, start all nodes and run `playmark init` on one";
 
 /// The only key whose value may be empty.
 const SCOPE_PREFIX: &str = "auth.scope_prefix";
@@ -40,11 +40,11 @@ impl<'a> Reader<'a> {
         find_unknown(&root, "", &mut unknown);
         for key in unknown {
             if key == INIT_CLUSTER {
-                self.add_problem(&key, &format!("is not a key: {RUN_INIT}"));
+                self.add_problem(&key, &format!("unknown key: {RUN_INIT}"));
                 continue;
             }
             let closest = keys().into_iter().min_by_key(|known| levenshtein(&key, known)).unwrap_or_default();
-            self.add_problem(&key, &format!("is not a key; did you mean {closest}?"));
+            self.add_problem(&key, &format!("unknown key; did you mean {closest}?"));
         }
         Ok(())
     }
@@ -121,7 +121,7 @@ impl<'a> Reader<'a> {
     /// Reads a list of strings, or a single one.
     pub(super) fn strings(&mut self, key: &str) -> Vec<String> {
         if self.value(key).as_ref().and_then(Value::as_str).is_some_and(|text| text.contains(',')) {
-            self.add_problem(key, r#"has a comma, but is one string: write a list, such as ["a", "b"]"#);
+            self.add_problem(key, r#"is a single string containing a comma: use a list, such as ["a", "b"]"#);
             return Vec::new();
         }
         let strings = self.convert(key, "a list of strings", |value| match value.as_array() {

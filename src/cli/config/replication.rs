@@ -85,7 +85,7 @@ fn check_addresses(
     if let Advertise::Address(address) = advertise
         && address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified())
     {
-        let fix = format!("no peer can dial {address}: set it to the address of this machine");
+        let fix = format!("peers cannot dial {address}: set it to this machine's address");
         reader.add_problem("replication.advertise", &fix);
     }
     for address in join {
@@ -95,15 +95,16 @@ fn check_addresses(
     }
     if join.len() > JOIN_MAX {
         let found = join.len();
-        let fix = format!("lists {found} addresses, but the maximum is {JOIN_MAX}: use one DNS name for all");
+        let fix =
+            format!("lists {found} addresses, but the maximum is {JOIN_MAX}: use a single DNS name instead");
         reader.add_problem("replication.join", &fix);
     }
     let is_unspecified = listen.is_some_and(|listen| listen.ip().is_unspecified());
     if !join.is_empty() && *advertise == Advertise::Listen && is_unspecified {
         reader.add_problem(
             "replication.advertise",
-            "is required if the node joins others and listens on all addresses: set it to the host:port at \
-             which peers reach the node, or to none",
+            "is required if the node joins others and listens on all addresses: set it to the host:port \
+             that peers should dial, or to none",
         );
     }
 }
@@ -123,8 +124,9 @@ fn check_reachable(
     if listen.ip().is_loopback()
         && let Some(address) = addresses.into_iter().find(|address| !is_loopback(address))
     {
-        let fix =
-            format!("{listen} is on loopback, but {address} is not: set it to an address of the network");
+        let fix = format!(
+            "{listen} is on loopback, but {address} is not: set it to an address that peers can reach"
+        );
         reader.add_warning("replication.listen", &fix);
     }
 }
@@ -138,7 +140,7 @@ fn read_peers(reader: &mut Reader<'_>, cluster: &str) -> Option<Vec<PeerAddress>
     const KEY: &str = "replication.peers";
     let Some(value) = reader.value(KEY) else { return Some(Vec::new()) };
     let Some(values) = value.as_array() else {
-        reader.add_problem(KEY, "must be a list: one [[replication.peers]] table for each peer");
+        reader.add_problem(KEY, "must be a list: one [[replication.peers]] table per peer");
         return None;
     };
     if values.len() > PEERS_MAX {

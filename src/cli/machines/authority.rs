@@ -30,15 +30,15 @@ impl Authority {
             certs::make_ca(cluster, path, Clock::wall()).map_err(to_failure)?;
             // In another directory, an operator gets a second CA by mistake.
             print_line(format_args!(
-                "{}: created a new CA. If the cluster already runs, use its folder `{FOLDER}` instead",
+                "{}: created a new CA. If the cluster is already running, use its `{FOLDER}` folder instead",
                 path.display()
             ))?;
         }
         let owner = certs::read_cluster_name(path).map_err(to_failure)?;
         if owner != cluster {
             return Err(Failure::Usage(anyhow!(
-                "cluster: {} is of another cluster, {owner}. To add cells to that one, list them as [[cells]] \
-                 in its description",
+                "cluster: {} belongs to another cluster, {owner}. To add cells to it, list them as \
+                 [[cells]] in its description",
                 path.display()
             )));
         }

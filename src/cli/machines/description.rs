@@ -96,7 +96,7 @@ impl Description {
             toml::from_str(&fs::read_to_string(file)?)?;
         let mut entries = Vec::new();
         for (region, addresses) in &regions {
-            ensure!(!addresses.is_empty(), "regions.{region}: name at least one machine");
+            ensure!(!addresses.is_empty(), "regions.{region}: list at least one machine");
             entries.extend(addresses.iter().map(|(name, address)| (region, name, address)));
         }
         entries.sort_by_key(|(_, _, address)| address.span().start);
@@ -106,7 +106,7 @@ impl Description {
             let machine = parse_machine(name, region, cell, *address.get_ref(), &machines);
             machines.push(machine.with_context(|| format!("regions.{region}.{name}"))?);
         }
-        ensure!(!machines.is_empty(), "regions: name at least one machine");
+        ensure!(!machines.is_empty(), "regions: list at least one machine");
         check_cells(&cells, &machines)?;
         if let Some(Upload { to, .. }) = &upload {
             // The destination is inserted into a systemd unit as a single word.
@@ -138,11 +138,11 @@ pub(super) fn check_certificate(certificate: &Certificate) -> anyhow::Result<()>
 fn find_cell<'a>(cells: &'a [CellMachines], machine: &str) -> anyhow::Result<&'a str> {
     let mut owners = cells.iter().filter(|cell| cell.machines.iter().any(|name| name == machine));
     let Some(owner) = owners.next() else {
-        bail!("cells: no cell has the machine {machine}: add it to one, or remove it from [regions]");
+        bail!("cells: machine {machine} is not in any cell: add it to one, or remove it from [regions]");
     };
     ensure!(
         owners.next().is_none(),
-        "cells: two cells have the machine {machine}: a new cell needs new machines"
+        "cells: machine {machine} is in two cells: a new cell needs new machines"
     );
     Ok(&owner.name)
 }
@@ -154,10 +154,10 @@ fn check_cells(cells: &[CellMachines], machines: &[Machine]) -> anyhow::Result<(
     let layout = cells.iter().map(|cell| Cell { name: cell.name.clone(), shards: cell.shards });
     Layout::new(layout.collect()).context("cells")?;
     for cell in cells {
-        ensure!(!cell.machines.is_empty(), "cells: {} has no machine", cell.name);
+        ensure!(!cell.machines.is_empty(), "cells: {} has no machines", cell.name);
         for name in &cell.machines {
             let exists = machines.iter().any(|machine| machine.name.name() == name);
-            ensure!(exists, "cells: {} has the machine {name}, which is not in [regions]", cell.name);
+            ensure!(exists, "cells: {} lists machine {name}, which is not in [regions]", cell.name);
         }
     }
     Ok(())
@@ -171,8 +171,8 @@ fn parse_machine(
     others: &[Machine],
 ) -> anyhow::Result<Machine> {
     let is_taken = name == authority::FOLDER || others.iter().any(|other| other.name.name() == name);
-    ensure!(!is_taken, "another folder has this name: choose another one");
-    ensure!(others.iter().all(|other| other.address != address), "another machine has the address {address}");
-    ensure!(!address.is_unspecified(), "must be the address at which the other machines reach this one");
+    ensure!(!is_taken, "this folder name is already taken: choose another");
+    ensure!(others.iter().all(|other| other.address != address), "another machine already uses {address}");
+    ensure!(!address.is_unspecified(), "must be an address that the other machines can reach");
     Ok(Machine { name: NodeName::new(name, region.parse()?, cluster)?, address })
 }

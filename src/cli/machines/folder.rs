@@ -84,7 +84,11 @@ impl Folder<'_> {
                 for entry in entries {
                     let name = entry?.file_name();
                     let is_ours = PARTS.iter().any(|part| name == *part);
-                    ensure!(is_ours, "{path} has {}, which would be lost: move it away", name.display());
+                    ensure!(
+                        is_ours,
+                        "{path} contains {}, which would be lost: move it elsewhere",
+                        name.display()
+                    );
                 }
                 fs::remove_dir_all(&self.path).with_context(|| path.to_string())?;
             }
@@ -191,7 +195,7 @@ impl Folder<'_> {
             ("replication.certificate", file(&format!("{}.crt", name.name()))),
             ("replication.key", file(&format!("{}.key", name.name()))),
         ] {
-            ensure!(find(&mut table, key).is_none(), "node.{key}: this command sets it: remove it");
+            ensure!(find(&mut table, key).is_none(), "node.{key}: is set by this command: remove it");
             set_default(&mut table, key, value)?;
         }
         ensure!(!table.contains_key("cells_file"), "node.cells_file: list the cells as [[cells]] instead");
@@ -203,7 +207,7 @@ impl Folder<'_> {
         set_default(&mut table, "backup.interval_h", 24.into())?;
         if self.description.load_balancer.is_some() {
             let has_tls = find(&mut table, "http.certificate").is_some();
-            ensure!(!has_tls, "node.http.certificate: contradicts [load_balancer]: remove one of them");
+            ensure!(!has_tls, "node.http.certificate: conflicts with [load_balancer]: remove one of them");
             let proxies: Vec<_> = machines.iter().map(|machine| machine.address.to_string()).collect();
             set_default(&mut table, "http.trusted_proxies", proxies.into())?;
         }

@@ -1,6 +1,7 @@
 #!/bin/sh
-# Installs the files of this folder on a machine with Debian, and restarts their services. Run it as root, on one
-# machine at a time. It skips the monitoring if Prometheus is not installed, unless the description has [alerts].
+# Installs this folder on a Debian machine and restarts the affected services. Run it as root, one
+# machine at a time. Monitoring is skipped if Prometheus is not installed, unless the description
+# includes [alerts].
 #
 # Written by `playmark generate machines`.
 set -eu
@@ -8,10 +9,10 @@ cd "$(dirname "$0")"
 
 # need PROGRAM: fails unless the package of this name is installed.
 need() {
-  command -v "$1" >/dev/null || { echo "$1 is missing: install its package, and run this again" >&2; exit 2; }
+  command -v "$1" >/dev/null || { echo "$1 is missing: install its package and run this again" >&2; exit 2; }
 }
 
-# restart_with SERVICE FILE: restarts a service of another package, with this addition to its unit.
+# restart_with SERVICE FILE: installs a drop-in for another package's service and restarts it.
 restart_with() {
   install -D -m 644 "$2" "/etc/systemd/system/$1.service.d/playmark.conf"
   systemctl daemon-reload
@@ -21,17 +22,17 @@ restart_with() {
 
 is_installed() { cmp -s "$1" "/etc/$1"; }
 
-# With another CA and other secrets, the node would lose its peers, and reject all keys and session tokens.
+# A different CA and secrets would cut the node off and invalidate all keys and session tokens.
 if [ -e /etc/playmark/ca.crt ] && ! is_installed playmark/ca.crt; then
-  echo "this folder has another CA than /etc/playmark/ca.crt, so nothing was installed." >&2
-  echo "Run 'playmark generate machines' again, with the --out that has the cluster's folder 'authority'." >&2
+  echo "this folder's CA differs from /etc/playmark/ca.crt, so nothing was installed." >&2
+  echo "Run 'playmark generate machines' again with the --out that contains the cluster's 'authority' folder." >&2
   echo "To replace the CA on purpose, delete /etc/playmark/ca.crt first." >&2
   exit 2
 fi
 
-# The node would refuse its data, which belongs to its cell for life.
+# The node would refuse its data, which is permanently tied to its cell.
 if [ -e /etc/playmark/ca.crt ] && ! grep -qxF "$(grep '^cluster = ' playmark/playmark.toml)" /etc/playmark/playmark.toml; then
-  echo "this folder is for another cell than /etc/playmark/playmark.toml, so nothing was installed." >&2
+  echo "this folder is for a different cell than /etc/playmark/playmark.toml, so nothing was installed." >&2
   echo "A new cell needs new machines. To reuse this one, delete /etc/playmark/ca.crt and the node's data first." >&2
   exit 2
 fi
@@ -48,17 +49,17 @@ if [ -d probe ] && command -v prometheus >/dev/null; then need prometheus-blackb
 
 install -d /etc/playmark
 install -m 640 -g playmark playmark/* /etc/playmark/
-# Only for the commands of root. The node needs just its hash.
+# Only root's commands use this key. The node just needs its hash.
 chmod 600 /etc/playmark/operator.key
-# The restart would stop a node that runs, and not start it again.
+# Check first: with a bad configuration, the node would not come back up.
 (cd / && runuser -u playmark -- playmark check --config /etc/playmark/playmark.toml)
 systemctl enable --quiet playmark
 systemctl restart playmark
 
-# A reload closes the idle connections of players, so it needs a reason.
+# Reload only when needed, because it closes players' idle connections.
 reload_due=/etc/haproxy/playmark.reload-due
 if [ -d haproxy ] && ! { is_installed haproxy/haproxy.cfg && is_installed haproxy/playmark.pem; }; then
-  # If this run fails, the next one finds the files installed, although HAProxy does not use them yet.
+  # If this run fails, the next must still reload, even though the files are already installed.
   touch $reload_due
   install -m 600 haproxy/playmark.pem haproxy/haproxy.cfg /etc/haproxy/
 fi

@@ -23,9 +23,9 @@ use super::{
 
 #[derive(Args, Debug)]
 pub(super) struct MachinesFlags {
-    /// TOML file that describes the cluster. docs/operations/tutorial.md has an example.
+    /// TOML file describing the cluster. See docs/operations/tutorial.md for an example.
     description: PathBuf,
-    /// Directory for the folders. A second run keeps the CA and the keys, and renews the certificates.
+    /// Output directory. Rerunning renews the certificates but keeps the CA and keys.
     #[arg(long)]
     out: PathBuf,
 }
@@ -38,20 +38,23 @@ pub(super) fn run(MachinesFlags { description: file, out }: &MachinesFlags) -> R
         let folder = Folder { path: out.join(machine.name.name()), machine, description: &description };
         folder.write(&authority)?;
         let path = folder.path.display();
-        print_line(format_args!("{path}: copy it to {}, and run its `install` as root", machine.address))?;
+        print_line(format_args!("{path}: copy it to {} and run its `install` as root", machine.address))?;
     }
     for cell in &description.cells {
         if let [machine] = cell.machines.as_slice() {
             print_note(format_args!(
-                "playmark: warning: {machine} is the only machine of the cell {}, whose viewers get errors \
-                 whenever it stops: add another one",
+                "playmark: warning: {machine} is the only machine in cell {}, so viewers will get errors \
+                 whenever it is down: add another",
                 cell.name
             ));
         }
     }
     if description.alerts.is_none() {
-        print_line(format_args!("the description has no [alerts], so these machines notify no one"))?;
+        print_line(format_args!("the description has no [alerts] section, so no one will be notified"))?;
     }
-    print_line(format_args!("{}: keep it secret, and copy it to no machine", authority.path.display()))?;
+    print_line(format_args!(
+        "{}: keep it secret, and do not copy it to any machine",
+        authority.path.display()
+    ))?;
     Ok(())
 }

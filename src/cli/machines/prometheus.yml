@@ -1,6 +1,6 @@
 # Written by `playmark generate machines`.
 #
-# All machines give a target the same labels. So their alerts are equal, and Alertmanager sends one.
+# All machines label targets identically, so Alertmanager deduplicates their alerts.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
@@ -13,7 +13,7 @@ scrape_configs:
   - job_name: playmark
     authorization: { credentials_file: playmark.key }
     static_configs: {nodes}
-  # The blackbox exporter of this machine connects to each load balancer, as a player does.
+  # The local blackbox exporter connects to each load balancer as a player would.
   - job_name: playmark-probe
     metrics_path: /probe
     params: { module: [playmark] }

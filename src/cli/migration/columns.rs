@@ -96,7 +96,7 @@ impl Mapping {
             return Ok(Self { meaning, column: column.trim().to_lowercase() });
         }
         let names: Vec<_> = Field::VARIANTS.iter().map(|field| field.name()).collect();
-        bail!("expected NAME=COLUMN, such as profile=user_id. The names are {}", names.join(", "))
+        bail!("expected NAME=COLUMN, such as profile=user_id. Valid names are {}", names.join(", "))
     }
 }
 
@@ -107,7 +107,7 @@ impl Columns {
         let mut mapped = BTreeMap::new();
         for Mapping { meaning, column } in mappings.iter().filter(|mapping| !mapping.column.is_empty()) {
             let earlier = mapped.insert(column.clone(), meaning.field);
-            ensure!(earlier.is_none(), "`--column` gives `{column}` two meanings");
+            ensure!(earlier.is_none(), "`--column` maps `{column}` twice");
             columns.insert(column.clone(), *meaning);
         }
         Ok(Self { meanings: columns, mapped })
@@ -121,13 +121,13 @@ impl Columns {
     pub(super) fn check_header(&self, header: &[String], required: &[Field]) -> anyhow::Result<()> {
         let all = header.join(", ");
         for column in self.mapped.keys() {
-            ensure!(header.contains(column), "no column `{column}`, only: {all}");
+            ensure!(header.contains(column), "no column `{column}`; found: {all}");
         }
         for field in required {
             let name = field.name();
             ensure!(
                 header.iter().any(|column| self.meaning(column).is_some_and(|found| found.field == *field)),
-                "no column `{name}`, only: {all}. Name it with `--column {name}=COLUMN`, or add a header"
+                "no column `{name}`; found: {all}. Map it with `--column {name}=COLUMN`, or add a header"
             );
         }
         Ok(())

@@ -43,7 +43,7 @@ struct Range<T>(Option<(T, T)>);
 /// Reads all rows, and prints what they say. Fails if one is invalid.
 pub(super) fn run(file: &Path, mut rows: Rows, options: &RowOptions) -> anyhow::Result<()> {
     let totals = Totals::read(&mut rows)?;
-    print_line(format_args!("{}: {}. Nothing is stored", file.display(), rows.format()))?;
+    print_line(format_args!("{}: {}. Nothing will be stored", file.display(), rows.format()))?;
     let mut columns: Vec<_> = rows.survey.columns.iter().collect();
     columns.sort_by_key(|(_, meaning)| meaning.field);
     for (column, &Meaning { field, unit }) in columns {
@@ -60,7 +60,7 @@ pub(super) fn run(file: &Path, mut rows: Rows, options: &RowOptions) -> anyhow::
     rows.check_mappings()?;
     let Examples { count, first } = totals.invalid;
     if count > 0 {
-        bail!("{count} of {} rows are invalid, the first in {first}", count + totals.valid);
+        bail!("{count} of {} rows are invalid, the first on {first}", count + totals.valid);
     }
     if let Some(error) = rows.survey.column_error() {
         bail!("a column is wrong: {error}");

@@ -35,13 +35,13 @@ const ROW_BYTES_MAX: usize = 10 * 1024;
 /// Flags of `playmark import`.
 #[derive(Args, Debug)]
 pub(crate) struct ImportFlags {
-    /// A table with a header, JSON lines, or the export of a profile. It may be compressed with gzip or
-    /// Zstandard. `-` is the standard input.
+    /// A table with a header, JSON lines or a profile export, optionally compressed with gzip or
+    /// Zstandard. Use `-` for stdin.
     file: PathBuf,
-    /// Shows how the file is understood, and stores nothing. Needs no node.
+    /// Show how the file would be parsed without storing anything. No node is needed.
     #[arg(long)]
     dry_run: bool,
-    /// File that gets the rejected rows. Default: FILE.rejected, or the standard error for a stream.
+    /// Where to write rejected rows. Default: FILE.rejected, or stderr when reading a stream.
     #[arg(long, value_name = "FILE")]
     rejected: Option<PathBuf>,
     #[command(flatten)]
@@ -106,8 +106,11 @@ pub(crate) fn run(flags: &ImportFlags) -> Result<(), Failure> {
     ))?;
     let Some(first_rejected) = first_rejected else { return Ok(()) };
     let list = import.rejected.path().map_or("the output above".into(), Path::to_string_lossy);
-    Err(anyhow!("{rejected} of {rows} rows are rejected, the first in {first_rejected}; {list} lists all")
-        .into())
+    Err(anyhow!(
+        "{rejected} of {rows} rows were rejected, the first on {first_rejected}; see {list} for \
+        the full list"
+    )
+    .into())
 }
 
 impl Import {
@@ -143,8 +146,9 @@ impl Import {
         }
         let mut batches = read_batches(rows)?;
         if is_stream(file) {
-            rows.check_mappings()
-                .context("nothing was imported; if a column first appears late, import from a file")?;
+            rows.check_mappings().context(
+                "nothing was imported; if a column only appears in later rows, import from a file",
+            )?;
         }
         if self.checkpoint.rows == 0 {
             check_start(&batches, rows)?;
@@ -197,7 +201,7 @@ impl Import {
         let Some(path) = &self.checkpoint_path else { return };
         let json = serde_json::to_string(&self.checkpoint).expect("numbers and texts can be encoded");
         if let Err(error) = write_atomically(path, &json) {
-            print_note(format_args!("playmark: {error:#}; after an interruption, the import starts again"));
+            print_note(format_args!("playmark: {error:#}; if interrupted, the import will start over"));
             self.checkpoint_path = None;
         }
     }
@@ -211,7 +215,7 @@ impl Checkpoint {
         {
             let rows = saved.rows;
             let path = path.display();
-            print_note(format_args!("playmark: continuing after {rows} rows; to start again, delete {path}"));
+            print_note(format_args!("playmark: resuming after {rows} rows; to start over, delete {path}"));
             return saved;
         }
         Self { import, ..Self::default() }
@@ -238,10 +242,10 @@ fn check_start(batches: &[Batch], rows: &Rows) -> anyhow::Result<()> {
             batches.iter().flat_map(|batch| &batch.rows).next()
     {
         let count: usize = batches.iter().map(|batch| batch.rows.len()).sum();
-        bail!("nothing was imported, because the first {count} rows are invalid: line {line}: {reason}");
+        bail!("nothing was imported because the first {count} rows are invalid: line {line}: {reason}");
     }
     if let Some(error) = rows.survey.column_error() {
-        bail!("nothing was imported, because {error}");
+        bail!("nothing was imported because {error}");
     }
     Ok(())
 }

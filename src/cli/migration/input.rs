@@ -46,10 +46,13 @@ fn decode(mut bytes: Box<dyn Read>) -> anyhow::Result<Input> {
         [0x1f, 0x8b, ..] => return decode(Box::new(MultiGzDecoder::new(whole))),
         [0x28, 0xb5, 0x2f, 0xfd] => return decode(Box::new(zstd::Decoder::new(whole)?)),
         [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => {
-            bail!("it is UTF-16: convert it with `iconv -f UTF-16 -t UTF-8`")
+            bail!("input is UTF-16: convert it with `iconv -f UTF-16 -t UTF-8`")
         }
         [b'P', b'A', b'R', b'1'] | [b'P', b'K', 3, 4] | [0xfd, b'7', b'z', b'X'] | [b'B', b'Z', b'h', _] => {
-            bail!("it is Parquet, zip, xz or bzip2: pipe it in as CSV or JSON lines, and name the file `-`")
+            bail!(
+                "input is Parquet, zip, xz or bzip2: pipe it in as CSV or JSON lines, with `-` as the \
+                file name"
+            )
         }
         // The byte order mark, which spreadsheets write.
         [0xef, 0xbb, 0xbf, _] => whole.read_exact(&mut [0; 3])?,

@@ -44,9 +44,9 @@ impl LongHistories {
         let profile = self.first_over_limit.as_ref()?.as_str();
         let limit = self.limit;
         Some(format!(
-            "the profile `{profile}` has over {limit} rows. By default, a profile keeps its latest {limit} titles \
-             and drops older ones, even if they count as stored. To keep more, raise `limits.titles_per_profile` \
-             before the first import"
+            "profile `{profile}` has over {limit} rows. By default, a profile keeps its latest {limit} \
+             titles and drops older ones, even those reported as stored. To keep more, raise \
+             `limits.titles_per_profile` before the first import"
         ))
     }
 }

@@ -44,7 +44,10 @@ impl RejectedList {
         if let Some(path) = &self.path {
             let file = OpenOptions::new().create(true).append(true).open(path);
             let Err(error) = file.and_then(|mut file| file.write_all(lines.as_bytes())) else { return };
-            print_note(format_args!("playmark: {}: {error}; the rejected rows follow here", path.display()));
+            print_note(format_args!(
+                "playmark: {}: {error}; printing rejected rows here instead",
+                path.display()
+            ));
             self.path = None;
         }
         print_note(lines.trim_end());

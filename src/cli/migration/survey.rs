@@ -21,8 +21,8 @@ const BEYOND_END_ONE_IN: usize = 5;
 const IGNORED_MAX: usize = 64;
 
 /// What to do about a wrong unit.
-pub(super) const UNIT_REMEDY: &str = "Name the right unit with `--unit`, or as in `--column \
-    position_ms=COLUMN`. If the values are right, add `--any-length`";
+pub(super) const UNIT_REMEDY: &str = "Set the unit with `--unit` or a mapping like `--column \
+    position_ms=COLUMN`. If the values are correct, add `--any-length`";
 
 /// A reason to look at a row that is imported nevertheless.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -62,20 +62,22 @@ pub(super) struct Survey {
 impl Doubt {
     fn text(self) -> &'static str {
         match self {
-            Self::Null => "values are read as nulls. If they are real values, name your null with `--null`",
-            Self::Placeholder => {
-                "values look like a placeholder, but are stored as a series or a next title. If they mean none, \
-                 name each of your nulls with `--null`"
+            Self::Null => {
+                "values were read as null. If they are real values, set your null marker with `--null`"
             }
-            Self::DamagedId => "ids have spaces, quotes or digits that the export may have changed",
-            Self::NoLength => "lengths are no numbers, and are left out",
+            Self::Placeholder => {
+                "values look like placeholders but are stored as a series or next title. If they mean \
+                 null, pass each null marker with `--null`"
+            }
+            Self::DamagedId => "ids contain spaces, quotes or digits that the export may have mangled",
+            Self::NoLength => "durations are not numbers and were ignored",
             Self::BeyondEnd => {
-                "positions are beyond the end, so their `duration` is left out. If the units differ, name \
-                 each as in `--column duration_s=COLUMN`"
+                "positions are beyond the end, so their `duration` was ignored. If the units differ, \
+                 specify each, as in `--column duration_s=COLUMN`"
             }
             Self::WatchedWithoutLength => {
-                "watched titles have a position but no `duration`, and start at 0. If viewers are watching \
-                 them again, add the column `duration` or `completed`"
+                "watched titles have a position but no `duration`, so they start at 0. If viewers are \
+                 rewatching them, add a `duration` or `completed` column"
             }
         }
     }
@@ -120,9 +122,9 @@ impl Survey {
     /// Why the unit of the positions is probably wrong, if it is.
     pub(super) fn unit_doubt(&self) -> Option<String> {
         if self.long.count > self.usual + self.short.count {
-            Some(format!("most positions are over 6 hours, the first in {}. {UNIT_REMEDY}", self.long.first))
+            Some(format!("most positions are over 6 hours, the first on {}. {UNIT_REMEDY}", self.long.first))
         } else if self.short.count > 0 && self.usual + self.long.count == 0 {
-            Some(format!("no position is over a minute, such as in {}. {UNIT_REMEDY}", self.short.first))
+            Some(format!("no position is over a minute; see {}. {UNIT_REMEDY}", self.short.first))
         } else {
             None
         }
@@ -139,9 +141,9 @@ impl Survey {
         let rows = count + self.within_length;
         (*count > 1 && count * BEYOND_END_ONE_IN >= rows).then(|| {
             format!(
-                "{count} of {rows} positions are beyond their `duration`, the first in {first}. If that column is \
-                 not the length, such as the time watched, leave it out with `--column duration=`. If its unit \
-                 differs, name it as in `--column duration_s=COLUMN`"
+                "{count} of {rows} positions are beyond their `duration`, the first on {first}. If that \
+                 column holds something else, such as time watched, ignore it with `--column duration=`. \
+                 If its unit differs, specify it, as in `--column duration_s=COLUMN`"
             )
         })
     }
@@ -151,12 +153,12 @@ impl Survey {
         if !self.ignored.is_empty() {
             let names: Vec<_> = self.ignored.iter().map(|name| format!("`{name}`")).collect();
             print_note(format_args!(
-                "playmark: these columns are ignored: {}. `--column NAME=COLUMN` gives one a meaning",
+                "playmark: ignoring columns: {}. Use `--column NAME=COLUMN` to map one",
                 names.join(", ")
             ));
         }
         for (doubt, Examples { count, first }) in &self.doubts {
-            print_note(format_args!("playmark: {count} {}. The first is in {first}", doubt.text()));
+            print_note(format_args!("playmark: {count} {}. The first is on {first}", doubt.text()));
         }
         for doubt in [self.unit_doubt(), self.long_histories.warning()].into_iter().flatten() {
             print_note(format_args!("playmark: {doubt}"));

@@ -117,14 +117,14 @@ impl Table {
         let mut start = Vec::new();
         while start.trim_ascii().is_empty() {
             let length = input.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut start)?;
-            ensure!(length > 0, "it is empty");
+            ensure!(length > 0, "input is empty");
         }
         let ends = if start.ends_with(b"\r\n") { LineEnds::CrLf } else { LineEnds::Lf };
         let first = start.trim_ascii().to_vec();
         let reader: Input = Box::new(Cursor::new(start).chain(input));
         ensure!(
             !first.starts_with(b"[") && first != b"{",
-            "it is one JSON document: make a line of each row, for example with `jq -c '.[]'`"
+            "input is a single JSON document: put each row on its own line, for example with `jq -c '.[]'`"
         );
         if first.starts_with(b"{") {
             return Ok(Self::JsonLines { reader, line: 0 });
@@ -140,10 +140,7 @@ impl Table {
         let mut names = Vec::new();
         for name in reader.headers()? {
             let name = name.trim().to_lowercase();
-            ensure!(
-                name.is_empty() || !names.contains(&name),
-                "its first line has the column `{name}` twice"
-            );
+            ensure!(name.is_empty() || !names.contains(&name), "duplicate column `{name}` in the header");
             names.push(name);
         }
         Ok(Self::Separated { reader: Box::new(reader), names, separator, escaping, ends })
@@ -193,8 +190,8 @@ fn read_separated(
         Ok(false) => return Ok(None),
         Err(error) if error.is_io_error() => return Err(error.into()),
         _ if has_stray_quote => Err(anyhow!(
-            "the line is not CSV, which writes a quote within quotes twice, and not after a backslash: export it \
-             as docs/guides/migration.md shows, such as with `mariadb --batch` instead of `INTO OUTFILE`"
+            "invalid CSV: quotes must be doubled, not backslash-escaped. Export as shown in \
+             docs/guides/migration.md, for example with `mariadb --batch` instead of `INTO OUTFILE`"
         )),
         Ok(true) => {
             let values = record.iter().map(|text| match escaping {
@@ -206,7 +203,7 @@ fn read_separated(
         Err(error) if matches!(error.kind(), csv::ErrorKind::Utf8 { .. }) => {
             Err(anyhow!("the line is not UTF-8: convert the file with `iconv`"))
         }
-        Err(_) => Err(anyhow!("the line has {} values, and the header {}", record.len(), names.len())),
+        Err(_) => Err(anyhow!("the line has {} values, but the header has {}", record.len(), names.len())),
     };
     // The reader skips line breaks before a record, so `start` may be too early. Count back from its end.
     let breaks = record.as_slice().matches('\n').count() as u64 + u64::from(ends == LineEnds::Lf);
@@ -235,7 +232,7 @@ fn read_json(reader: &mut Input, line: &mut u64) -> io::Result<Option<Record>> {
         *line += 1;
         if length as u64 == LINE_BYTES_MAX {
             let error =
-                format!("line {line} has over a megabyte: make a line of each row, for example with `jq -c`");
+                format!("line {line} exceeds 1 MB: put each row on its own line, for example with `jq -c`");
             return Err(io::Error::other(error));
         }
         if !text.trim_ascii().is_empty() {
@@ -266,7 +263,7 @@ mod tests {
         let records = read("Profile, time_ms\nada,5\n\"a\"\"\nb\",6\nada\nbo,7\n").expect("a header");
         assert_eq!(records[0], (2, json!({"profile": "ada", "time_ms": "5"})));
         assert_eq!(records[1], (3, json!({"profile": "a\"\nb", "time_ms": "6"})));
-        assert_eq!(records[2], (5, json!("the line has 1 values, and the header 2")));
+        assert_eq!(records[2], (5, json!("the line has 1 values, but the header has 2")));
         assert_eq!(records[3], (6, json!({"profile": "bo", "time_ms": "7"})));
     }
 
@@ -282,7 +279,7 @@ mod tests {
         );
         let records = read(text).expect("a header");
         for (_, error) in &records[..2] {
-            assert!(error.as_str().is_some_and(|error| error.contains("not CSV")), "{records:?}");
+            assert!(error.as_str().is_some_and(|error| error.contains("invalid CSV")), "{records:?}");
         }
         assert_eq!(records[2], (4, json!({"a": r#"{"title":"\"M\""}"#, "b": "7\" disc"})));
     }
@@ -319,7 +316,7 @@ mod tests {
     #[test]
     fn text_without_rows_is_refused_with_a_remedy() {
         for (text, expected) in
-            [("\n", "empty"), ("[{}]", "jq"), ("{\n\"Items\"", "jq"), ("a,b,A\n", "twice")]
+            [("\n", "empty"), ("[{}]", "jq"), ("{\n\"Items\"", "jq"), ("a,b,A\n", "duplicate column")]
         {
             let error = read(text).expect_err("no rows").to_string();
             assert!(error.contains(expected), "{error}");

@@ -19,10 +19,10 @@ const TIME_MS_MIN: u64 = 946_684_800_000;
 /// size of a number tells its unit.
 const TIME_MS_LIMIT: f64 = 1e14;
 
-const EXPECTED: &str = "send a time such as 2026-12-01T20:15:00Z, or seconds since 1970";
+const EXPECTED: &str = "expected a time such as 2026-12-01T20:15:00Z, or seconds since 1970";
 
 /// The earliest time that is valid, so that all real activity wins over such a row.
-const IF_UNKNOWN: &str = "If the time is unknown, send 2000-01-01T00:00:00Z";
+const IF_UNKNOWN: &str = "If the time is unknown, use 2000-01-01T00:00:00Z";
 
 /// Parses a value of `--zone`.
 pub(super) fn parse_zone(text: &str) -> anyhow::Result<TimeZone> {
@@ -54,11 +54,13 @@ fn parse_date(text: &str, zone: Option<&TimeZone>) -> anyhow::Result<Timestamp> 
         return Ok(offset.to_timestamp(local)?);
     }
     let own = if named_utc.is_some() { Some(TimeZone::UTC) } else { pieces.to_time_zone()? };
-    let zone =
-        own.as_ref().or(zone).context("in which zone? Add `--zone UTC`, or another such as Europe/Berlin")?;
+    let zone = own
+        .as_ref()
+        .or(zone)
+        .context("no time zone: add `--zone UTC`, or another zone such as Europe/Berlin")?;
     let time = zone.to_ambiguous_timestamp(local);
     let is_skipped = matches!(time.offset(), AmbiguousOffset::Gap { .. });
-    ensure!(!is_skipped, "the clocks of this zone skipped that time: is `--zone` right?");
+    ensure!(!is_skipped, "that time does not exist in this time zone: check `--zone`");
     // Of an hour that the clocks repeated, the earlier one lets real activity win.
     Ok(time.earlier()?)
 }

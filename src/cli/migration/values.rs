@@ -78,7 +78,7 @@ pub(super) fn parse_text(value: &Value) -> anyhow::Result<String> {
         // A number with a fraction or an exponent may have lost digits.
         Value::Number(number) if !number.is_f64() => Ok(number.to_string()),
         Value::Number(_) | Value::Null | Value::Bool(_) | Value::Array(_) | Value::Object(_) => {
-            bail!("send a text or a whole number")
+            bail!("expected a string or an integer")
         }
     }
 }
@@ -112,7 +112,7 @@ pub(super) fn parse_length(value: &Value, unit: Option<Unit>) -> anyhow::Result<
         [Some(hours), Some(minutes), Some(seconds)] if minutes < 60.0 && seconds < 60.0 => {
             Ok(Unit::S.to_ms(hours * 3_600.0 + minutes * 60.0 + seconds))
         }
-        _ => bail!("send a number or h:mm:ss"),
+        _ => bail!("expected a number or h:mm:ss"),
     }
 }
 
@@ -128,7 +128,7 @@ pub(super) fn parse_flag(value: &Value) -> anyhow::Result<bool> {
     match text.trim() {
         "true" | "t" | "1" | "yes" | "y" | "1.0" => Ok(true),
         "false" | "f" | "0" | "no" | "n" | "0.0" => Ok(false),
-        _ => bail!("send true or false"),
+        _ => bail!("expected true or false"),
     }
 }
 

@@ -161,7 +161,7 @@ async fn split_names_a_removed_node_and_loses_nothing_if_that_returns() {
     let error = first.run_command(&["reshard", "--from", "demo"]).await.expect_failure(1);
     assert!(error.contains("eu-2.eu.demo") && error.contains("--force"), "{error}");
     let output = first.run_command(&["reshard", "--from", "demo", "--force"]).await.expect_success();
-    assert!(output.contains("done, but without what only these have: eu-2.eu.demo"), "{output}");
+    assert!(output.contains("done, except for data held only by eu-2.eu.demo"), "{output}");
 
     link.set_partitioned(false);
     wait_until(async || first.status_view().await.peers.iter().any(|peer| peer.state == "up")).await;

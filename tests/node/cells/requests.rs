@@ -180,7 +180,7 @@ async fn node_that_drains_still_serves_new_connections_of_other_cells() {
     service.distribute_file().await;
     let [a, b] = ["a", "b"].map(|name| service.cell(name));
     b.signal("TERM").await;
-    b.wait_until_logged(&["node drains"]).await;
+    b.wait_until_logged(&["draining: failing health checks"]).await;
     // Each response ends its connection.
     for profile in b.profiles().take(5) {
         a.store_heartbeat(&heartbeat(&profile, 70_000)).await;

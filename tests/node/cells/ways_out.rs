@@ -109,7 +109,7 @@ async fn new_cells_serve_what_they_have_if_the_old_one_is_lost() {
     assert_eq!(node.get_resume_point("film").await.status(), StatusCode::SERVICE_UNAVAILABLE);
     assert!(node.run_command(&lost[..4]).await.expect_failure(2).contains("--force"));
     let output = node.run_command(&lost).await.expect_success();
-    assert!(output.contains("without what only demo had"), "{output}");
+    assert!(output.contains("except for data held only by demo."), "{output}");
     service.remove_cell("demo").await;
     assert_eq!(service.cell("b").position("film").await, Some(70_000));
 }

@@ -14,7 +14,7 @@ async fn status_lists_the_cells_and_fails_if_one_has_failed() {
     service.cell_mut("b").nodes.remove(0).kill().await;
     let node = service.cell("a");
     let [text, _] = node.run_command(&["status"]).await.expect_code(1);
-    assert!(text.starts_with("Critical: the cell b does not answer\n"), "{text}");
+    assert!(text.starts_with("Critical: cell b is not responding\n"), "{text}");
     for part in [
         "\ncell  shards",
         "\na     0-2047     serving    1/1",
@@ -41,7 +41,7 @@ async fn status_fails_if_a_node_of_another_cell_is_not_ready() {
     service.distribute_file().await;
     wait_until(async || service.view("a").await.iter().any(|cell| !cell.alarms.is_empty())).await;
     let [text, error] = service.cell("a").run_command(&["status"]).await.expect_code(1);
-    assert!(error.contains("in the cell b, ") && error.contains("free space"), "{text}");
+    assert!(error.contains("in cell b, ") && error.contains("free space"), "{text}");
 }
 
 #[tokio::test]
@@ -52,11 +52,11 @@ async fn probe_permits_the_removal_of_a_cell_only_if_no_node_needs_it() {
     probe("--serving=b").await.expect_success();
     probe("--unlisted=old").await.expect_success();
     let error = probe("--unlisted=b").await.expect_failure(1);
-    assert!(error.contains("nothing was changed: some nodes may still list the cell b"), "{error}");
+    assert!(error.contains("nothing was changed: some nodes may still list cell b"), "{error}");
 
     service.cell_mut("b").nodes.remove(0).kill().await;
     let error = probe("--serving=b").await.expect_failure(1);
-    assert!(error.contains("the cell b is not serving"), "{error}");
+    assert!(error.contains("cell b is not serving"), "{error}");
     probe("--unlisted=old").await.expect_failure(1);
     playmark(["probe", "ready", "--node", &address.to_string(), "--peers", "localhost:1"])
         .await

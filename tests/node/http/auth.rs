@@ -221,7 +221,7 @@ async fn key_file_is_reloaded_unless_it_is_invalid() {
     wait_for_status(&admin, 200).await;
     let good = fs::read_to_string(&keys.file).expect("it is there");
     fs::write(&keys.file, "[[key]]\nname = \"half\"").expect("a file can be written");
-    node.wait_until_logged(&["keeping its last valid content"]).await;
+    node.wait_until_logged(&["keeping the last valid version"]).await;
     assert_eq!(admin.get("/v1/admin/status").await.status(), StatusCode::OK);
     fs::write(&keys.file, "").expect("a file can be written");
     wait_for_status(&admin, 401).await;

@@ -102,9 +102,9 @@ async fn intended_differences_are_counted_apart() {
     for expected in [
         "intended: 2 titles count as finished",
         "ada / a: at 1:55:00 (unwatched, listed) in the file, but at 0:00:00 (watched, not listed)",
-        "intended: 1 titles start at 0, because they are watched",
+        "intended: 1 titles start at 0 because they are marked as watched",
         "intended: 1 titles have a position under 90 s",
-        "no difference but the intended ones",
+        "no difference beyond the intended ones",
     ] {
         assert!(output.contains(expected), "{expected}: {output}");
     }
@@ -125,7 +125,7 @@ async fn titles_that_grouping_hides_are_an_intended_difference() {
     import(&node, &file).await;
     let output = node.run_command(&["compare", &file]).await.expect_success();
     for expected in [
-        "intended: 3 titles are not listed, because a series has one card",
+        "intended: 3 titles are not listed because a series gets one card",
         "ada / a5: at 0:11:40 (unwatched, listed) in the file, but at 0:11:40 (unwatched, not listed)",
     ] {
         assert!(output.contains(expected), "{expected}: {output}");
@@ -167,11 +167,11 @@ async fn rows_that_cannot_be_compared_fail() {
         (
             "ada",
             "a,900,,1400000000,,,,, b,far,,1400000000,,,,,",
-            "1 invalid rows cannot be compared, the first in line 3",
+            "1 invalid rows cannot be compared, the first on line 3",
         ),
         ("bo", "", "has no rows"),
         // The import makes the same mistake, so the two agree.
-        ("cy", "a,2.467,,1400000000,,,,,", "the unit of the positions is in doubt"),
+        ("cy", "a,2.467,,1400000000,,,,,", "the positions may be in the wrong unit"),
     ] {
         let file = write(&home, "old.csv", &table(profile, rows));
         node.run_command(&["import", &file]).await;

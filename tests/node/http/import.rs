@@ -89,7 +89,7 @@ async fn rejected_rows_are_listed_with_line_and_reason_and_can_be_corrected() {
     node.delete(&title_path("titles", "ada", "metropolis")).await;
     let file = write(&home, "old.csv", &(TABLE.to_owned() + "ada,faust,5 min,,1400000000,,\nada,short\n"));
     let [summary, error] = node.run_command(&["import", &file]).await.expect_code(1);
-    assert!(error.contains("3 of 5 rows are rejected, the first in line 2: the title"), "{error}");
+    assert!(error.contains("3 of 5 rows were rejected, the first on line 2: the title"), "{error}");
     assert!(summary.contains("5 rows: 2 stored, 0 unchanged, 3 rejected\n"), "{summary}");
     assert_eq!(node.expect_no_position("metropolis").await["erased"], true);
 
@@ -98,7 +98,7 @@ async fn rejected_rows_are_listed_with_line_and_reason_and_can_be_corrected() {
         rejected.lines().map(|line| serde_json::from_str(line).expect("each line is JSON")).collect();
     let reasons: Vec<_> = rows.iter().map(|row| (row["line"].as_u64(), row["reason"].as_str())).collect();
     assert_eq!(reasons[0], (Some(2), Some("the title was erased after this time")));
-    assert_eq!(reasons[1], (Some(5), Some("`position_ms` is \"5 min\": send a number or h:mm:ss")));
+    assert_eq!(reasons[1], (Some(5), Some("`position_ms` is \"5 min\": expected a number or h:mm:ss")));
     assert_eq!(reasons[2].0, Some(6));
     let corrected = write(&home, "corrected", &rejected.replace("5 min", "0:05:00"));
     let [summary, _] = node.run_command(&["import", &corrected]).await.expect_code(1);
@@ -149,7 +149,7 @@ async fn interrupted_import_continues_with_the_next_row_and_only_at_the_same_add
 
     is_broken.store(false, Relaxed);
     let [_, messages] = proxy.run_command(&["import", &file]).await.expect_code(0);
-    assert!(messages.starts_with("playmark: continuing after "), "{messages}");
+    assert!(messages.starts_with("playmark: resuming after "), "{messages}");
     expect_all_rows(&node).await;
 
     fs::write(progress, saved).unwrap();

@@ -113,15 +113,15 @@ ada,sunrise,0:18:58,0:18:57,1400000200
 async fn doubtful_values_are_stored_with_a_warning() {
     let (home, node) = Node::start_in_temp_dir().await;
     for (column, row, expected) in [
-        ("is_seen", "a,900,1400000000,yes", "ignored: `is_seen`. `--column"),
-        ("series", "b,900,1400000000,NULL", "`--null`. The first is in line 2: `series` is \"NULL\""),
+        ("is_seen", "a,900,1400000000,yes", "ignoring columns: `is_seen`. Use `--column"),
+        ("series", "b,900,1400000000,NULL", "`--null`. The first is on line 2: `series` is \"NULL\""),
         ("series", "1.2E+11,900,1400000000,", "line 2: `content` is \"1.2E+11\""),
         ("series", " c,900,1400000000,", "line 2: `content` is \" c\""),
         ("duration_ms", "d,900,1400000000,7200", "line 2: the position is 0:15:00 of 0:00:07"),
         ("duration_s", "e,900,1400000000,long", "line 2: `duration_s` is \"long\""),
-        ("watched", "f,900,1400000000,yes", "add the column `duration` or `completed`"),
-        ("series", "g,0.35,1400000000,", "no position is over a minute, such as in line 2"),
-        ("series", "h,61000,1400000000,", "most positions are over 6 hours, the first in line 2"),
+        ("watched", "f,900,1400000000,yes", "add a `duration` or `completed` column"),
+        ("series", "g,0.35,1400000000,", "no position is over a minute; see line 2"),
+        ("series", "h,61000,1400000000,", "most positions are over 6 hours, the first on line 2"),
     ] {
         let file = write(&home, "old.csv", &format!("{},{column}\nada,{row}\n", HEADER.trim_end()));
         let [summary, warnings] = node.run_command(&["import", &file]).await.expect_code(0);
@@ -159,7 +159,7 @@ async fn mark_without_a_time_is_rejected_with_the_time_to_give_it() {
     let table = |time| format!("profile,content,time,watched\nada,a,{time},yes\n");
     let file = write(&home, "old.csv", &table("1970-01-01T00:00:00Z"));
     let [_, error] = node.run_command(&["import", &file]).await.expect_code(1);
-    assert!(error.contains("If the time is unknown, send 2000-01-01T00:00:00Z"), "{error}");
+    assert!(error.contains("If the time is unknown, use 2000-01-01T00:00:00Z"), "{error}");
     let file = write(&home, "timed.csv", &table("2000-01-01T00:00:00Z"));
     node.run_command(&["import", &file]).await.expect_success();
     assert_eq!(node.resume_point("a").await["watched"], true);
@@ -191,13 +191,13 @@ ada;begun;950;;2014-06-01 02:01:00;no;;
     ] {
         assert!(output.contains(expected), "{expected}: {output}");
     }
-    assert!(warnings.contains("ignored: `rating`"), "{warnings}");
+    assert!(warnings.contains("ignoring columns: `rating`"), "{warnings}");
     assert!(node.history_titles().await.is_empty());
 
     // Without a node, and without the zone.
     let error = playmark(&command[..7]).await.expect_failure(1);
     assert!(
-        error.contains("4 of 4 rows are invalid, the first in line 2") && error.contains("--zone"),
+        error.contains("4 of 4 rows are invalid, the first on line 2") && error.contains("--zone"),
         "{error}"
     );
     assert!(!home.path().join("old.csv.rejected").exists());

@@ -125,7 +125,7 @@ ada,faust,61000,1400000004
     let file = write(&home, "old.csv", table);
     let [summary, message] = node.run_command(&["import", &file]).await.expect_code(1);
     assert!(summary.contains("4 rows: 2 stored, 0 unchanged, 2 rejected\n"), "{summary}");
-    assert!(message.contains("2 of 4 rows are rejected, the first in line 2"), "{message}");
+    assert!(message.contains("2 of 4 rows were rejected, the first on line 2"), "{message}");
     let rejected = fs::read_to_string(format!("{file}.rejected")).expect("it lists the row");
     assert!(
         rejected.contains("sunrise")

@@ -66,7 +66,7 @@ async fn command_says_why_it_cannot_find_the_address() {
 #[tokio::test]
 async fn help_lists_the_commands_of_an_operator_by_task() {
     let help = playmark(["--help"]).await.expect_success();
-    assert!(help.contains("\nFind a problem:\n  status "), "{help}");
+    assert!(help.contains("\nTroubleshoot:\n  status "), "{help}");
     assert!(!help.contains("probe"), "{help}");
     let generate = playmark(["generate", "--help"]).await.expect_success();
     assert!(generate.contains("machines") && !generate.contains("openapi"), "{generate}");

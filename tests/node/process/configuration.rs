@@ -55,14 +55,14 @@ async fn configuration_error_names_the_key_and_the_fix() {
         (
             "[http]\nunauthenticated = true\n[auth]\nkeys_file = \"/dev/null\"",
             "http.unauthenticated",
-            "contradicts",
+            "conflicts",
         ),
         ("[http]\nallowed_hosts = [\"tv.example:80\"]", "http.allowed_hosts", "without a port"),
         ("[http]\ncors_origins = [\"tv.example\"]", "http.cors_origins", "https://tv.example"),
         ("[http]\ntrusted_proxies = [\"gateway\"]", "http.trusted_proxies", "10.0.0.0/8"),
         ("[limits]\ntitles_per_profile = -1", "limits.titles_per_profile", "from 0"),
         ("[limits]\ntitles_per_profile = 1", "limits.titles_per_profile", "at least 10000"),
-        ("[limits]\ntitles_per_profile = 9999", "limits.titles_per_profile", "erases"),
+        ("[limits]\ntitles_per_profile = 9999", "limits.titles_per_profile", "erased"),
         ("[http]\nkey = \"/dev/null\"", "http.key", "requires http.certificate"),
         ("[http]\ncertificate = \"/dev/null\"\nkey = \"/dev/null\"", "http.certificate", "/dev/null"),
         ("[http]\nunauthenticated = 7", "http.unauthenticated", "true or false"),
@@ -75,24 +75,24 @@ async fn configuration_error_names_the_key_and_the_fix() {
         ("[auth]\njwt_secret_file = \"/dev/null\"", "auth.audience", "is required"),
         ("[auth]\njwks_url = \"https://id/\"\naudience = []", "auth.audience", "is required"),
         ("[auth]\nissuer = \"https://id/\"", "auth.audience", "is required"),
-        ("[auth]\nissuer = \"https://id/\"\naudience = \"\"", "auth.audience", "not empty"),
+        ("[auth]\nissuer = \"https://id/\"\naudience = \"\"", "auth.audience", "non-empty"),
         ("[auth]\nissuer = \"shop\"\naudience = \"a\"", "auth.issuer", "auth.jwks_url"),
         ("[auth]\nissuer = \"https://id/\"\nviewer_scopes = \"admin\"", "auth.viewer_scopes", "use play"),
         ("[auth]\nissuer = \"https://id/\"\nscope_claim = \"\"", "auth.scope_claim", "name a claim"),
         ("[auth]\nprofiles_claim = \"sub\"", "auth.profiles_claim", "bearer tokens"),
         ("init_cluster = true", "init_cluster", "run `playmark init`"),
-        ("memory_mb = 512\ntitle_cache_mb = 4096", "title_cache_mb", "a part of memory_mb = 512"),
+        ("memory_mb = 512\ntitle_cache_mb = 4096", "title_cache_mb", "at most half of memory_mb = 512"),
         ("'backup.dir' = 'backups'", "\"backup.dir\"", "did you mean backup.dir"),
         ("backup.dir = ''", "backup.dir", "is empty"),
-        ("cluster_renamed_from = 'local'", "cluster_renamed_from", "equals cluster"),
+        ("cluster_renamed_from = 'local'", "cluster_renamed_from", "the same as cluster"),
         ("tokens.lifetime_s = 60\nplayback.heartbeat_interval_ms = 60000", "tokens.lifetime_s", "longer"),
-        ("log.filter = 'warning'", "log.filter", "one of the levels"),
-        ("log.filter = 'info,playmark-http=debug'", "log.filter", "no module"),
-        ("log.filter = 'info,playmark_htp=debug'", "log.filter", "no module"),
+        ("log.filter = 'warning'", "log.filter", "needs a default level"),
+        ("log.filter = 'info,playmark-http=debug'", "log.filter", "unknown module"),
+        ("log.filter = 'info,playmark_htp=debug'", "log.filter", "unknown module"),
         ("http.cors_origins = 'https://tv.example:443'", "http.cors_origins", "as browsers send it"),
         ("http.allowed_hosts = ['a,b']", "http.allowed_hosts", "must be a name"),
         ("auth.jwks_url = 'https://id/'\nauth.issuer = ''", "auth.issuer", "is empty"),
-        ("replication.advertise = '0.0.0.0:7090'", "replication.advertise", "no peer can dial"),
+        ("replication.advertise = '0.0.0.0:7090'", "replication.advertise", "peers cannot dial"),
         ("[admin]\ntls = true", "admin.tls", "requires http.certificate"),
         ("regoin = \"eu\"", "regoin", "did you mean region"),
         ("[playback]\ncompleted_percent = 49", "playback.completed_percent", "from 50"),
@@ -125,11 +125,11 @@ async fn wrong_variable_is_an_error() {
         ("PLAYMARK_BACKUP_DIR", "backups", "did you mean PLAYMARK_BACKUP__DIR?"),
         ("PLAYMARK_DATA__DIR", "data", "did you mean PLAYMARK_DATA_DIR?"),
         ("PLAYMARK_REGOIN", "eu", "did you mean PLAYMARK_REGION?"),
-        ("PLAYMARK_LOG__LEVEL", "debug", "PLAYMARK_LOG__LEVEL: sets no key"),
+        ("PLAYMARK_LOG__LEVEL", "debug", "PLAYMARK_LOG__LEVEL: unknown variable"),
         ("PLAYMARK_INIT_CLUSTER", "true", "run `playmark init`"),
         ("PLAYMARK_DATA_DIR", "", "data_dir (in PLAYMARK_DATA_DIR): is empty"),
-        ("PLAYMARK_AUTH__AUDIENCE", "tv,radio", "has a comma"),
-        ("PLAYMARK_HTTP__ALLOWED_HOSTS", "[tv]", "must be a list as in TOML"),
+        ("PLAYMARK_AUTH__AUDIENCE", "tv,radio", "containing a comma"),
+        ("PLAYMARK_HTTP__ALLOWED_HOSTS", "[tv]", "must be a TOML list"),
         ("PLAYMARK_BACKUP__DIR", "playmark-data/store/backups", "is inside the store"),
     ] {
         let result = playmark_with(home.path(), &[(name, value)], ["check", "--config", "/dev/null"]).await;
@@ -150,7 +150,7 @@ async fn variable_keeps_a_name_that_looks_like_a_number() {
 async fn doubtful_setting_is_a_warning_of_check() {
     for (text, warning) in [
         ("memory_mb = 512\ntitle_cache_mb = 300", "title_cache_mb: is more than half of the node's 512 MB"),
-        ("memory_mb = 4_000_000", "memory_mb: is more than the"),
+        ("memory_mb = 4_000_000", "memory_mb: exceeds the"),
         ("backup.dir = '/dev/null/backups'", "backup.dir: cannot write to /dev/null/backups"),
         ("backup.keep = 3", "has no effect without backup.interval_h"),
         ("cells_tls.ca = '/dev/null'", "has no effect without cells_file"),
@@ -171,7 +171,7 @@ async fn node_logs_its_warnings() {
     let serve = authority.prepare_joining_node("eu", "192.0.2.1:7090").await;
     // As Kubernetes sets it for a service with the name `playmark`.
     let node = serve.with_variable("PLAYMARK_PORT", "tcp://10.0.0.1:7080").start().await;
-    node.wait_until_logged(&["WARN", "ignores these variables", "PLAYMARK_PORT"]).await;
+    node.wait_until_logged(&["WARN", "ignoring unknown environment variables", "PLAYMARK_PORT"]).await;
     node.wait_until_logged(&["WARN", "replication.listen", "192.0.2.1:7090 is not"]).await;
 }
 
@@ -181,7 +181,7 @@ async fn flag_without_an_effect_is_reported() {
     let plain = playmark_in(home.path(), ["status", "--admin", "127.0.0.1:1", "--ca", "/dev/null"]).await;
     assert!(plain.expect_failure(2).contains("--ca: has no effect without TLS"));
     let key = playmark_in(home.path(), ["keys", "new", "--name", "support", "--scope", "read"]).await;
-    assert!(key.expect_failure(0).contains("may access no profile"));
+    assert!(key.expect_failure(0).contains("cannot access any profile"));
 }
 
 #[tokio::test]
@@ -199,13 +199,10 @@ async fn two_entries_for_one_key_are_an_error() {
 async fn flag_for_another_key_is_an_error_that_names_the_key() {
     let home = TempDir::new().expect("a directory can be made");
     for (flag, remedy) in [
-        (
-            "--backup-dir=backups",
-            "the key backup.dir in the file of --config, or the variable PLAYMARK_BACKUP__DIR",
-        ),
-        ("--name", "the key name "),
-        ("--replication-peer", "the key replication.peers "),
-        ("--playback-heartbeat-interval-ms", "the key playback.heartbeat_interval_ms "),
+        ("--backup-dir=backups", "set backup.dir in the --config file, or PLAYMARK_BACKUP__DIR"),
+        ("--name", "set name "),
+        ("--replication-peer", "set replication.peers "),
+        ("--playback-heartbeat-interval-ms", "set playback.heartbeat_interval_ms "),
         ("--init-cluster", "run `playmark init`"),
         ("--data-dri", "'--data-dir'"),
     ] {
@@ -231,9 +228,9 @@ async fn check_distinguishes_valid_and_invalid_files() {
     for (text, key, fix) in [
         ("regoin = \"eu\"", "regoin", "did you mean region"),
         ("[limits]\ntitles_per_profile = -1", "limits.titles_per_profile", "from 0"),
-        ("admin.listen = '127.0.0.1:7080'", "admin.listen", "overlaps http.listen"),
-        ("http.listen = '[::]:7080'\nadmin.listen = '127.0.0.1:7080'", "admin.listen", "overlaps"),
-        ("http.listen = '127.0.0.1:65535'", "admin.listen", "no port follows"),
+        ("admin.listen = '127.0.0.1:7080'", "admin.listen", "conflicts with http.listen"),
+        ("http.listen = '[::]:7080'\nadmin.listen = '127.0.0.1:7080'", "admin.listen", "conflicts"),
+        ("http.listen = '127.0.0.1:65535'", "admin.listen", "the highest port"),
     ] {
         let [_, errors] = check(text, 2).await;
         assert!(errors.lines().any(|line| line.contains(key) && line.contains(fix)), "{text}: {errors}");
@@ -267,7 +264,7 @@ async fn check_reads_all_files_that_the_configuration_names() {
             "certs/eu-1.key",
             Some("other/ca.crt has signed this certificate"),
         ),
-        ("certs/ca.crt", "empty.crt", "certs/eu-1.key", Some("empty.crt: no certificate in it")),
+        ("certs/ca.crt", "empty.crt", "certs/eu-1.key", Some("empty.crt: no certificate found")),
         ("certs/ca.crt", "certs/eu-1.crt", "locked.key", Some("locked.key: the key has a passphrase")),
     ] {
         let text = format!(
@@ -310,7 +307,7 @@ async fn folder_of_certificates_supplies_the_files_and_the_name() {
         (&wildcard, Some("any"), Ok("any")),
         (&own, Some("eu-2"), Err("it is not valid for eu-2.")),
         (&all, None, Err("keep only this node's certificate there")),
-        (&wildcard, None, Err("name: is required, because the certificate is for *.eu.demo")),
+        (&wildcard, None, Err("name: is required because the certificate is for *.eu.demo")),
         (&home.path().join("missing"), None, Err("replication.certs_dir")),
     ] {
         let node_home = TempDir::new().expect("a directory can be made");

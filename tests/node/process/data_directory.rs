@@ -112,7 +112,7 @@ async fn node_on_the_admin_port_of_another_names_the_setting() {
     let home = TempDir::new().expect("a directory can be made");
     let serve = ServeCommand::new(home.path()).replace_flag("--http-listen", first.admin_address.to_string());
     let error = serve.expect_failure(1).await.concat();
-    assert!(error.contains("the next one unless you set admin.listen"), "{error}");
+    assert!(error.contains("unless you set admin.listen, the next one"), "{error}");
 }
 
 #[tokio::test]
@@ -122,11 +122,11 @@ async fn empty_data_directory_beside_one_with_data_is_rejected() {
     fs::rename(home.path().join("data"), home.path().join("playmark-data")).expect("it is ours");
     for changed in [home.path().join("playmark-data/new"), home.path().to_owned()] {
         let serve = ServeCommand::new(home.path()).replace_flag("--data-dir", &changed);
-        expect_rejected(&serve, 2, "playmark-data has data").await;
+        expect_rejected(&serve, 2, "playmark-data contains data").await;
     }
     // The data is in the working directory.
     let errors = playmark_in(&home.path().join("playmark-data"), ["serve"]).await.expect_failure(2);
-    assert!(errors.contains("/playmark-data has data"), "{errors}");
+    assert!(errors.contains("/playmark-data contains data"), "{errors}");
 }
 
 #[tokio::test]
@@ -152,7 +152,7 @@ async fn data_of_another_cluster_is_rejected_and_left_unchanged_unless_that_is_r
 async fn data_directory_with_an_unfinished_restore_is_rejected() {
     let home = TempDir::new().expect("a directory can be made");
     fs::create_dir_all(home.path().join("data/restore.partial")).expect("a directory can be made");
-    expect_rejected(&ServeCommand::new(home.path()), 2, "has an unfinished restore").await;
+    expect_rejected(&ServeCommand::new(home.path()), 2, "contains an unfinished restore").await;
     assert!(!home.path().join("data/store").exists());
 }
 

@@ -114,7 +114,7 @@ async fn cells_share_the_secrets_and_replicate_separately() {
             { name = 'b', shards = '2048-4095', machines = ['ap-b'] },
         ]";
     let [_, warnings] = write_folders(home, &format!("{DESCRIPTION}{more}")).await.expect_code(0);
-    assert!(warnings.contains("only machine of the cell b") && !warnings.contains("cell a"), "{warnings}");
+    assert!(warnings.contains("only machine in cell b") && !warnings.contains("cell a"), "{warnings}");
     for machine in ["eu-1", "ap-a", "ap-b"] {
         check_node(home, machine).await;
         assert_eq!(read(home, &format!("out/{machine}/playmark/cluster.secret")), secret);
@@ -168,15 +168,15 @@ async fn installed_machine_cannot_move_to_another_cell() {
 #[tokio::test]
 async fn mistake_is_named_and_leaves_nothing_to_install() {
     for (line, error) in [
-        ("regions.za.eu-1 = '10.2.0.1'", "regions.za.eu-1: another folder has this name"),
-        ("regions.ap.authority = '10.2.0.1'", "another folder has this name"),
-        ("regions.ap.ap-1 = '10.0.0.1'", "another machine has the address 10.0.0.1"),
+        ("regions.za.eu-1 = '10.2.0.1'", "regions.za.eu-1: this folder name is already taken"),
+        ("regions.ap.authority = '10.2.0.1'", "this folder name is already taken"),
+        ("regions.ap.ap-1 = '10.0.0.1'", "another machine already uses 10.0.0.1"),
         ("regions.ap.'../ap' = '10.2.0.1'", "regions.ap.../ap"),
-        ("regions.ap = {}", "regions.ap: name at least one machine"),
+        ("regions.ap = {}", "regions.ap: list at least one machine"),
         ("loadbalancer = {}", "unknown field `loadbalancer`"),
         ("node.auth.isuer = 'https://login.example.net'", "did you mean auth.issuer?"),
         ("node.auth.issuer = 'https://login.example.net'", "auth.audience"),
-        ("node.http.listen = '0.0.0.0:80'", "node.http.listen: this command sets it"),
+        ("node.http.listen = '0.0.0.0:80'", "node.http.listen: is set by this command"),
         ("node.init_cluster = true", "run `playmark init`"),
         ("upload = { rclone_config = 'missing.conf', to = 's3:b' }", "missing.conf"),
         ("upload = { rclone_config = 'cluster.toml', to = 'bucket' }", "upload.to"),
@@ -185,7 +185,7 @@ async fn mistake_is_named_and_leaves_nothing_to_install() {
         ("node.cells_file = 'cells.toml'", "list the cells as [[cells]]"),
         (
             "cells = [{ name = 'a', shards = '0-4095', machines = ['eu-1', 'eu-2'] }]",
-            "no cell has the machine us-1",
+            "machine us-1 is not in any cell",
         ),
         ("cells = [{ name = 'a', shards = '0-99', machines = ['eu-1', 'eu-2', 'us-1'] }]", "shard 100"),
         (
@@ -211,7 +211,7 @@ async fn other_cluster_and_other_files_are_not_overwritten() {
     let home = home.path();
     write_folders(home, DESCRIPTION).await.expect_success();
     let message = write_folders(home, &DESCRIPTION.replace("tv", "radio")).await.expect_failure(2);
-    assert!(message.contains("is of another cluster, tv. To add cells"), "{message}");
+    assert!(message.contains("belongs to another cluster, tv. To add cells"), "{message}");
 
     fs::write(home.join("out/eu-1/notes"), "mine").expect("it is ours");
     let message = write_folders(home, DESCRIPTION).await.expect_failure(2);
@@ -229,7 +229,7 @@ async fn new_ca_is_announced_and_does_not_replace_an_installed_one() {
     for (directory, code) in [(&home, 0), (&elsewhere, 2)] {
         let output = run_checks_of_install(directory.path(), &home.path().join("out/eu-1"));
         assert_eq!(output.status.code(), Some(code), "{output:?}");
-        assert_eq!(String::from_utf8_lossy(&output.stderr).contains("another CA"), code == 2);
+        assert_eq!(String::from_utf8_lossy(&output.stderr).contains("CA differs"), code == 2);
     }
 }
 

@@ -14,7 +14,7 @@ async fn node_shuts_down_gracefully_under_load_and_keeps_all_writes() {
         node.signal(signal).await;
         let (code, log) = node.wait_for_exit().await;
         assert_eq!(code, Some(0), "{signal}: {log:?}");
-        assert!(log.iter().any(|line| line.contains("node shuts down")), "{log:?}");
+        assert!(log.iter().any(|line| line.contains("serve: shutting down")), "{log:?}");
         load = running_load.wait_until_stopped().await;
         node = Node::start_in(home.path()).await;
         load.assert_nothing_lost(&node).await;

@@ -479,7 +479,7 @@ async fn restore_that_could_bring_erased_data_back_says_so_and_needs_force() {
     }
     fs::remove_file(elsewhere.path().join("node.erasures")).expect("it is ours");
     let output = restore(&backup, &data, &["--last-copy", "--force"]).await.expect_success();
-    assert!(output.contains("the erased data is back"), "{output}");
+    assert!(output.contains("erased data has reappeared"), "{output}");
     assert_eq!(Node::start_in(elsewhere.path()).await.position("film").await, Some(61_000));
 }
 

@@ -103,7 +103,7 @@ async fn removed_node_disappears_at_all_nodes() {
     let cluster = DiscoveredCluster::start().await;
     cluster.ap.kill().await;
     let output = cluster.us.run_command(&["remove", "ap-1"]).await.expect_success();
-    assert!(output.starts_with("removed ap-1.ap at us-1.us, eu-1.eu\n"), "{output}");
+    assert!(output.starts_with("removed ap-1.ap, confirmed by us-1.us, eu-1.eu\n"), "{output}");
     for node in [&cluster.eu, &cluster.us] {
         assert!(find_peer(node, "ap-1").await.is_none());
         let metrics = node.get_text("/metrics").await;

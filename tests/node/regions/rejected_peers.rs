@@ -91,7 +91,7 @@ async fn node_that_a_peer_refuses_cannot_initialise_a_second_cluster() {
         .await;
         let output = node.run_command(&["init"]).await.expect_failure(1);
         assert!(output.contains(reason) && output.contains("(conflict)"), "{output}");
-        node.wait_until_logged(&["a peer has refused it"]).await;
+        node.wait_until_logged(&["a peer refused this node"]).await;
         assert!(!node.log().contains("playmark init"));
         assert!(!node.get("/readyz").await.status().is_success());
     }

@@ -39,7 +39,7 @@ async fn verify_names_a_row_that_one_node_has_lost() {
     let first = serve_first.start().await;
     let second = serve_second.start().await;
     let output = verify(&[&first, &second]).await.expect_failure(1);
-    assert!(output.contains("ada / film 7, ") && output.contains("at node; nothing at node"), "{output}");
+    assert!(output.contains("ada / film 7, ") && output.contains("on node; nothing on node"), "{output}");
     assert_eq!(output.lines().count(), 2, "one register, and what is to be done: {output}");
     verify(&[&first]).await.expect_failure(2);
 }

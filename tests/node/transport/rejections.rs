@@ -332,7 +332,7 @@ async fn invalid_options_are_rejected_with_a_helpful_error() {
             "is not valid for a.eu.demo",
         ),
         (&|options| options.identity.key = demo.certify("a").key, "does not match its certificate"),
-        (&|options| options.identity.ca.clone_from(&not_pem), "no certificate in it"),
+        (&|options| options.identity.ca.clone_from(&not_pem), "no certificate found"),
         (&|options| options.identity.key = not_pem.with_extension("gone"), "nothing.gone"),
         (&|options| options.listen = running.address(), "cannot listen on 127.0.0.1:"),
     ] as [(&dyn Fn(&mut TransportOptions), &str); 5]

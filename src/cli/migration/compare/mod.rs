@@ -40,15 +40,16 @@ const EXAMPLES_MAX: usize = 10;
 /// Flags of `playmark compare`.
 #[derive(Args, Debug)]
 pub(crate) struct CompareFlags {
-    /// Export of the other store, in a format of `playmark import`. `-` is the standard input.
+    /// The other store's export, in any format `playmark import` accepts. Use `-` for stdin.
     file: PathBuf,
-    /// Minimum number of viewers to compare. Of a larger file, a random selection is compared.
+    /// Minimum number of viewers to compare. Larger files are sampled at random.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
     viewers: u32,
-    /// When the export began, such as 2026-12-01T03:00:00Z. Titles that were played since are counted apart.
+    /// When the export began, such as 2026-12-01T03:00:00Z. Titles played since then are counted
+    /// separately.
     #[arg(long, value_name = "TIME", value_parser = |text: &str| parse_time(&text.into(), None))]
     exported_at: Option<WallTime>,
-    /// The file has only some titles of each viewer: ignores the others.
+    /// Ignore a viewer's titles that are missing from the file.
     #[arg(long)]
     partial: bool,
     #[command(flatten)]
@@ -85,7 +86,7 @@ pub(crate) fn run(flags: &CompareFlags) -> Result<(), Failure> {
     let mut failures = Vec::new();
     if invalid.count > 0 {
         failures.push(format!(
-            "{} invalid rows cannot be compared, the first in {}",
+            "{} invalid rows cannot be compared, the first on {}",
             invalid.count, invalid.first
         ));
     } else if selection.profiles.is_empty() {
@@ -93,7 +94,7 @@ pub(crate) fn run(flags: &CompareFlags) -> Result<(), Failure> {
     }
     // The import would have made the same mistake, so both sides would agree.
     if rows.survey.unit_doubt().is_some() {
-        failures.push("the unit of the positions is in doubt".to_owned());
+        failures.push("the positions may be in the wrong unit".to_owned());
     }
     let scope = Scope { now: Clock::wall(), exported_at: flags.exported_at, is_partial: flags.partial };
     // Ends the progress bar of the file.
@@ -104,7 +105,7 @@ pub(crate) fn run(flags: &CompareFlags) -> Result<(), Failure> {
     let mut interval = String::new();
     if selection.zero_bits > 0 {
         let share = 1_u64 << selection.zero_bits;
-        print_line(format_args!("{file}: compared a selection of {viewers} viewers, one in {share}"))?;
+        print_line(format_args!("{file}: compared a sample of {viewers} viewers, one in {share}"))?;
         interval = confidence_interval(report.different_viewers, viewers);
     }
     report.print()?;
@@ -117,7 +118,7 @@ pub(crate) fn run(flags: &CompareFlags) -> Result<(), Failure> {
     if !failures.is_empty() {
         return Err(anyhow!(failures.join("; ")).into());
     }
-    let exception = if report.intended.is_empty() { "" } else { " but the intended ones" };
+    let exception = if report.intended.is_empty() { "" } else { " beyond the intended ones" };
     Ok(print_line(format_args!(
         "{file}: all {viewers} viewers would notice no difference{exception}{interval}"
     ))?)

@@ -40,7 +40,7 @@ pub(super) fn confidence_interval(different: usize, selected: usize) -> String {
     let centre = different + Z * Z / 2.0;
     let half = Z * (different * (selected - different) / selected + Z * Z / 4.0).sqrt();
     let [low, high] = [centre - half, centre + half].map(|count| 100.0 * count / (selected + Z * Z));
-    format!("; of all viewers, {low:.2} to {high:.2} % differ (95 % confidence)")
+    format!("; an estimated {low:.2} to {high:.2} % of all viewers differ (95 % confidence)")
 }
 
 #[cfg(test)]

@@ -78,13 +78,14 @@ struct Comparison<'a> {
 impl Intended {
     pub(super) fn text(self) -> &'static str {
         match self {
-            Self::NearEnd => "count as finished, because their position is at the end",
-            Self::Watched => "start at 0, because they are watched",
+            Self::NearEnd => "count as finished because their position is at the end",
+            Self::Watched => "start at 0 because they are marked as watched",
             Self::NearStart => "have a position under 90 s, which does not count",
             Self::Grouped => {
-                "are not listed, because a series has one card, and none after a finished title without `next`"
+                "are not listed because a series gets one card, or none after a finished title without \
+                 `next`"
             }
-            Self::OtherRows => "also depend on other rows of the file",
+            Self::OtherRows => "also depend on other rows in the file",
             Self::PlayedSince => "were played after the export",
         }
     }
@@ -217,7 +218,7 @@ impl<'a> Comparison<'a> {
         let [first, second] = items
             .array_windows()
             .find(|[first, second]| second.stamp.time.ms_since(first.stamp.time) > ORDER_TOLERANCE_MS)?;
-        Some(format!("continue watching has {} before {}, unlike the file", first.content, second.content))
+        Some(format!("continue watching lists {} before {}, unlike the file", first.content, second.content))
     }
 }
 

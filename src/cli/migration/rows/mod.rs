@@ -30,26 +30,27 @@ const AHEAD_MS_MAX: u64 = 60_000;
 /// How the rows of a file are read.
 #[derive(clap::Args, Clone, Default, Debug)]
 pub(super) struct RowOptions {
-    /// Reads NAME from another column, as in `profile=user_id` or `position_s=offset`. Can be repeated.
-    /// `NAME=` ignores the column NAME.
+    /// Read NAME from another column, as in `profile=user_id` or `position_s=offset`. `NAME=`
+    /// ignores column NAME. Repeatable.
     #[arg(long = "column", value_name = "NAME=COLUMN", value_parser = Mapping::parse)]
     mappings: Vec<Mapping>,
-    /// Unit of positions and lengths, unless their name ends with one, as `position_ms` does.
+    /// Unit for positions and durations, unless the column name includes one, like `position_ms`.
     #[arg(long, value_enum)]
     pub(super) unit: Option<Unit>,
-    /// Zone of times that name none: UTC, an offset such as +02:00, or a name such as Europe/Berlin.
+    /// Time zone for timestamps without one: UTC, an offset such as +02:00, or a name such as
+    /// Europe/Berlin.
     #[arg(long, value_parser = parse_zone, allow_hyphen_values = true)]
     zone: Option<TimeZone>,
-    /// The text that means null, instead of the usual ones such as NULL and \N. Can be repeated.
+    /// String to treat as null, replacing defaults such as NULL and \N. Repeatable.
     #[arg(long = "null", value_name = "TEXT", allow_hyphen_values = true)]
     nulls: Vec<String>,
-    /// Accepts positions of any size, such as those of live streams that count from 1970.
+    /// Accept arbitrarily large positions, such as live-stream positions counted from 1970.
     #[arg(long)]
     any_length: bool,
-    /// Profile that gets all rows, instead of the one in the file.
+    /// Use this profile for every row, overriding the file.
     #[arg(long)]
     profile: Option<String>,
-    /// Content id that gets all rows, instead of the one in the file.
+    /// Use this content id for every row, overriding the file.
     #[arg(long)]
     content: Option<String>,
 }
@@ -153,7 +154,7 @@ impl Rows {
         for (column, field) in &self.columns.mapped {
             ensure!(
                 self.table.header().is_some() || self.survey.columns.contains_key(column),
-                "`--column {}={column}` has no effect: no row has a value named `{column}`",
+                "`--column {}={column}` has no effect: no row contains `{column}`",
                 field.name()
             );
         }
@@ -219,7 +220,9 @@ impl Rows {
             let error = match self.convert_cell(&Cell { line, column, value }, meaning) {
                 Ok(None) => continue,
                 Ok(Some(new)) => match request.insert(meaning.field.json_name(), new.clone()) {
-                    Some(old) if old != new => anyhow!("another column differs: choose one with `--column`"),
+                    Some(old) if old != new => {
+                        anyhow!("conflicts with another column: choose one with `--column`")
+                    }
                     Some(_) | None => continue,
                 },
                 Err(error) => error,
@@ -329,7 +332,7 @@ impl Rows {
         let row = ImportRow::from_json(json.as_bytes())?;
         ensure!(
             row.time <= Clock::wall().plus_ms(AHEAD_MS_MAX),
-            "`time` is {}, in the future: correct the export, or `--zone`",
+            "`time` is {}, in the future: fix the export or `--zone`",
             format_time(row.time)
         );
         if let Imported::Progress(progress) = &row.imported {
