@@ -25,7 +25,7 @@ tests:
         exp_alerts:
           - exp_labels: { instance: eu-1, severity: critical }
             exp_annotations:
-              summary: "Players cannot connect to eu-1. Its load balancer fails the probe."
+              summary: "Players cannot connect to eu-1. Its load balancer is failing the probe."
               runbook: docs/operations/runbooks.md#playmarkunreachable
 
   - name: The certificate of HAProxy expires after 70 minutes.
@@ -45,14 +45,14 @@ tests:
         exp_alerts:
           - exp_labels: { instance: eu-1, listener: load balancer, severity: warning }
             exp_annotations:
-              summary: "The certificate of eu-1 (load balancer) expires in 5m 0s."
+              summary: "The load balancer certificate for eu-1 expires in 5m 0s."
               runbook: docs/operations/runbooks.md#playmarkcertificateexpires
       - eval_time: 75m
         alertname: PlaymarkUnreachable
         exp_alerts:
           - exp_labels: { instance: eu-1, severity: critical }
             exp_annotations:
-              summary: "Players cannot connect to eu-1. The certificate of its load balancer has expired."
+              summary: "Players cannot connect to eu-1. Its load balancer's certificate has expired."
               runbook: docs/operations/runbooks.md#playmarkunreachable
 
   - name: The node's certificate has expired.
@@ -70,7 +70,7 @@ tests:
         exp_alerts:
           - exp_labels: { instance: eu-1, severity: critical }
             exp_annotations:
-              summary: "Players of eu-1 depend on other nodes. Its certificate has expired."
+              summary: "eu-1 is unavailable, so players must use other nodes. Its certificate has expired."
               runbook: docs/operations/runbooks.md#playmarknodeunavailable
 
   - name: A node restarts, and catches up for 4 minutes while other regions serve its players.
@@ -122,7 +122,7 @@ tests:
         exp_alerts:
           - exp_labels: { instance: eu-1, severity: critical }
             exp_annotations:
-              summary: "Players of eu-1 depend on other nodes. It is not ready. Its disk is slow or its driver has stalled."
+              summary: "eu-1 is unavailable, so players must use other nodes. It is not ready. Its disk is slow or its driver has stalled."
               runbook: docs/operations/runbooks.md#playmarknodeunavailable
 
   - name: The node has started without the issuer's keys. It is the only one, and still gets requests.
@@ -157,7 +157,7 @@ tests:
         exp_alerts:
           - exp_labels: { instance: eu-1, severity: critical }
             exp_annotations:
-              summary: "Players get errors from eu-1 for /v1/sessions. Most are 401 unauthenticated."
+              summary: "Players are getting errors from eu-1 for /v1/sessions. Most are 401 unauthenticated."
               runbook: docs/operations/runbooks.md#playmarkrequestsfail
 
   - name: The same mistake was made at night, and the node has never accepted a request.
@@ -190,7 +190,7 @@ tests:
         exp_alerts:
           - exp_labels: { node_region: eu, severity: critical }
             exp_annotations:
-              summary: "Players in eu save no positions: their heartbeats have stopped within minutes."
+              summary: "Players in eu are not saving positions: their heartbeats stopped abruptly."
               runbook: docs/operations/runbooks.md#playmarkheartbeatsstopped
       - { eval_time: 38m, alertname: PlaymarkHeartbeatsStopped, exp_alerts: [] }
 

@@ -53,7 +53,7 @@ tests:
         exp_alerts:
           - exp_labels: { node_cluster: tv, peer_region: eu, severity: critical }
             exp_annotations:
-              summary: "A partition separates eu from ap and us, or eu is down. Viewers may resume at old positions."
+              summary: "A partition separates eu from ap and us, or eu is down. Viewers may resume at stale positions."
               runbook: docs/operations/runbooks.md#playmarkregiondisconnected
 
   - name: A partition isolates the region. This Prometheus is inside of it, in `eu`.
@@ -87,11 +87,11 @@ tests:
         exp_alerts:
           - exp_labels: { node_cluster: tv, peer_region: ap, severity: critical }
             exp_annotations:
-              summary: "A partition separates ap from eu, or ap is down. Viewers may resume at old positions."
+              summary: "A partition separates ap from eu, or ap is down. Viewers may resume at stale positions."
               runbook: docs/operations/runbooks.md#playmarkregiondisconnected
           - exp_labels: { node_cluster: tv, peer_region: us, severity: critical }
             exp_annotations:
-              summary: "A partition separates us from eu, or us is down. Viewers may resume at old positions."
+              summary: "A partition separates us from eu, or us is down. Viewers may resume at stale positions."
               runbook: docs/operations/runbooks.md#playmarkregiondisconnected
 
   - name: A partition isolates the region. It has two nodes, and this Prometheus has no probes.
@@ -158,7 +158,7 @@ tests:
         exp_alerts:
           - exp_labels: { instance: eu-1, severity: critical }
             exp_annotations:
-              summary: "Players of eu-1 depend on other nodes. It does not respond."
+              summary: "eu-1 is unavailable, so players must use other nodes. It is not responding."
               runbook: docs/operations/runbooks.md#playmarknodeunavailable
 
   - name: The file system is read-only. The node closes its links until it has reopened its store, after 10 minutes.
@@ -190,7 +190,7 @@ tests:
         exp_alerts:
           - exp_labels: { instance: eu-1, severity: critical }
             exp_annotations:
-              summary: "Players of eu-1 depend on other nodes. Its disk fails."
+              summary: "eu-1 is unavailable, so players must use other nodes. Its disk is failing."
               runbook: docs/operations/runbooks.md#playmarknodeunavailable
 
   - name: One link is dead, and `ap` relays its writes. This Prometheus scrapes only `us`.
