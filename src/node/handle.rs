@@ -260,10 +260,10 @@ pub enum ReadError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The store is closed while the replica restarts.
-    #[error("this node's store has failed, and is being reopened; use another node, or retry later")]
+    #[error("this node's store failed and is being reopened; use another node or retry later")]
     Restarting,
     /// The request was routed to the wrong cell.
-    #[error("the profile belongs to another cell; use another node, or retry later")]
+    #[error("the profile belongs to another cell; use another node or retry later")]
     ForeignProfile,
 }
 
@@ -271,7 +271,7 @@ pub enum ReadError {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum WriteError {
     /// The queue is full, and nothing was written. Retry after a pause.
-    #[error("the write queue is full: its maximum is {INBOX_WRITES_MAX} writes")]
+    #[error("the write queue is full ({INBOX_WRITES_MAX} writes)")]
     Full,
     /// The node is shutting down, and nothing was written. Use another node.
     #[error("this node is starting or shutting down; use another node")]
@@ -281,13 +281,13 @@ pub enum WriteError {
     Restarting,
     /// The store failed or was too slow, so the outcome is unknown. Send the same write again, to
     /// any node.
-    #[error("the write may or may not be stored; send it again, to any node")]
+    #[error("the write may or may not have been stored; retry it on any node")]
     OutcomeUnknown,
     /// The request was routed to the wrong cell, and nothing was written.
     #[error("{}", ReadError::ForeignProfile)]
     ForeignProfile,
     /// The value is too long.
-    #[error("the value has {bytes} bytes, more than the maximum of {VALUE_BYTES_MAX}")]
+    #[error("the value is {bytes} bytes; the limit is {VALUE_BYTES_MAX}")]
     ValueTooLong {
         /// Length in bytes.
         bytes: usize,

@@ -214,7 +214,7 @@ pub fn read_cluster_name(ca: &Path) -> Result<String, CertsError> {
     let path = &ca.join(CA_CERTIFICATE);
     let pem = read(path)?;
     let (_, pem) = parse_x509_pem(pem.as_bytes()).map_err(|_| invalid_ca(path, "it is not a PEM file"))?;
-    let certificate = pem.parse_x509().map_err(|_| invalid_ca(path, "it has no certificate"))?;
+    let certificate = pem.parse_x509().map_err(|_| invalid_ca(path, "it contains no certificate"))?;
     if !certificate.is_ca() {
         return Err(invalid_ca(path, "its certificate is not a CA certificate"));
     }
@@ -275,7 +275,7 @@ pub enum CertsError {
     #[error(transparent)]
     Name(#[from] NameError),
     /// A file exists already. It is not overwritten, because a running node may use it.
-    #[error("{} exists already; remove it or choose another directory", .0.display())]
+    #[error("{} already exists; remove it or choose another directory", .0.display())]
     Exists(PathBuf),
     /// The directory has no CA that this crate created.
     #[error("cannot use this CA: {0}")]

@@ -114,7 +114,7 @@ async fn exchange_hellos(
     let linked = cluster.linked_to(hello.cluster_identity).filter(|linked| linked.id == agreed.id);
     let linked = linked.ok_or(CloseReason::ClusterIdChanged)?;
     if linked.id != cluster.id {
-        tracing::info!(cluster_id = %linked.id, peer = %hello.name, "adopted the cluster ID of a peer");
+        tracing::info!(cluster_id = %linked.id, peer = %hello.name, "adopted a peer's cluster ID");
         shared.peers.close_all(&CloseReason::ClusterIdChanged);
     }
     *cluster = linked;

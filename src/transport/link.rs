@@ -25,7 +25,7 @@ use crate::{
 pub const QUEUE_FRAMES_MAX: usize = 256;
 
 /// Close reason if the owner has dropped its receiver.
-pub(super) const NO_RECEIVER: &str = "the node no longer receives frames";
+pub(super) const NO_RECEIVER: &str = "the node is no longer receiving frames";
 
 /// Maximum number of frames passed to QUIC in one call.
 const WRITE_BATCH_MAX: usize = 16;
@@ -178,13 +178,13 @@ impl Link {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SendError {
     /// The peer or the path is slower than this node. Try again when the queue has space.
-    #[error("the queue is full: it has {QUEUE_FRAMES_MAX} frames")]
+    #[error("the queue is full ({QUEUE_FRAMES_MAX} frames)")]
     Full,
     /// The link has ended. The peer may reconnect.
-    #[error("the link has ended")]
+    #[error("the link is closed")]
     Closed,
     /// The frame exceeds [`FRAME_BYTES_MAX`].
-    #[error("the frame has {bytes} bytes, more than the maximum of {FRAME_BYTES_MAX}")]
+    #[error("the frame is {bytes} bytes; the limit is {FRAME_BYTES_MAX}")]
     TooLarge {
         /// Length of the frame.
         bytes: usize,

@@ -42,13 +42,13 @@ pub enum RemovalMode {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RemoveError {
     /// No member has this name.
-    #[error("no member of the cluster has the name {0}")]
+    #[error("no cluster member is named {0}")]
     Unknown(String),
     /// Several regions have a node with this name.
-    #[error("several regions have a node {0}: add a dot and its region")]
+    #[error("several regions have a node named {0}: use NAME.REGION")]
     Ambiguous(String),
     /// The node is up.
-    #[error("{name} is up, and has a link to {linked}: stop it first")]
+    #[error("{name} is up and connected to {linked}: stop it first")]
     Up {
         /// The node.
         name: NodeName,
@@ -57,9 +57,9 @@ pub enum RemoveError {
     },
     /// This node may be on the small side of a partition.
     #[error(
-        "this node reaches only {reached} of {members} members, itself included, so the others may still run. \
-         If both sides of a partition remove each other, they do not connect again. Run the command for a node \
-         that reaches most members, or add --force if the others are gone"
+        "this node can reach only {reached} of {members} members, including itself, so the others may still \
+         be running. If both sides of a partition remove each other, they will not reconnect. Run the \
+         command on a node that can reach a majority, or add --force if the others are gone"
     )]
     Minority {
         /// Number of members with a link to this node, and this node.

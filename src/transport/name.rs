@@ -96,7 +96,7 @@ fn check_label(part: &'static str, text: &str) -> Result<(), NameError> {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NameError {
     /// A part of the name is not a label of a DNS name. Its text is cut to the maximum length.
-    #[error("{0} \"{1}\" must have 1 to {LABEL_BYTES_MAX} lower-case letters, digits and inner hyphens")]
+    #[error("{0} \"{1}\" must be 1 to {LABEL_BYTES_MAX} lower-case letters, digits and inner hyphens")]
     InvalidLabel(&'static str, String),
     /// The cluster has only digits. The last label of a DNS name needs a letter.
     #[error("cluster \"{0}\" must contain a letter")]

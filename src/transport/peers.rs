@@ -398,7 +398,7 @@ impl Peers {
         let peer = name.as_ref().map(display);
         let address = address.map(display);
         if is_repeated {
-            tracing::debug!(peer, address, %reason, "no link, as before");
+            tracing::debug!(peer, address, %reason, "still no link");
         } else if reason.is_unreachable() && !reason.is_refusal() {
             // A restart, or the node reports soon that it is isolated.
             tracing::info!(peer, address, %reason, "no link");

@@ -163,7 +163,7 @@ async fn isolated_region_blames_no_peer() {
     us.kill().await;
     wait_until(async || {
         let status = region[0].run_command(&["status"]).await;
-        status.output().starts_with("Critical: eu-1 reaches no other region")
+        status.output().starts_with("Critical: eu-1 cannot reach any other region")
     })
     .await;
 }

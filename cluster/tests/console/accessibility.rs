@@ -26,7 +26,7 @@ const FOCUS_ORDER: [&str; 18] = [
     "region Table of links",
     "link HTTP API (OpenAPI)",
     "link JavaScript SDK",
-    "link Types of the SDK",
+    "link SDK types",
 ];
 
 impl ConsoleTest {

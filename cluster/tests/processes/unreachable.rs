@@ -85,7 +85,8 @@ async fn relayed_link_is_one_warning_and_no_lag() {
                     alarms.push(json!([member["name"], alarm["text"], alarm["is_critical"]]));
                 }
             }
-            let warning = json!(["eu-1", "has no link to us-1: other nodes relay their writes", false]);
+            let warning =
+                json!(["eu-1", "has no link to us-1: other nodes are relaying their writes", false]);
             if alarms == [warning] && status["members"][0]["health"]["lag_ms"] == 0 {
                 break;
             }

@@ -144,28 +144,28 @@ pub(super) fn names<'a>(cells: impl IntoIterator<Item = &'a Cell>) -> Vec<String
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum LayoutError {
-    #[error("\"{0}\" must be the name of a cluster: 1 to 32 lower-case letters, digits and inner hyphens")]
+    #[error("\"{0}\" is not a valid cluster name: use 1 to 32 lower-case letters, digits and inner hyphens")]
     InvalidName(String),
-    #[error("two cells have the name {0}: a new cell needs a new name")]
+    #[error("two cells are named {0}: a new cell needs a new name")]
     RepeatedName(String),
-    #[error("no cell has shard {0}: together, the cells must have all shards from 0 to 4095")]
+    #[error("no cell owns shard {0}: the cells must cover all shards from 0 to 4095")]
     NoCell(u16),
     #[error(
-        "shard {shard} is in the cells {}, but the maximum is two: finish one change, and remove its old cells, \
-         before you begin the next",
+        "shard {shard} is in more than two cells ({}): finish one change and remove its old cells before \
+         starting the next",
         names.join(", ")
     )]
     TooManyCells { shard: u16, names: Vec<String> },
     #[error(
-        "{name} comes after {predecessor} and before {successor}, and overlaps both: list all old cells first, \
-         then the new ones"
+        "{name} is listed between {predecessor} and {successor} and overlaps both: list all old cells \
+         first, then the new ones"
     )]
     BetweenCells { name: String, predecessor: String, successor: String },
     #[error("{0} overlaps more than {OVERLAPS_MAX} cells: make the change in several steps")]
     TooManyOverlaps(String),
     #[error(
-        "{name} overlaps {other}, but is alone with shard {shard}: new cells must together have exactly the \
-         shards of the cells that they replace"
+        "{name} overlaps {other}, but no other cell covers shard {shard}: the new cells must cover exactly \
+         the same shards as the cells they replace"
     )]
     PartialOverlap { name: String, other: String, shard: u16 },
 }
@@ -201,14 +201,14 @@ pub(super) mod tests {
     #[test]
     fn rejects_each_mistake_with_its_reason() {
         for (text, reason) in [
-            ("", "no cell has shard 0"),
-            ("a=0-2046 b=2048-4095", "no cell has shard 2047"),
-            ("a=0-2048 b=2048-4095", "a overlaps b, but is alone with shard 0"),
-            ("demo=0-4095 a=0-2047", "demo overlaps a, but is alone with shard 2048"),
-            ("a=0-2047 a=2048-4095", "two cells have the name a"),
-            ("A=0-4095", "\"A\" must be the name of a cluster"),
-            ("x=0-4095 y=0-4095 z=0-4095", "shard 0 is in the cells x, y, z"),
-            ("a=0-2047 demo=0-4095 b=2048-4095", "demo comes after a and before b"),
+            ("", "no cell owns shard 0"),
+            ("a=0-2046 b=2048-4095", "no cell owns shard 2047"),
+            ("a=0-2048 b=2048-4095", "a overlaps b, but no other cell covers shard 0"),
+            ("demo=0-4095 a=0-2047", "demo overlaps a, but no other cell covers shard 2048"),
+            ("a=0-2047 a=2048-4095", "two cells are named a"),
+            ("A=0-4095", "\"A\" is not a valid cluster name"),
+            ("x=0-4095 y=0-4095 z=0-4095", "shard 0 is in more than two cells (x, y, z)"),
+            ("a=0-2047 demo=0-4095 b=2048-4095", "demo is listed between a and b"),
         ] {
             let error = layout(text).expect_err(text).to_string();
             assert!(error.starts_with(reason), "{text}: {error}");

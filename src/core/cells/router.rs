@@ -99,25 +99,26 @@ impl<'a> CellRouter<'a> {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum Contradiction {
-    #[error("no cell has the name of this node's cluster: list {0}, or correct `cluster`")]
+    #[error("no cell matches this node's cluster name: list {0} or correct `cluster`")]
     NotListed(String),
     #[error(
-        "it gives this cell the shards {listed}, but the cell has {stored}, and keeps them for life: to move \
-         shards, list new cells after the old ones, and run `playmark reshard`"
+        "it assigns shards {listed} to this cell, which permanently owns {stored}: to move shards, list new \
+         cells after the old ones and run `playmark reshard`"
     )]
     OtherShards { listed: ShardRange, stored: ShardRange },
     #[error("it lists {0} before this cell, which was not created to replace it: list old cells first")]
     NoSuccessorOf(String),
     #[error(
-        "it lists this cell as the old one, but this cell has never stored anything: list old cells first; an \
-         empty cluster needs no `playmark reshard`"
+        "it lists this cell as the old one, but the cell has never stored anything: list old cells first; \
+         an empty cluster does not need `playmark reshard`"
     )]
     NewBeforeOld,
     #[error(
-        "this cell has not received all data of {0} yet: list that before it until `playmark reshard` is done"
+        "this cell is still missing data from {0}: keep that cell listed before it until `playmark reshard` \
+         finishes"
     )]
     PredecessorMissing(String),
-    #[error("this cell is retired, and forwards to {}: list exactly these after it, in this order", .0.join(", "))]
+    #[error("this cell is retired and forwards to {}: list exactly those cells after it, in that order", .0.join(", "))]
     OtherSuccessors(Vec<String>),
 }
 
@@ -125,11 +126,11 @@ pub enum Contradiction {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum Misrouted {
-    #[error("it does not have shard {0}")]
+    #[error("it does not own shard {0}")]
     OtherShard(u16),
-    #[error("it is still filling, so the cell that it replaces must be listed before it")]
+    #[error("it is still filling, so the cell it replaces must be listed before it")]
     StillFilling,
-    #[error("it is retired, like the cell that it replaced")]
+    #[error("it is retired, as is the cell it replaced")]
     RetiredAgain,
 }
 
@@ -194,10 +195,10 @@ mod tests {
         let filling = CellDescriptor::for_new_cell(&split, a).expect("it needs one");
         let retired = whole.retired(&split, demo);
         for (text, name, descriptor, reason) in [
-            ("a=0-2047 b=2048-4095", "demo", &whole, "no cell has the name"),
-            ("demo=0-2047 b=2048-4095", "demo", &whole, "it gives this cell the shards 0-2047"),
+            ("a=0-2047 b=2048-4095", "demo", &whole, "no cell matches"),
+            ("demo=0-2047 b=2048-4095", "demo", &whole, "it assigns shards 0-2047 to this cell"),
             ("a=0-2047 b=2048-4095 demo=0-4095", "demo", &whole, "it lists a before this cell"),
-            ("a=0-2047 b=2048-4095", "a", &filling, "this cell has not received all data of demo"),
+            ("a=0-2047 b=2048-4095", "a", &filling, "this cell is still missing data from demo"),
             ("demo=0-4095", "demo", &retired, "this cell is retired"),
             ("demo=0-4095 x=0-4095", "demo", &retired, "this cell is retired"),
         ] {

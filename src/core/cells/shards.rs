@@ -88,7 +88,7 @@ impl fmt::Display for ShardRange {
 
 /// The text is not a valid shard range.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("\"{0}\" must be the first and the last shard, from 0 to 4095, such as \"0-2047\"")]
+#[error("\"{0}\" must be a shard range between 0 and 4095, such as \"0-2047\"")]
 pub struct InvalidShards(String);
 
 #[cfg(test)]

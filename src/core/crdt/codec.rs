@@ -99,7 +99,7 @@ pub enum DecodeError {
     #[error("{0}")]
     Body(String),
     /// Bytes follow the value.
-    #[error("bytes follow the value")]
+    #[error("trailing bytes after the value")]
     TrailingBytes,
 }
 

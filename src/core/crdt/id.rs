@@ -173,13 +173,13 @@ pub enum IdError {
     #[error("a replica id must be a UUID, such as 0190b7f2-6c1d-4a4e-9d3b-1f2e3d4c5b6a")]
     InvalidReplicaId,
     /// The origin is not 32 hexadecimal digits.
-    #[error("an origin must have 32 hexadecimal digits")]
+    #[error("an origin must be 32 hexadecimal digits")]
     InvalidOrigin,
     /// The region name breaks the rule given for [`Region`].
-    #[error("a region must have 1 to 32 lower-case letters, digits and inner hyphens")]
+    #[error("a region must be 1 to 32 lower-case letters, digits and inner hyphens")]
     InvalidRegion,
     /// The id is empty, too long, or contains control characters.
-    #[error("{kind} must have 1 to {max} bytes and no control characters")]
+    #[error("{kind} must be 1 to {max} bytes with no control characters")]
     InvalidId {
         /// The kind of id.
         kind: &'static str,

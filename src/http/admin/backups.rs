@@ -40,7 +40,7 @@ pub struct BackupView {
 )]
 pub(crate) async fn create_backup(State(app): State<App>) -> Result<(StatusCode, Json<BackupView>), Problem> {
     let Some(backups) = &app.backups else {
-        let detail = "this node has no backup directory; set `backup.dir`, and restart it";
+        let detail = "this node has no backup directory; set `backup.dir` and restart it";
         return Err(Problem::CONFLICT.because(detail));
     };
     // Until then, the store is incomplete.

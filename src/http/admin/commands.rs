@@ -61,7 +61,7 @@ pub(crate) async fn init_cluster(
         && let Some(refusal) = app.node.operator().refusal()
     {
         let detail = format!(
-            "a peer has refused this node, so the cluster may exist: {refusal}; correct that, or remove its \
+            "a peer refused this node, so the cluster may already exist: {refusal}; fix that, or remove its \
              address from the configuration"
         );
         return Err(Problem::CONFLICT.because(detail));
@@ -69,9 +69,9 @@ pub(crate) async fn init_cluster(
     // To a node that has lost its disk and is isolated, its cluster looks like one that does not exist yet.
     if !unreached.is_empty() && is_new() {
         let detail = format!(
-            "this node does not reach {}. If the cluster already runs there, this node would serve without its \
-             positions and accept reports for closed accounts, which are lost later. Start those nodes or repair \
-             the link; if the cluster is new, you can add `--force`",
+            "this node cannot reach {}. If the cluster is already running there, this node would serve \
+             without its positions and accept reports for closed accounts, only to lose them later. Start \
+             those nodes or repair the link; if the cluster is new, add `--force`",
             unreached.join(", ")
         );
         return Err(Problem::CONFLICT.because(detail));
@@ -83,8 +83,8 @@ pub(crate) async fn init_cluster(
         return Err(Problem::OUTCOME_UNKNOWN);
     }
     if !app.node.health().readiness.is_some_and(Readiness::is_caught_up) {
-        let detail = "this node already belongs to a cluster, or can reach one: it serves after it has caught up; if \
-                      all other nodes are lost, restore a backup with `--last-copy`";
+        let detail = "this node already belongs to a cluster or can reach one, and will serve once it \
+                      catches up; if all other nodes are lost, restore a backup with `--last-copy`";
         return Err(Problem::CONFLICT.because(detail));
     }
     // By then, a new cell has its descriptor.
@@ -142,8 +142,8 @@ pub(crate) async fn remove_node(
     let mode = if query?.force == Some(true) { RemovalMode::Forced } else { RemovalMode::WithMajority };
     let loses_reports = app.cells.as_ref().is_some_and(|cells| cells.has_successors(&app.node));
     if loses_reports && mode != RemovalMode::Forced {
-        let detail = "other cells replace this one, and would never receive the reports and erasures that only this \
-            node holds; start it or repair its link, or give them up with `--force`";
+        let detail = "this cell is being replaced, and the new cells would never receive that node's \
+            unreplicated reports and erasures; start it, repair its link, or discard them with `--force`";
         return Err(Problem::CONFLICT.because(detail));
     }
     // Without its links, the node would say that it knows no such member.
@@ -160,7 +160,7 @@ pub(crate) async fn remove_node(
             }
         })?;
     app.node.operator().save_members().await.map_err(|error| {
-        Problem::OUTCOME_UNKNOWN.because(format!("a restart of this node may undo the removal: {error}"))
+        Problem::OUTCOME_UNKNOWN.because(format!("restarting this node may undo the removal: {error}"))
     })?;
     let mut confirmed_by = vec![short_name(app.node.name())];
     let mut unconfirmed_by = Vec::new();

@@ -84,7 +84,8 @@ pub(crate) async fn readyz_reads(
         }
     }
     if requires_fresh && app.node.is_behind() {
-        let detail = "this node may lack recent writes of its peers; read from another node if there is one";
+        let detail =
+            "this node may be missing recent writes from its peers; read from another node if possible";
         return Err(Problem::UNAVAILABLE.because(detail));
     }
     Ok("ready\n")

@@ -156,7 +156,7 @@ pub(super) fn list_members(
         // The node's first alarm says so already.
         Some(_) if matches!(refusal, Some(Refusal::RefusedByPeer(_))) => {}
         Some(reason) => {
-            let text = format!("reaches no other node: a peer has refused it: {reason}");
+            let text = format!("cannot reach any other node: a peer refused it: {reason}");
             health.alarms.insert(0, Alarm::critical(&text, REFUSED_BY_PEER_REMEDY));
         }
         None => health.alarms.extend(isolation_alarm(status)),
@@ -178,15 +178,15 @@ fn isolation_alarm(status: &StatusView) -> Option<Alarm> {
     let mut linked = status.peers.iter().filter(|peer| peer.is_reachable()).peekable();
     let is_elsewhere = |peer: &PeerStatusView| peer.region != status.region;
     let text = if !status.peers.is_empty() && linked.peek().is_none() {
-        "reaches no other node"
+        "cannot reach any other node"
     } else if status.peers.iter().any(is_elsewhere) && !linked.any(is_elsewhere) {
-        "reaches no other region"
+        "cannot reach any other region"
     } else {
         return None;
     };
     Some(Alarm::critical(
         text,
-        "The others may be well. Check its network, and run `playmark status` on them.",
+        "The others may be healthy. Check its network and run `playmark status` on them.",
     ))
 }
 
@@ -204,7 +204,7 @@ fn peer_health(peer: &PeerStatus, own: &StatusView) -> HealthView {
     let alarm = if peer.state == PeerState::Up {
         Alarm::warning(
             "has not reported its health",
-            "It has just started, or runs an earlier version. Ask it directly.",
+            "It has just started or is running an older version. Query it directly.",
         )
     } else {
         let error = peer.last_error.as_deref().unwrap_or("no response");
@@ -224,7 +224,7 @@ fn reports_link(own: &StatusView, name: &str, region: &str) -> bool {
 
 fn relay_warning(other_end: &str) -> Alarm {
     Alarm::warning(
-        &format!("has no link to {other_end}: other nodes relay their writes"),
+        &format!("has no link to {other_end}: other nodes are relaying their writes"),
         "Check UDP between the two. Neither sees the other's health, so run `playmark status` on a third node.",
     )
 }
@@ -273,13 +273,9 @@ fn certificate_alarms(status: &StatusView) -> Vec<Alarm> {
         (
             "peers",
             status.certificate_expires_ms,
-            "Create another with `playmark certs node`, and replace its files.",
+            "Create a new one with `playmark certs node` and replace the files.",
         ),
-        (
-            "players",
-            status.http_certificate_expires_ms,
-            "Replace the files of http.certificate and http.key.",
-        ),
+        ("players", status.http_certificate_expires_ms, "Replace the http.certificate and http.key files."),
     ] {
         let Some(at_ms) = at_ms else { continue };
         let remaining = Duration::from_millis(at_ms.saturating_sub(status.now_ms));
@@ -287,7 +283,7 @@ fn certificate_alarms(status: &StatusView) -> Vec<Alarm> {
             alarms.push(Alarm::critical(&format!("has an expired certificate for {audience}"), remedy));
         } else if remaining < CERTIFICATE_WARNING {
             let days = remaining.as_secs().div_ceil(86_400);
-            let text = format!("has a certificate for {audience} that expires within {days} d");
+            let text = format!("has a certificate for {audience} expiring within {days} d");
             alarms.push(Alarm::warning(&text, remedy));
         }
     }
@@ -296,13 +292,13 @@ fn certificate_alarms(status: &StatusView) -> Vec<Alarm> {
 
 /// The alarm of a node that is ready, but fails requests.
 fn request_alarm(metrics: &RequestMetrics) -> Option<Alarm> {
-    let remedy = "`reason` of playmark_requests_total names the error.";
+    let remedy = "See the `reason` label of playmark_requests_total.";
     if let Some(text) = metrics.failures.check(metrics.responses.successes()) {
         return Some(Alarm::critical(&text, remedy));
     }
     let share = metrics.history.error_share();
     (share >= ERROR_SHARE_WARNING)
-        .then(|| Alarm::warning(&format!("fails {:.0} % of its requests", 100.0 * share), remedy))
+        .then(|| Alarm::warning(&format!("is failing {:.0} % of its requests", 100.0 * share), remedy))
 }
 
 /// Warnings about what the node does for viewers.
@@ -321,11 +317,11 @@ fn service_warnings(app: &App, status: &StatusView, health: &HealthView) -> Vec<
         alarms.push(Alarm::warning(&text, "Check its links."));
     }
     if status.write_queue.len > status.write_queue.max / 2 {
-        alarms.push(Alarm::warning("writes too slowly", "Check its disk and its load."));
+        alarms.push(Alarm::warning("is writing too slowly", "Check its disk and load."));
     }
     if let Some(error) = &status.issuer_error {
-        let text = format!("cannot fetch the keys of the issuer: {error}");
-        alarms.push(Alarm::warning(&text, "Check the issuer, and the network or proxy to it."));
+        let text = format!("cannot fetch the issuer's keys: {error}");
+        alarms.push(Alarm::warning(&text, "Check the issuer and the network or proxy in between."));
     }
     if let Some(interval) = app.backups.as_ref().and_then(|backups| backups.options.interval)
         && !app.node.cell().is_filling()
@@ -339,7 +335,7 @@ fn service_warnings(app: &App, status: &StatusView, health: &HealthView) -> Vec<
         }
     }
     if let Some(error) = app.node.operator().erasure_log_error() {
-        let text = format!("cannot write its erasure log, which a restore needs: {error}");
+        let text = format!("cannot write the erasure log needed for restores: {error}");
         let remedy =
             "Check that backup.dir responds, has free space and is writable (`ReadWritePaths=` in systemd).";
         alarms.push(Alarm::warning(&text, remedy));
@@ -348,7 +344,7 @@ fn service_warnings(app: &App, status: &StatusView, health: &HealthView) -> Vec<
     let uploaded_at = app.backups.as_ref().and_then(|backups| backups.uploaded_at());
     if uploaded_at.is_some_and(|at| at + UPLOAD_WARNING < now) {
         let text = "has not uploaded its backups for over an hour";
-        alarms.push(Alarm::warning(text, "Check the log of the upload, and the bucket."));
+        alarms.push(Alarm::warning(text, "Check the upload log and the bucket."));
     }
     alarms
 }
@@ -357,29 +353,32 @@ fn service_warnings(app: &App, status: &StatusView, health: &HealthView) -> Vec<
 fn machine_warnings(status: &StatusView) -> Vec<Alarm> {
     let mut alarms = Vec::new();
     if let Some(offset_ms) = status.clock_unconfirmed_ms {
-        let text = format!("has a clock that may be off by {offset_ms} ms");
-        alarms.push(Alarm::warning(&text, "Check the time service of all nodes."));
+        let text = format!("may have a clock offset of {offset_ms} ms");
+        alarms.push(Alarm::warning(&text, "Check the time service on every node."));
     }
     for error in &status.reload_errors {
-        let text = format!("has not reloaded a file, and would not start again: {error}");
+        let text = format!("could not reload a file and would fail to restart: {error}");
         alarms.push(Alarm::warning(&text, "Correct the file."));
     }
     if let Some(error) = &status.purge.error {
-        let text = format!("still has erased data on its disk, because a purge has failed: {error}");
-        alarms.push(Alarm::warning(&text, "Check its disk, and run `playmark purge` there."));
+        let text = format!("still holds erased data on disk because a purge failed: {error}");
+        alarms.push(Alarm::warning(&text, "Check its disk and run `playmark purge` there."));
     }
     if status.damage.is_some() {
-        alarms.push(Alarm::warning("had a damaged store", "`playmark status` on that node says what to do."));
+        alarms.push(Alarm::warning(
+            "found damage in its store",
+            "Run `playmark status` there for instructions.",
+        ));
     }
     for (count, description) in [
         (status.corrupt_registers_total, "corrupt registers"),
         (status.anti_entropy_mismatches_total, "registers that differed from a peer's"),
-        (status.scrub_errors_total, "shards that something else has changed"),
-        (status.protocol_violations_total, "violations of the protocol by peers"),
+        (status.scrub_errors_total, "externally modified shards"),
+        (status.protocol_violations_total, "protocol violations by peers"),
     ] {
         if count > 0 {
-            let text = format!("has found {count} {description} since its start");
-            alarms.push(Alarm::warning(&text, "Check its log and its disk. A restart clears this warning."));
+            let text = format!("has found {count} {description} since startup");
+            alarms.push(Alarm::warning(&text, "Check its log and disk. A restart clears this warning."));
         }
     }
     alarms

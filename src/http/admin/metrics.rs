@@ -95,7 +95,7 @@ metrics! {
         |s| vec![(vec![&s.status.version, &s.status.name, &s.status.region, &s.status.cluster], 1.0)];
     "playmark_setting_info" gauge "key, value" "settings that must be the same on every node; always 1"
         |s| s.status.settings.iter().map(|(key, value)| (vec![key.as_str(), value], 1.0)).collect();
-    "playmark_ready" gauge "" "1 if the node has caught up and serves players"
+    "playmark_ready" gauge "" "1 if the node has caught up and is serving players"
         |s| {
             let is_caught_up = s.status.readiness == Readiness::CaughtUp.as_str();
             let lacks_keys = s.app.guard.auth.as_ref().is_some_and(|auth| auth.lacks_issuer_keys());
@@ -103,34 +103,34 @@ metrics! {
             one(flag(is_caught_up && s.status.cells_error.is_none() && is_open && !lacks_keys))
         };
     "playmark_requests_total" counter "handler, code, reason"
-        "responses by endpoint and status, with the type of the error"
+        "responses by endpoint, status and error type"
         |s| s.responses.iter().map(|(handler, code, reason, count)| {
             (vec![handler.as_str(), code, reason], to_f64(*count))
         }).collect();
-    "playmark_requests_failing" gauge "handler" "1 if the endpoint has failed its viewers in the last minute, and not only one client"
+    "playmark_requests_failing" gauge "handler" "1 if the endpoint failed for viewers in the last minute, not just for one client"
         |s| s.verdicts.iter().map(|(handler, is_failing)| (vec![handler.as_str()], flag(*is_failing))).collect();
     "playmark_heartbeats_total" counter "" "acknowledged heartbeats"
         |s| count(s.status.heartbeats_total);
     "playmark_deferral_window_seconds" gauge ""
-        "how far other nodes can be behind a title that plays at this node, 0 if it defers no heartbeats"
+        "how far other nodes can trail playback on this node; 0 if it is not deferring heartbeats"
         |s| one(seconds(s.status.deferral_window_ms));
-    "playmark_write_queue_length" gauge "" "number of waiting writes"
+    "playmark_write_queue_length" gauge "" "number of queued writes"
         |s| count(s.status.write_queue.len as u64);
-    "playmark_write_queue_capacity" gauge "" "maximum number of waiting writes"
+    "playmark_write_queue_capacity" gauge "" "maximum number of queued writes"
         |s| count(s.status.write_queue.max as u64);
     "playmark_connections" gauge "" "open HTTP connections"
         |s| count(s.app.connections.count() as u64);
     "playmark_connections_max" gauge "" "maximum number of open HTTP connections"
         |s| count(s.app.connections.max() as u64);
     "playmark_connections_closed_total" counter "reason"
-        "HTTP connections that the node closed, because they exceeded the limit of their address or the server, or stalled"
+        "HTTP connections closed for stalling or for exceeding the per-address or server limit"
         |s| closed_connections(s.app.connections.counts());
     "playmark_replication_lag_seconds" gauge "peer_region"
-        "lag behind another region: behind its newest known write, or since it became unreachable"
+        "lag behind another region's newest known write, or time since that region became unreachable"
         |s| s.status.region_lag_ms.iter().map(|(region, ms)| (vec![region.as_str()], seconds(*ms))).collect();
     "playmark_peer_up" gauge "peer, peer_region" "1 if the link to the peer is up"
         |s| s.peers(|peer| Some(flag(peer.state == "up")));
-    "playmark_peer_relayed" gauge "peer, peer_region" "1 if the link to the peer is down, but another peer relays its writes"
+    "playmark_peer_relayed" gauge "peer, peer_region" "1 if the link to the peer is down but another peer is relaying its writes"
         |s| s.peers(|peer| Some(flag(peer.is_relayed)));
     "playmark_peer_rtt_seconds" gauge "peer, peer_region" "round-trip time of the link, if it is up"
         |s| s.peers(|peer| peer.rtt_ms.map(seconds));
@@ -140,7 +140,7 @@ metrics! {
         |s| s.peers(|peer| Some(to_f64(peer.bytes_received)));
     "playmark_protocol_violations_total" counter "" "links closed because the peer violated the protocol"
         |s| count(s.status.protocol_violations_total);
-    "playmark_frames_dropped_total" counter "" "frames dropped because the queue of a link was full"
+    "playmark_frames_dropped_total" counter "" "frames dropped because a link's queue was full"
         |s| count(s.status.frames_dropped_total);
     "playmark_anti_entropy_rounds_total" counter "" "completed anti-entropy rounds"
         |s| count(s.status.anti_entropy_rounds_total);
@@ -148,84 +148,84 @@ metrics! {
         "registers that differed from a peer's and were repaired"
         |s| count(s.status.anti_entropy_mismatches_total);
     "playmark_scrub_errors_total" counter ""
-        "shards that something other than the node has changed on disk"
+        "shards modified on disk by something other than the node"
         |s| count(s.status.scrub_errors_total);
     "playmark_corrupt_registers_total" counter "" "reads of corrupt registers"
         |s| count(s.status.corrupt_registers_total);
     "playmark_incarnations_total" counter ""
-        "started incarnations of the replica, which restarts after a storage error"
+        "times the store was opened: at startup, and again after each storage error"
         |s| count(s.status.incarnations_total);
-    "playmark_store_failed" gauge "" "1 while the node reopens its store after a failure, or its files are missing or read-only"
+    "playmark_store_failed" gauge "" "1 while the node is reopening its store after a failure, or its files are missing or read-only"
         |s| one(flag(matches!(Refusal::find(s.app), Some(Refusal::Reopening | Refusal::FilesLost(_)))));
     "playmark_driver_busy_seconds_total" counter ""
-        "time that the driver has spent in turns: the node is at its limit if it grows by a second each second"
+        "time the driver spent in turns; a rate of 1 means the node is at capacity"
         |s| one(s.app.node.operator().driver_busy().as_secs_f64());
-    "playmark_driver_stalled_seconds" gauge "" "time for which the driver has stalled or syncs have been slow, otherwise 0"
+    "playmark_driver_stalled_seconds" gauge "" "how long the driver has been stalled or syncs have been slow, otherwise 0"
         |s| one(seconds(s.status.stalled.as_ref().map_or(0, |stall| stall.duration_ms)));
     "playmark_storage_bytes" gauge "" "size of the store on disk"
         |s| count_if_known(s.app.node.operator().storage_bytes());
-    "playmark_storage_write_stalled" gauge "" "1 while RocksDB delays or stops writes, until flushes and compactions catch up"
+    "playmark_storage_write_stalled" gauge "" "1 while RocksDB is delaying or stopping writes so that flushes and compactions can catch up"
         |s| count_if_known(s.backlog.map(|backlog| backlog.is_stalled.into()));
-    "playmark_storage_write_stall_seconds_total" counter "" "time that writes have waited in RocksDB's write stalls"
+    "playmark_storage_write_stall_seconds_total" counter "" "time writes spent waiting in RocksDB write stalls"
         |s| s.backlog.map(|backlog| one(backlog.stalled_for.as_secs_f64())).unwrap_or_default();
     "playmark_storage_pending_compaction_bytes" gauge "" "RocksDB's estimate of the bytes that compactions still have to rewrite"
         |s| count_if_known(s.backlog.map(|backlog| backlog.pending_compaction_bytes));
-    "playmark_disk_free_bytes" gauge "" "free space on the disk of the store"
+    "playmark_disk_free_bytes" gauge "" "free space on the store's disk"
         |s| count_if_known(s.app.node.health().disk_free_bytes);
     "playmark_disk_full" gauge ""
-        "1 if the disk is full, except for the reserve: the node accepts only reads and erasures"
+        "1 if only the disk reserve is left, so the node accepts only reads and erasures"
         |s| one(flag(s.status.disk_full));
     "playmark_backup_last_success_timestamp_seconds" gauge ""
         "time of the latest backup, 0 if there is none; only with `backup.interval_h`, and not while a cell is filling"
         |s| last_backup(s.app);
     "playmark_upload_last_success_timestamp_seconds" gauge ""
-        "time of the last upload of the backups; only if `backup.dir` has the file `uploaded`"
+        "time of the last backup upload; only if `backup.dir` contains the file `uploaded`"
         |s| last_upload(s.app);
     "playmark_purge_last_success_timestamp_seconds" gauge ""
-        "start of the last complete purge: no file has data that was erased before"
+        "start time of the last completed purge; data erased before then is gone from all files"
         |s| one(seconds(s.status.purge.purged_up_to_ms));
     "playmark_reload_last_success_timestamp_seconds" gauge "" "when the node last read a configured file"
         |_| one(seconds(file_watch::last_success_ms()));
     "playmark_reload_errors" gauge ""
-        "number of configured files whose latest version is invalid: the node would not start again"
+        "number of configured files that are currently invalid and would prevent a restart"
         |s| count(s.status.reload_errors.len() as u64);
-    "playmark_issuer_error" gauge "" "1 if the last fetch of the issuer's keys has failed, or brought no usable key"
+    "playmark_issuer_error" gauge "" "1 if the last fetch of the issuer's keys failed or returned no usable key"
         |s| one(flag(s.status.issuer_error.is_some()));
     "playmark_clock_offset_seconds" gauge ""
-        "clock offset that a majority of peers confirms, positive if the clock is ahead"
+        "clock offset confirmed by a majority of peers, positive if the clock is ahead"
         |s| one(offset_seconds(s.status.clock_offset_ms));
     "playmark_clock_unconfirmed_seconds" gauge ""
-        "possible clock offset that no majority of peers can confirm"
+        "suspected clock offset, not confirmed by a majority of peers"
         |s| one(offset_seconds(s.status.clock_unconfirmed_ms));
     "playmark_certificate_expires_timestamp_seconds" gauge "listener"
         "expiry of the certificate for peers (`replication`) or players (`http`), as Unix time"
         |s| certificates(&s.status);
     "playmark_cell_info" gauge "node_cluster, shards, state, layout"
-        "the cell of the node, and a hash of the cells in its `cells_file`; always 1"
+        "the node's cell and a hash of the layout in its `cells_file`; always 1"
         |s| s.cells.iter().map(|own| (vec![&s.status.cluster, &own.shards, own.state, &own.layout], 1.0)).collect();
-    "playmark_cell_up" gauge "peer_cell, role" "1 if an address of another cell has passed its health check"
+    "playmark_cell_up" gauge "peer_cell, role" "1 if any of the other cell's addresses passed its health check"
         |s| s.other_cells().map(|cell| (vec![&cell.name, cell.role], flag(cell.is_ready))).collect();
     "playmark_forwarded_requests_total" counter "peer_cell, result"
-        "requests that the node has sent to another cell; those that failed got no answer, or a server error"
+        "requests forwarded to another cell; `failed` means no response or a server error"
         |s| s.other_cells().flat_map(|cell| [
             (vec![&cell.name, "answered"], to_f64(cell.answered)),
             (vec![&cell.name, "failed"], to_f64(cell.failed)),
         ]).collect();
     "playmark_cells_error" gauge ""
-        "1 if `cells_file` is missing or contradicts the data of the cell: the node rejects requests"
+        "1 if the node is rejecting requests because `cells_file` is missing or contradicts the cell's data"
         |s| cells_error(s);
     // The names that all client libraries of Prometheus use.
     "process_cpu_seconds_total" counter "" "user and system CPU time"
         |s| s.process.cpu_seconds_total.map(one).unwrap_or_default();
     "process_open_fds" gauge "" "number of open file descriptors" |s| count_if_known(s.process.open_fds);
-    "process_max_fds" gauge "" "limit of open file descriptors" |s| count_if_known(s.process.max_fds);
-    "process_virtual_memory_bytes" gauge "" "size of the address space"
+    "process_max_fds" gauge "" "maximum number of open file descriptors" |s| count_if_known(s.process.max_fds);
+    "process_virtual_memory_bytes" gauge "" "virtual memory size"
         |s| count_if_known(s.process.virtual_memory_bytes);
-    "process_virtual_memory_max_bytes" gauge "" "limit of the address space"
+    "process_virtual_memory_max_bytes" gauge "" "virtual memory limit"
         |s| count_if_known(s.process.virtual_memory_max_bytes);
     "process_resident_memory_bytes" gauge "" "resident memory"
         |s| count_if_known(s.process.resident_memory_bytes);
-    "process_start_time_seconds" gauge "" "start of the process, as Unix time"
+    "process_start_time_seconds" gauge "" "process start time, as Unix time"
         |s| count_if_known(s.process.start_time_seconds);
     "process_threads" gauge "" "number of threads" |s| count_if_known(s.process.threads);
 }
@@ -257,13 +257,13 @@ pub(crate) async fn get_metrics(State(app): State<App>) -> Response {
 fn write_histograms(app: &App, text: &mut String) {
     let name = "playmark_request_duration_seconds";
     let meaning =
-        "time from a player's request to the start of the response, without the wait for `after` or a cursor";
+        "time from a player's request to the start of the response, excluding waits for `after` or a cursor";
     describe(text, name, "histogram", meaning);
     app.metrics.latency.write(name, text);
     let Counters { commits, syncs, .. } = app.node.counters();
     for (name, meaning, histogram) in [
-        ("playmark_commit_duration_seconds", "time of a commit, which has all queued writes", commits),
-        ("playmark_sync_duration_seconds", "time of a sync to the disk", syncs),
+        ("playmark_commit_duration_seconds", "time taken to commit all queued writes", commits),
+        ("playmark_sync_duration_seconds", "time taken to sync to disk", syncs),
     ] {
         describe(text, name, "histogram", meaning);
         histogram.write(name, text, "");

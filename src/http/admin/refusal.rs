@@ -11,9 +11,9 @@ use playmark_node::{ReadError, Readiness, WriteError};
 use crate::{problems::Problem, server::App};
 
 /// What to do about a node that its peers refuse.
-pub(super) const REFUSED_BY_PEER_REMEDY: &str = "Check its name and its certificate. If the cluster IDs differ, \
-    find the node with the wrong data and move that aside. Only to merge both clusters for good, restore a backup of \
-    one with --join-other-cluster.";
+pub(super) const REFUSED_BY_PEER_REMEDY: &str = "Check its name and certificate. If the cluster IDs differ, \
+    find the node with the wrong data and move that data aside. Restore a backup with --join-other-cluster \
+    only if you want to merge the two clusters permanently.";
 
 /// Why a node is not ready.
 #[derive(Clone, Debug)]
@@ -123,26 +123,26 @@ impl Refusal {
     /// Says what the node refuses and why, in words that follow its name.
     pub(super) fn describe(&self) -> String {
         match self {
-            Self::RefusedByPeer(reason) => format!("rejects all requests: a peer has refused it: {reason}"),
+            Self::RefusedByPeer(reason) => format!("is rejecting all requests: a peer refused it: {reason}"),
             Self::NotCaughtUp(readiness) => {
-                format!("rejects all requests until it has caught up: {}", readiness.as_str())
+                format!("is rejecting all requests until it catches up: {}", readiness.as_str())
             }
             Self::Restored => {
-                "was restored, and rejects all requests until it reaches a ready peer".to_owned()
+                "was restored and is rejecting all requests until it reaches a ready peer".to_owned()
             }
-            Self::Reopening => "rejects all requests until it has reopened its store".to_owned(),
-            Self::WrongCells(problem) => format!("rejects all requests: {problem}"),
+            Self::Reopening => "is rejecting all requests while it reopens its store".to_owned(),
+            Self::WrongCells(problem) => format!("is rejecting all requests: {problem}"),
             Self::Starting => "is starting".to_owned(),
             Self::ShuttingDown => "is shutting down".to_owned(),
-            Self::NoIssuerKeys => "rejects access tokens until it has the keys of the issuer".to_owned(),
+            Self::NoIssuerKeys => "is rejecting access tokens until it gets the issuer's keys".to_owned(),
             Self::WrongClock(offset_ms) => {
-                format!("rejects writes until its clock is set, which is off by {offset_ms} ms")
+                format!("is rejecting writes because its clock is off by {offset_ms} ms")
             }
             Self::FilesLost(fault) => {
-                format!("rejects writes until its files are back and writable: {fault}")
+                format!("is rejecting writes because files are missing or read-only: {fault}")
             }
-            Self::DiskFull => "rejects writes until its disk has free space".to_owned(),
-            Self::Stalled => "delays or fails pauses until its disk responds faster".to_owned(),
+            Self::DiskFull => "is rejecting writes because its disk is full".to_owned(),
+            Self::Stalled => "is delaying or failing pause events because its disk is slow".to_owned(),
         }
     }
 
@@ -150,9 +150,7 @@ impl Refusal {
     pub(super) fn remedy(&self) -> &'static str {
         match self {
             Self::RefusedByPeer(_) => REFUSED_BY_PEER_REMEDY,
-            Self::NotCaughtUp(Readiness::CatchingUp | Readiness::CaughtUp) => {
-                "Wait until it has copied the data."
-            }
+            Self::NotCaughtUp(Readiness::CatchingUp | Readiness::CaughtUp) => "Wait for the copy to finish.",
             Self::Restored | Self::NotCaughtUp(Readiness::NoReadyPeer) => {
                 "Check its network and the other nodes."
             }
@@ -163,11 +161,15 @@ impl Refusal {
             Self::Reopening => "Check its disk.",
             Self::WrongCells(_) => "Correct its cells_file.",
             Self::Starting | Self::ShuttingDown => "Wait a few seconds.",
-            Self::NoIssuerKeys => "Check the issuer, and the network or proxy to it.",
-            Self::WrongClock(_) => "Start the time service of its machine.",
-            Self::FilesLost(_) => "Check its data_dir. A restart loses what is only in deleted files.",
-            Self::DiskFull => "Grow its disk, or delete old backups.",
-            Self::Stalled => "Check the dashboard for write stalls, and its disk with `dmesg` and `iostat`.",
+            Self::NoIssuerKeys => "Check the issuer and the network or proxy in between.",
+            Self::WrongClock(_) => "Start the time service on its machine.",
+            Self::FilesLost(_) => {
+                "Check its data_dir. If files were deleted, restarting will lose unreplicated data."
+            }
+            Self::DiskFull => "Grow its disk or delete old backups.",
+            Self::Stalled => {
+                "Look for write stalls on the dashboard, and check its disk with `dmesg` and `iostat`."
+            }
         }
     }
 }
@@ -177,7 +179,7 @@ impl From<Refusal> for Problem {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::RefusedByPeer(reason) => Self::UNAVAILABLE
-                .because(format!("a peer has refused this node: {reason}"))
+                .because(format!("a peer refused this node: {reason}"))
                 .with("readiness", Readiness::Uninitialized.as_str()),
             Refusal::Restored => Self::restored_without_peer(),
             Refusal::NotCaughtUp(readiness) => readiness.into(),

@@ -167,7 +167,7 @@ fn parse_cursor(text: &str) -> Result<TitleId, Problem> {
     {
         return Ok(title);
     }
-    Err(Problem::invalid("after", "must be the `next` of an earlier response"))
+    Err(Problem::invalid("after", "must be the `next` value from an earlier response"))
 }
 
 /// Returns the number in a path, if it is below the limit.

@@ -237,7 +237,7 @@ pub(super) fn remove_checkpoint(checkpoint: &Path) {
         if let Err(error) = fs::remove_dir_all(directory)
             && error.kind() != io::ErrorKind::NotFound
         {
-            tracing::warn!(%error, directory = %directory.display(), "cannot remove the checkpoint of a backup");
+            tracing::warn!(%error, directory = %directory.display(), "cannot remove backup checkpoint");
         }
     }
 }
@@ -277,13 +277,13 @@ fn read_manifest(from: &Path) -> anyhow::Result<Manifest> {
     let text = fs::read(&path).map_err(file_error(&path))?;
     let document: serde_json::Value = serde_json::from_slice(&text).map_err(file_error(&path))?;
     if document["format"] != FORMAT {
-        let error = format!("its format is {}, but this build reads {FORMAT}", document["format"]);
+        let error = format!("it uses format {}, but this build reads {FORMAT}", document["format"]);
         return Err(file_error(&path)(error));
     }
     let manifest = Manifest::deserialize(document).map_err(file_error(&path))?;
     for ManifestEntry { name, .. } in &manifest.files {
         if name.contains(['/', '\\']) || name == ".." {
-            return Err(file_error(&path)("it lists files outside of the backup"));
+            return Err(file_error(&path)("it lists files outside the backup"));
         }
     }
     Ok(manifest)

@@ -85,13 +85,13 @@ pub struct Restored {
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ErasuresUnknown {
     /// No log of the backup's cluster, or of a cell that has replaced it, is next to the backup.
-    #[error("{} has no erasure log of the cluster {}, so all that was erased there after the backup would return", .0.display(), .1)]
+    #[error("{} contains no erasure log for cluster {}, so data erased there since the backup would reappear", .0.display(), .1)]
     NoLog(PathBuf, String),
     /// The logs were copied before the backup was made.
-    #[error("the erasure logs in {} are older than the backup, so all that was erased after it would return", .0.display())]
+    #[error("the erasure logs in {} are older than the backup, so data erased since the backup would reappear", .0.display())]
     OlderThanBackup(PathBuf),
     /// No peer can add later erasures, and the logs ended some time ago.
-    #[error("the erasure logs in {} ended {} min ago by this machine's clock, so all that was erased after their end would return", .0.display(), .1)]
+    #[error("the erasure logs in {} ended {} min ago by this machine's clock, so data erased since then would reappear", .0.display(), .1)]
     NotCurrent(PathBuf, i64),
 }
 
@@ -116,11 +116,13 @@ pub fn restore(
     // Inside the data directory, which may be a disk of its own.
     let partial = data.join("restore.partial");
     if partial.exists() {
-        return Err(file_error(&partial)("left by another restore; delete it unless that is still running"));
+        return Err(file_error(&partial)(
+            "left by another restore; delete it unless that restore is still running",
+        ));
     }
     // New disks have such a directory.
     if list_directory(data)?.iter().any(|path| !path.ends_with("lost+found")) {
-        return Err(file_error(data)("not an empty directory; choose an empty or a new one"));
+        return Err(file_error(data)("not an empty directory; choose a new or empty one"));
     }
     let restored = restore_into(data, from, &partial, &manifest, &logs.files, options, &mut on_progress);
     // If this fails, the next attempt reports the leftovers.
@@ -158,7 +160,7 @@ fn restore_into(
         let target = copy.join(&entry.name);
         copy_synced(&source, &target)?;
         if hash_file(&target).map_err(file_error(&target))? != entry.sha256 {
-            return Err(file_error(&source)("wrong checksum: the backup is damaged"));
+            return Err(file_error(&source)("checksum mismatch: the backup is damaged"));
         }
         done += entry.bytes;
         on_progress(bytes, done);

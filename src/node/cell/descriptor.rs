@@ -41,7 +41,7 @@ impl PublishedDescriptor {
         // against the same shards.
         self.shards.store(pack(descriptor.shards), Ordering::Release);
         self.descriptor.store(Arc::clone(&descriptor));
-        tracing::info!(state = descriptor.state.as_str(), shards = %descriptor.shards, "cell has a new descriptor");
+        tracing::info!(state = descriptor.state.as_str(), shards = %descriptor.shards, "cell descriptor changed");
     }
 
     /// Whether the cell stores this profile.

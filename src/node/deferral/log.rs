@@ -106,7 +106,7 @@ impl Log {
             };
             result.unwrap_or_else(|error| log_error(&error));
         }
-        tracing::info!(sessions = table.len(), ignored_bytes, "read the log of deferred heartbeats");
+        tracing::info!(sessions = table.len(), ignored_bytes, "replayed the deferral log");
         Some(latest)
     }
 

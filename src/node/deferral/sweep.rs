@@ -51,7 +51,10 @@ pub(crate) async fn run_sweeps(node: Handle) {
                 if let Err(error) = node.delete_earlier_files(*generations).await
                     && warnings.is_due(WARNING_INTERVAL)
                 {
-                    tracing::warn!(error = format!("{error:#}"), "old files stay: check the disk");
+                    tracing::warn!(
+                        error = format!("{error:#}"),
+                        "cannot delete old deferral logs: check the disk"
+                    );
                 }
                 node.advance_generation(&mut generations);
             }
@@ -98,7 +101,7 @@ impl Handle {
     async fn delete_earlier_files(&self, generations: Generations) -> Result<()> {
         let node = self.clone();
         let deleted = spawn_blocking(move || node.deferrals().log.delete_before(generations.current()));
-        deleted.await?.context("cannot delete the log of deferred heartbeats")
+        deleted.await?.context("cannot delete the deferral log")
     }
 }
 

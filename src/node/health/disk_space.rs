@@ -64,7 +64,7 @@ impl Health {
         self.update(|flags| (flags.disk_free_bytes, flags.is_disk_full) = (Some(free), is_full));
         match (was_full, is_full) {
             (false, true) => tracing::error!(free, reserve, "disk full: rejecting writes"),
-            (true, false) => tracing::info!(free, "disk has free space again: accepting writes"),
+            (true, false) => tracing::info!(free, "disk no longer full: accepting writes"),
             (true, true) | (false, false) => {}
         }
     }

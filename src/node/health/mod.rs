@@ -142,14 +142,14 @@ impl Health {
         });
         match (before.clock_offset_ms, clock_offset_ms) {
             (None, Some(offset_ms)) => {
-                tracing::error!(offset_ms, "clock is wrong: rejecting writes until it is set");
+                tracing::error!(offset_ms, "clock is wrong: rejecting writes until it is corrected");
             }
             (Some(_), None) => tracing::info!("clock agrees with peers again"),
             (None, None) | (Some(_), Some(_)) => {}
         }
         match (before.clock_unconfirmed_ms, clock_unconfirmed_ms) {
             (None, Some(unconfirmed_ms)) => {
-                tracing::warn!(unconfirmed_ms, "clock may be wrong: no majority of peers can confirm it");
+                tracing::warn!(unconfirmed_ms, "clock may be wrong: not confirmed by a majority of peers");
             }
             (Some(_), None) => tracing::info!("clock no longer in doubt"),
             (None, None) | (Some(_), Some(_)) => {}

@@ -116,11 +116,11 @@ fn report(stall: Option<Stall>, reported: &mut Duration) {
 const fn describe(phase: DriverPhase) -> &'static str {
     match phase {
         DriverPhase::Syncing => {
-            "disk is slow: pauses and commands wait for its syncs, other heartbeats continue"
+            "disk is slow: pauses and commands are waiting for syncs; other heartbeats continue"
         }
-        DriverPhase::Committing => "driver stalled: all writes wait, because the disk does not respond",
+        DriverPhase::Committing => "driver stalled: all writes are blocked by an unresponsive disk",
         DriverPhase::Staging | DriverPhase::Responding | DriverPhase::Sending => {
-            "driver stalled: all writes wait, because a disk read hangs or the machine is paused"
+            "driver stalled: all writes are blocked by a hung disk read or a paused machine"
         }
     }
 }

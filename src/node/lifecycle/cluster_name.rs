@@ -27,9 +27,9 @@ pub(crate) fn check(options: &Options) -> Result<(), StoreError> {
     match read(&options.store)? {
         Some(found) if !may_open(&found, own, options.cluster_renamed_from.as_deref()) => {
             Err(StoreError::CannotOpen(format!(
-                "{} has the data of the cluster {found:?}, but this node belongs to {own:?}: give it a backup of \
-                 {own:?} or an empty directory, or correct `cluster`. Only if you rename that whole cluster, set \
-                 `cluster_renamed_from`",
+                "{} holds data from cluster {found:?}, but this node belongs to {own:?}: give it a backup \
+                 of {own:?} or an empty directory, or correct `cluster`. Set `cluster_renamed_from` only if \
+                 you are renaming that whole cluster",
                 options.store.display()
             )))
         }
@@ -44,7 +44,7 @@ pub(crate) fn adopt(options: &Options, store: &dyn Read) -> Result<(), StoreErro
         Some(found) if found == own => return Ok(()),
         Some(found) if !CellDescriptor::read(store)?.is_whole_service() => {
             return Err(StoreError::CannotOpen(format!(
-                "{} has the data of the cell {found:?}, and a cell cannot be renamed: replace it with `playmark reshard`",
+                "{} holds data from cell {found:?}, and a cell cannot be renamed: use `playmark reshard` to replace it",
                 options.store.display()
             )));
         }

@@ -35,8 +35,8 @@ pub const EVENTS_MAX: usize = 256;
 /// Interval at which a closing store is checked for readers. A read takes microseconds.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-const RESTORED_WITHOUT_PEERS: &str = "it was restored to catch up with a peer, but this node has no section \
-    `replication`: add it, or restore the backup again with `--last-copy`";
+const RESTORED_WITHOUT_PEERS: &str = "it was restored and must catch up with a peer, but this node has no \
+    `replication` section: add one, or restore the backup again with `--last-copy`";
 
 /// What an incarnation leaves to the next one.
 pub(crate) struct PreviousIncarnation {
@@ -239,7 +239,7 @@ pub enum StartError {
     #[error(transparent)]
     Transport(#[from] TransportError),
     /// The system cannot create a thread.
-    #[error("cannot start the driver's thread: {0}")]
+    #[error("cannot start the driver thread: {0}")]
     Thread(std::io::Error),
 }
 

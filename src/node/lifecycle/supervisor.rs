@@ -109,7 +109,7 @@ impl Node {
             || context.deferrals.replay(running.incarnation.replica, clock.now().mono),
             |elapsed| {
                 let sessions = context.deferrals.table.len();
-                tracing::info!(?elapsed, sessions, "still reading the log of deferred heartbeats");
+                tracing::info!(?elapsed, sessions, "still replaying the deferral log");
             },
         );
         start_watchdog(&context.health, clock).map_err(StartError::Thread)?;

@@ -230,7 +230,7 @@ fn save_start_times(file: &Path, start_times: &BTreeMap<Region, WallTime>) {
             .and_then(|bytes| durable::replace(file, &bytes))
     };
     if let Err(error) = saved {
-        tracing::debug!(file = %file.display(), %error, "cannot save the start times of outages");
+        tracing::debug!(file = %file.display(), %error, "cannot save outage start times");
     }
 }
 

@@ -62,7 +62,7 @@ impl Operator<'_> {
         if !matches!(drained, Ok(Ok(()))) && !table.is_empty() {
             tracing::warn!(
                 sessions = table.len(),
-                "deferred heartbeats stay in the log until the next start"
+                "leaving deferred heartbeats in the log until the next start"
             );
         }
     }

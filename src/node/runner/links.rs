@@ -124,7 +124,7 @@ pub(super) fn send(link: &Link, message: &Message) -> Result<(), SendError> {
     let encoded = wire::encode(message);
     let bytes = encoded.len();
     let Some(frames) = split(encoded) else {
-        tracing::error!(bytes, "message too long to send: too many incarnations");
+        tracing::error!(bytes, "message too long to send: too many origins");
         return Err(SendError::TooLarge { bytes });
     };
     // All fragments use one stream, and so arrive in order. Most long messages are statuses, which need this one.

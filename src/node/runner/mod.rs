@@ -252,13 +252,10 @@ impl Runner {
         counters.anti_entropy_mismatches.add(registers);
         counters.scrub_errors.add(shards);
         if registers > 0 {
-            tracing::error!(
-                registers,
-                "registers differ from a peer's without a known reason: repairing them"
-            );
+            tracing::error!(registers, "registers unexpectedly differ from a peer's: repairing them");
         }
         if shards > 0 {
-            tracing::error!(shards, "registers changed outside of the node: check the disk");
+            tracing::error!(shards, "registers modified externally: check the disk");
         }
     }
 }

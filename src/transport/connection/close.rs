@@ -26,7 +26,7 @@ pub enum CloseReason {
     #[error("the peer reconnected")]
     Replaced,
     /// This node has adopted another cluster ID, so its peers must compare theirs again.
-    #[error("the node has adopted another cluster ID, and reconnects")]
+    #[error("the node adopted another cluster ID and is reconnecting")]
     ClusterIdChanged,
     /// This node rejected the peer.
     #[error("rejected: {0}")]
@@ -57,10 +57,10 @@ pub enum CloseReason {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LinkRejection {
     /// Another connection with this peer is the link.
-    #[error("another connection with this peer is in use")]
+    #[error("another connection to this peer is in use")]
     Duplicate,
     /// The peer belongs to another cluster.
-    #[error("cluster \"{theirs}\" is not \"{ours}\"")]
+    #[error("cluster \"{theirs}\" does not match \"{ours}\"")]
     Cluster {
         /// The configured cluster of this node.
         ours: String,
@@ -79,21 +79,23 @@ pub enum LinkRejection {
         expected: String,
     },
     /// The node dialled itself, as it does if a `join` name resolves to all nodes.
-    #[error("the node has connected to itself")]
+    #[error("the node connected to itself")]
     SelfConnection,
     /// Two nodes use one replica id, because a data directory was copied.
-    #[error("both nodes have the same replica id: one of them has a copied data directory")]
+    #[error("both nodes have the same replica id: one is using a copied data directory")]
     SameReplica,
     /// Another replica has the name, or the replica has a link under another name.
     #[error(
-        "{0} is in use: two nodes have the same name. Rename one, and keep its data, which may have the only copy of writes"
+        "{0} is in use: two nodes have the same name. Rename one but keep its data, which may include unreplicated writes"
     )]
     NameInUse(NodeName),
     /// A later process of the replica has a link.
-    #[error("this replica was started again: stop one of two nodes that run on copies of one data directory")]
+    #[error(
+        "this replica was started again: two nodes are running on copies of one data directory, so stop one"
+    )]
     Superseded,
     /// This node has the maximum number of links.
-    #[error("this node has {0} links, the maximum")]
+    #[error("this node is at its limit of {0} links")]
     TooManyLinks(usize),
     /// The handshake timed out.
     #[error("no hello within {0:?}")]
@@ -104,7 +106,7 @@ pub enum LinkRejection {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ProtocolViolation {
     /// A frame exceeds the maximum length.
-    #[error("a frame has {bytes} bytes, more than the maximum of {max}", max = FRAME_BYTES_MAX)]
+    #[error("a frame is {bytes} bytes; the limit is {max}", max = FRAME_BYTES_MAX)]
     FrameTooLarge {
         /// The length prefix of the frame.
         bytes: u32,
@@ -119,7 +121,7 @@ pub enum ProtocolViolation {
     #[error("invalid compressed stream: {0}")]
     BadCompression(String),
     /// The peer ended or reset a stream before the link ended.
-    #[error("a stream ended before the link")]
+    #[error("a stream ended while the link was open")]
     StreamEnded,
 }
 
@@ -258,11 +260,11 @@ fn tls_alert(code: u64) -> Option<String> {
     // QUIC carries alert N as the error 0x100 + N (RFC 9001, 4.8).
     let alert = code.checked_sub(0x100).filter(|&alert| alert <= 0xff)?;
     let description = match alert {
-        42 => "the certificate is bad, for instance made for another name",
-        45 => "the certificate has expired or is not valid yet",
+        42 => "bad certificate, possibly issued for another name",
+        45 => "the certificate has expired or is not yet valid",
         46 => "the certificate is not acceptable",
         48 => "the certificate is signed by an unknown authority",
-        51 => "the certificate's signature is wrong",
+        51 => "the certificate's signature is invalid",
         116 => "a certificate is required",
         120 => "no common protocol: run the same version of Playmark on all nodes",
         _ => "TLS failed",

@@ -19,8 +19,8 @@ async fn console_shows_the_cells_and_their_problems() {
     service.cell("a").run_command(&["reshard", "--from", "demo"]).await.expect_success();
     wait_for_row(&browser, "demo", "replaced, but still in cells_file").await;
     service.cell_mut("b").nodes.remove(0).kill().await;
-    wait_for_row(&browser, "b", "no answer").await;
-    browser.wait_until(&format!("{ANSWER} === 'Cell b does not answer'")).await;
+    wait_for_row(&browser, "b", "no response").await;
+    browser.wait_until(&format!("{ANSWER} === 'Cell b is not responding'")).await;
 
     for (width, theme) in [(1280, "light"), (1280, "dark"), (375, "light"), (375, "dark")] {
         browser.resize(width, 900).await;

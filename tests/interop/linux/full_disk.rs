@@ -31,7 +31,7 @@ async fn node_with_a_full_disk_still_reads_and_erases_and_recovers_later() {
     expect_problem(node.get("/readyz").await, 503, "unavailable", "load balancers use another node").await;
     assert!(node.get("/readyz/reads").await.status().is_success());
     let output = node.run_command(&["status"]).await.expect_failure(1);
-    assert!(output.contains("rejects writes until its disk has free space"), "{output}");
+    assert!(output.contains("is rejecting writes because its disk is full"), "{output}");
     let erased = node.delete("/v1/profiles/bob").await;
     assert!(erased.status().is_success(), "it still accepts erasures: {erased:?}");
 

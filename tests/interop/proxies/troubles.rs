@@ -228,7 +228,7 @@ async fn full_disk_fails_no_request() {
     let tutorial = Tutorial::start().await;
     let viewers = tutorial.start_viewers().await;
     let ballast = fill_disk(&tutorial.eu);
-    wait_until_failing(&tutorial.eu, "/readyz", "free space").await;
+    wait_until_failing(&tutorial.eu, "/readyz", "its disk is full").await;
     tutorial.expect_incident("The disk is full").await;
     viewers.wait_for_requests().await;
     fs::remove_file(ballast).expect("it is there");
@@ -241,7 +241,7 @@ async fn hung_disk_fails_no_request() {
     let tutorial = Tutorial::start().await;
     let viewers = tutorial.start_viewers().await;
     let fault = FaultInjection::start(&tutorial.eu.node, "fsync,fdatasync", HANG).await;
-    wait_until_failing(&tutorial.eu, "/readyz", "until its disk responds").await;
+    wait_until_failing(&tutorial.eu, "/readyz", "because its disk is slow").await;
     tutorial.expect_incident("The disk hangs").await;
     viewers.wait_for_requests().await;
     // Replication continues during the sync, so the node's reads stay fresh.
@@ -270,7 +270,7 @@ async fn wrong_clock_fails_no_request() {
     let mut tutorial = Tutorial::start().await;
     let viewers = tutorial.start_viewers().await;
     tutorial.restart_eu("testing.clock_offset_ms = 90000").await;
-    wait_until_failing(&tutorial.eu, "/readyz", "until its clock is set").await;
+    wait_until_failing(&tutorial.eu, "/readyz", "because its clock is off").await;
     tutorial.expect_incident("The clock is wrong").await;
     viewers.wait_for_requests().await;
     viewers.expect_no_failure().await;
@@ -316,7 +316,7 @@ async fn restart_without_the_issuer_fails_no_request() {
     fs::remove_file(saved_keys).expect("it is there");
     tutorial.restart_eu("").await;
     for check in ["/readyz", "/readyz/reads?fresh=true"] {
-        wait_until_failing(&tutorial.eu, check, "keys of the issuer").await;
+        wait_until_failing(&tutorial.eu, check, "the issuer's keys").await;
     }
     viewers.wait_for_requests().await;
     tutorial.published.set_response("200 OK", &tutorial.issuer.keys("one", "two").to_string());
@@ -341,7 +341,7 @@ async fn nodes_that_all_have_full_disks_still_read_and_erase() {
     for member in tutorial.members() {
         fill_disk(member);
     }
-    wait_until_no_node_is_ready(&tutorial, "free space").await;
+    wait_until_no_node_is_ready(&tutorial, "its disk is full").await;
     assert_eq!(tutorial.proxy.get_resume_point("film").await.status(), StatusCode::OK);
     check(Some(tutorial.proxy.delete("/v1/profiles/ada").await)).await.expect("erasures need no space");
 }
@@ -359,7 +359,7 @@ async fn nodes_whose_disks_all_hang_still_read_and_accept_playing_titles() {
         // It may or may not be acknowledged before the disk hangs.
         node.post_heartbeat(&anonymous_heartbeat("other", 300_000, "playing")).await;
     }
-    wait_until_no_node_is_ready(&tutorial, "until its disk responds").await;
+    wait_until_no_node_is_ready(&tutorial, "because its disk is slow").await;
     tutorial.proxy.store_position("film", 600_000).await;
     assert_eq!(tutorial.proxy.get_resume_point("film").await.status(), StatusCode::OK);
     for fault in faults {
@@ -411,9 +411,9 @@ async fn nodes_that_all_lack_the_keys_still_serve_open_sessions() {
     }
     for member in [&mut tutorial.us, &mut tutorial.ap, &mut tutorial.eu] {
         member.restart("INT").await;
-        wait_until_failing(member, "/readyz", "keys of the issuer").await;
+        wait_until_failing(member, "/readyz", "the issuer's keys").await;
     }
-    wait_until_no_node_is_ready(&tutorial, "keys of the issuer").await;
+    wait_until_no_node_is_ready(&tutorial, "the issuer's keys").await;
     let pause = session_heartbeat(&session, 1, 600_000, "paused");
     // The load balancer needs two checks to notice that a node runs again.
     wait_until(async || tutorial.proxy.post_heartbeat(&pause).await.status().is_success()).await;

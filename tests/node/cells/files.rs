@@ -30,9 +30,9 @@ async fn running_node_rejects_a_wrong_file_and_keeps_the_old_one() {
     let service = Service::start(TWO_CELLS).await;
     let node = service.cell("a");
     for (cells, reason) in [
-        ("a=0-2047 b=2049-4095", "no cell has shard 2048"),
-        ("x=0-2047 b=2048-4095", "no cell has the name of this node's cluster"),
-        ("a=0-999 b=1000-4095", "the cell has 0-2047, and keeps them for life"),
+        ("a=0-2047 b=2049-4095", "no cell owns shard 2048"),
+        ("x=0-2047 b=2048-4095", "no cell matches this node's cluster name"),
+        ("a=0-999 b=1000-4095", "this cell, which permanently owns 0-2047"),
         ("x=0-4095 a=0-2047 b=2048-4095", "it lists x before this cell"),
     ] {
         node.reload(&service.file(), &file_for(cells, node), reason).await;
@@ -58,7 +58,7 @@ async fn cluster_with_data_becomes_the_first_cell_only_with_all_shards() {
     assert!(serve.expect_failure(2).await.concat().contains("tokens.secret_file"));
 
     let serve = serve.with_setting("tokens.secret_file", home.path().join("data/cluster.secret"));
-    for (text, reason) in [(half, "the cell has 0-4095"), (misordered, "it lists a before this cell")] {
+    for (text, reason) in [(half, "permanently owns 0-4095"), (misordered, "it lists a before this cell")] {
         fs::write(&file, text).expect("a file can be written");
         let node = serve.start_for_players().await;
         expect_problem(node.post_heartbeat(&heartbeat("ada", 80_000)).await, 503, "unavailable", "").await;
@@ -78,7 +78,7 @@ async fn new_cell_that_is_listed_before_the_old_ones_does_not_serve() {
     expect_problem(node.post_heartbeat(&heartbeat("ada", 70_000)).await, 503, "unavailable", "ab").await;
     assert!(node.get_text("/readyz").await.contains("list old cells first"));
     node.reload(&service.file(), &file_for("a=0-2047 b=2048-4095 ab=0-4095", node), "cells.toml").await;
-    node.wait_until_logged(&["cell has a new descriptor", "filling"]).await;
+    node.wait_until_logged(&["cell descriptor changed", "filling"]).await;
 }
 
 #[tokio::test]

@@ -46,7 +46,7 @@ async fn node_refuses_the_restored_backup_of_another_cell() {
     cell.nodes.remove(0).stop().await;
     let serve = cell.commands[0].clone().replace_flag("--data-dir", &data);
     let error = serve.expect_failure(2).await.concat();
-    assert!(error.contains(r#"data of the cluster "b", but this node belongs to "a""#), "{error}");
+    assert!(error.contains(r#"data from cluster "b", but this node belongs to "a""#), "{error}");
     assert_eq!(file_sizes(&data.join("store")), before);
 
     // Nor does the setting help that the error names, with or without the file of cells.
@@ -138,7 +138,7 @@ async fn split_refuses_a_new_cell_that_has_served_without_the_old_one() {
 
     let old = service.cell("demo");
     let error = old.run_command(&["reshard", "--from", "demo"]).await.expect_failure(2);
-    assert!(error.contains("a already serves by itself"), "{error}");
+    assert!(error.contains("a is already serving on its own"), "{error}");
     assert_eq!(position(old, "ada").await, Some(70_000));
 }
 

@@ -156,7 +156,7 @@ async fn backup_from_before_a_split_gets_the_erasures_of_the_new_cells() {
     let hidden = log.with_extension("hidden");
     fs::rename(&log, &hidden).expect("it is ours");
     let error = playmark(restore(&backup, &data)).await.expect_failure(2);
-    assert!(error.contains("no erasure log of the cluster b"), "{error}");
+    assert!(error.contains("no erasure log for cluster b"), "{error}");
     fs::rename(&hidden, &log).expect("it is ours");
     playmark(restore(&backup, &data)).await.expect_success();
     let node = ServeCommand::new(home.path()).with_setting("cluster", "demo").start_for_players().await;

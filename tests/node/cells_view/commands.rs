@@ -41,7 +41,7 @@ async fn status_fails_if_a_node_of_another_cell_is_not_ready() {
     service.distribute_file().await;
     wait_until(async || service.view("a").await.iter().any(|cell| !cell.alarms.is_empty())).await;
     let [text, error] = service.cell("a").run_command(&["status"]).await.expect_code(1);
-    assert!(error.contains("in cell b, ") && error.contains("free space"), "{text}");
+    assert!(error.contains("in cell b, ") && error.contains("its disk is full"), "{text}");
 }
 
 #[tokio::test]

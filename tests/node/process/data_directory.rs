@@ -138,13 +138,13 @@ async fn data_of_another_cluster_is_rejected_and_left_unchanged_unless_that_is_r
     // Data without a name is adopted.
     serve("staging").start().await.kill().await;
     let before = files(&home.path().join("data/store"));
-    let reason = r#"has the data of the cluster "staging""#;
+    let reason = r#"holds data from cluster "staging""#;
     expect_rejected(&serve("production"), 2, reason).await;
     expect_rejected(&serve("production").with_setting("cluster_renamed_from", "other"), 2, reason).await;
     assert_eq!(files(&home.path().join("data/store")), before);
 
     serve("production").with_setting("cluster_renamed_from", "staging").start().await.kill().await;
-    expect_rejected(&serve("staging"), 2, r#"has the data of the cluster "production""#).await;
+    expect_rejected(&serve("staging"), 2, r#"holds data from cluster "production""#).await;
     assert_eq!(serve("production").start().await.position("metropolis").await, Some(61_000));
 }
 

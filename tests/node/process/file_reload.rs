@@ -73,7 +73,7 @@ async fn invalid_file_is_reported_until_it_is_fixed() {
     let metrics = node.get_text("/metrics").await;
     assert!(metrics.contains("playmark_reload_errors 1\n"), "{metrics}");
     let output = node.run_command(&["status"]).await.expect_success();
-    assert!(output.contains("would not start again"), "{output}");
+    assert!(output.contains("would fail to restart"), "{output}");
     write(&file, &SECRETS[..1]);
     wait_until(async || node.status().await["reload_errors"].as_array().is_some_and(Vec::is_empty)).await;
 }

@@ -78,7 +78,7 @@ async fn unwritable_erasure_log_is_a_warning_until_it_is_written() {
     };
     node.wait_until_ready().await;
     assert!(node.delete("/v1/profiles/ada").await.status().is_success());
-    wait_for_status("Warning: node cannot write its erasure log").await;
+    wait_for_status("Warning: node cannot write the erasure log").await;
     assert_eq!(node.get_text("/readyz").await, "ready\n");
     fs::remove_file(backups).expect("it is ours");
     wait_for_status("All is well").await;

@@ -143,7 +143,7 @@ async fn first_of_two_nodes_on_copies_of_one_directory_gets_an_error() {
     wait_until_linked(&second, 2).await;
     wait_for(async || {
         let errors = first.status_view().await.peers.into_iter().filter_map(|peer| peer.last_error);
-        errors.filter(|error| error.contains("stop one of two nodes")).nth(1)
+        errors.filter(|error| error.contains("so stop one")).nth(1)
     })
     .await;
     wait_until_linked(&second, 2).await;

@@ -49,14 +49,16 @@ async fn status_and_overview_of_one_node_show_the_troubles_of_another() {
     eu.kill().await;
     wait_for_eu(&us, |health| health.is_ready.is_none()).await;
     let [text, _] = us.run_command(&["status"]).await.expect_code(1);
-    assert!(text.starts_with("Critical: us-1 reaches no other node"), "{text}");
+    assert!(text.starts_with("Critical: us-1 cannot reach any other node"), "{text}");
     assert!(text.contains("\neu-1 is unreachable from us-1: "), "{text}");
 
     let _eu = serve_eu.with_lines("disk_reserve_mb = 1000000").start().await;
-    wait_for_eu(&us, |health| health.alarms.first().is_some_and(|alarm| alarm.text.contains("free space")))
-        .await;
+    wait_for_eu(&us, |health| {
+        health.alarms.first().is_some_and(|alarm| alarm.text.contains("its disk is full"))
+    })
+    .await;
     let [text, _] = us.run_command(&["status"]).await.expect_code(1);
-    assert!(text.starts_with("Critical: eu-1 rejects writes until its disk has free space"), "{text}");
+    assert!(text.starts_with("Critical: eu-1 is rejecting writes because its disk is full"), "{text}");
     assert!(text.contains("Grow its disk"), "{text}");
     let overview = us.get_json("/v1/admin/overview").await;
     assert_eq!(overview["nodes"][1]["health"]["is_ready"], Value::Bool(false), "{overview}");
@@ -78,7 +80,7 @@ async fn certificate_for_peers_is_a_warning_and_then_critical() {
     let authority = Authority::create().await;
     let serve = authority.prepare_node("eu", &[]).await;
     for (days, verdict, code) in [
-        (350, "Warning: eu-1 has a certificate for peers that expires within ", 0),
+        (350, "Warning: eu-1 has a certificate for peers expiring within ", 0),
         (366, "Critical: eu-1 has an expired certificate for peers", 1),
     ] {
         let node =

@@ -260,7 +260,7 @@ async fn later_process_of_a_replica_keeps_the_link() {
     let _later = start_process(&demo, &peers, 9);
     assert_eq!(b.wait_up().await.0.started_at, Version::from_u64(9));
     let earlier = start_process(&demo, &peers, 8);
-    earlier.wait_for_error(&demo.name("b"), &["was started again", "stop one of two nodes"]).await;
+    earlier.wait_for_error(&demo.name("b"), &["was started again", "so stop one"]).await;
 }
 
 #[tokio::test]

@@ -158,8 +158,8 @@ async fn hello_of_another_cluster_is_rejected() {
         RawClient::bind().connect(a.address(), &demo.name("a"), &paths).await.expect("TLS believes both");
     let _stream = send_hello(&connection, &encode_hello(&other.name("b"), 2)).await;
     let (code, reason) = wait_closed(&connection).await;
-    assert_eq!((code, &*reason), (17, "cluster \"other\" is not \"demo\""));
-    a.wait_for_error(&other.name("b"), &["\"other\" is not \"demo\""]).await;
+    assert_eq!((code, &*reason), (17, "cluster \"other\" does not match \"demo\""));
+    a.wait_for_error(&other.name("b"), &["\"other\" does not match \"demo\""]).await;
 }
 
 #[tokio::test]

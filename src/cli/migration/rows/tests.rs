@@ -79,7 +79,7 @@ fn error_names_the_value_and_the_remedy() {
         ("watched", json!("perhaps"), "`watched` is \"perhaps\": expected true or false"),
         ("series", json!("s".repeat(129)), "`series` is \"sss"),
         ("position", json!(null), "`position_ms`: is missing: required unless `watched`"),
-        ("content", json!("a\nb"), "`content`: a content id must have 1 to 256 bytes"),
+        ("content", json!("a\nb"), "`content`: a content id must be 1 to 256 bytes"),
     ] {
         let mut row =
             json!({"profile": "ada", "content": "film", "time": 1_400_000_000, "position": "0:00:05"});

@@ -71,8 +71,8 @@ pub const CLOCK_JUMP_MIN: Duration = Duration::from_secs(2);
 pub enum ForkDetected {
     /// A peer holds writes that this process never made.
     #[error(
-        "{peer} holds writes of this replica up to {claimed}, but it wrote only up to {written}: \
-         the machine was restored to an earlier state, or runs twice"
+        "{peer} holds this replica's writes up to {claimed}, but it only wrote up to {written}: the machine \
+         was restored to an earlier state or is running twice"
     )]
     ByPeer {
         /// The peer.
@@ -90,7 +90,7 @@ pub enum ForkDetected {
     },
     /// The replica must write, but some members have not reported since its start.
     #[error(
-        "{silent} of the other members have not reported since the start, and may hold writes that this disk lacks"
+        "{silent} of the other members have not reported since startup and may hold writes missing from this disk"
     )]
     Unverified {
         /// Number of these members.

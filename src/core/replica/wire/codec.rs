@@ -37,7 +37,7 @@ pub fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
     if bytes.len() > MESSAGE_BYTES_MAX {
         let length = bytes.len();
         return Err(DecodeError::Body(format!(
-            "the message has {length} bytes, more than the maximum of {MESSAGE_BYTES_MAX}"
+            "the message is {length} bytes; the limit is {MESSAGE_BYTES_MAX}"
         )));
     }
     decode_unversioned(bytes)

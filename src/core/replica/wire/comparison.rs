@@ -199,7 +199,7 @@ impl TryFrom<serde_bytes::ByteBuf> for ShardSet {
         if bytes.len() == BITMAP_BYTES {
             Ok(Self(bytes))
         } else {
-            Err(format!("invalid length of a shard set: {} bytes", bytes.len()))
+            Err(format!("invalid shard set length: {} bytes", bytes.len()))
         }
     }
 }

@@ -61,7 +61,7 @@ pub(in crate::replica) fn verify_checksums(origin: Origin, items: &[Item]) -> Re
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InvalidMessage {
     /// A span that ends before it starts.
-    #[error("a span of {origin:?} ends at {up_to}, before its start after {after}")]
+    #[error("a span of {origin:?} ends at {up_to} but starts after {after}")]
     SpanReversed {
         /// Origin of the span.
         origin: Origin,
@@ -71,7 +71,7 @@ pub enum InvalidMessage {
         up_to: Version,
     },
     /// A register with a wrong checksum, corrupted at the peer or in memory.
-    #[error("the register at {version} of {origin:?} has a wrong checksum")]
+    #[error("checksum mismatch in the register at {version} of {origin:?}")]
     BadChecksum {
         /// Origin of the delta, or the peer's own in a bootstrap chunk.
         origin: Origin,

@@ -49,7 +49,7 @@ export class Cells {
 }
 
 function formatFigures({ state, nodes, nodes_up, heartbeats_per_s, driver_percent }) {
-  if (!state) return [{ text: "no answer", level: "bad" }, NO_VALUE, NO_VALUE, NO_VALUE];
+  if (!state) return [{ text: "no response", level: "bad" }, NO_VALUE, NO_VALUE, NO_VALUE];
   return [
     { text: state, level: STATE_LEVELS[state] },
     { text: `${nodes_up} of ${nodes}`, level: nodes_up < nodes ? "warn" : undefined },
@@ -74,26 +74,26 @@ export function cellProblems(cell, cells) {
   if (!state) {
     // A new cell gets no requests before the switch.
     const isInUse = !predecessors.length || predecessors.some((other) => other.state === "retired");
-    const effect = isInUse ? "Requests for its profiles fail." : "Viewers do not need it yet.";
-    add(isInUse ? "bad" : "warn", `Cell ${name} does not answer`, `${effect} Check its nodes, and its urls in cells_file.`, error);
+    const effect = isInUse ? "Requests for its profiles are failing." : "Viewers do not need it yet.";
+    add(isInUse ? "bad" : "warn", `Cell ${name} is not responding`, `${effect} Check its nodes and its urls in cells_file.`, error);
   }
   for (const alarm of cell.alarms ?? []) {
-    add("bad", `In cell ${name}, ${alarm.split(": ")[0]}`, "The console of one of its nodes says what to do.", alarm);
+    add("bad", `In cell ${name}, ${alarm.split(": ")[0]}`, "Open the console on one of its nodes for advice.", alarm);
   }
   if (nodes_up < nodes) {
     const missing = `${nodes - nodes_up} of ${nodes} nodes`;
-    add("warn", `Cell ${name} lacks ${missing}`, "The console of one of its nodes names them.", `${missing} down or catching up`);
+    add("warn", `Cell ${name} is missing ${missing}`, "Open the console on one of its nodes to see which.", `${missing} down or catching up`);
   }
   if (others.length) {
-    const alarm = `another cells_file, or none: ${others.join(", ")}`;
-    add("warn", `Nodes of cell ${name} list other cells`, "Give all nodes the same cells in cells_file.", alarm);
+    const alarm = `different or missing cells_file: ${others.join(", ")}`;
+    add("warn", `Nodes in cell ${name} list different cells`, "List the same cells in every node's cells_file.", alarm);
   }
   if (state === "retired") {
     const isDone = successors.every((other) => other.state === "serving");
-    const alarm = isDone ? "replaced, but still in cells_file" : "keep it until all its successors serve";
+    const alarm = isDone ? "replaced, but still in cells_file" : "keep it until all its successors are serving";
     const detail = isDone
-      ? "When playmark reshard is done, remove it from cells_file of all nodes. Then delete it."
-      : "If playmark reshard no longer runs, run it again.";
+      ? "Once playmark reshard finishes, remove the cell from every cells_file and delete it."
+      : "If playmark reshard has stopped, run it again.";
     add("warn", `Cell ${name} is retired`, detail, alarm);
   }
   return problems;

@@ -23,12 +23,12 @@ export function checkHealth(overview, cells = []) {
 // Each node judges its own health. Only a local cluster knows more: the state of its processes.
 function nodeProblems({ name, state, health }, local_cluster) {
   const start = `Run cluster/ctl start ${name}.`;
-  if (state === "down") return [{ level: "bad", answer: `${name} is down`, detail: `Players use other nodes. ${start}` }];
+  if (state === "down") return [{ level: "bad", answer: `${name} is down`, detail: `Players are using other nodes. ${start}` }];
   if (state === "paused") return [{ level: "bad", answer: `${name} is paused`, detail: start }];
   if (!health && state === "starting") return [{ level: "warn", answer: `${name} is starting`, detail: "Wait a few seconds." }];
-  if (!health) return [{ level: "warn", answer: `${name} responds slowly`, detail: "This machine may be overloaded." }];
+  if (!health) return [{ level: "warn", answer: `${name} is responding slowly`, detail: "This machine may be overloaded." }];
   // A local cluster knows why a node is isolated, and says that instead.
-  const alarms = health.alarms.filter(({ text }) => !(local_cluster && text.startsWith("reaches no other")));
+  const alarms = health.alarms.filter(({ text }) => !(local_cluster && text.startsWith("cannot reach any other")));
   return alarms.map(({ is_critical, text, remedy }) => ({
     level: is_critical ? "bad" : "warn",
     // The table has the rest, which can be a long error.
@@ -41,11 +41,11 @@ function linkProblems({ links, conditions, local_cluster }) {
   const partitions = conditions.filter((link) => link.partitioned);
   const hidden = local_cluster?.isolated_from_players ?? [];
   if (hidden.length) {
-    const detail = partitions.length ? "Resume points may be old, and players warn of that. Heal the link." : "They use other regions.";
+    const detail = partitions.length ? "Players warn that resume points may be stale. Heal the link." : "They are using other regions.";
     return [{ level: "warn", answer: `Players cannot reach ${hidden.join(", ")}`, detail }];
   }
   if (partitions.length) {
-    const detail = "All players play on. Those with fallback reads resume correctly. Heal the link.";
+    const detail = "Playback continues, and players with fallback reads resume correctly. Heal the link.";
     return [{ level: "warn", answer: describePartitions(partitions, conditions), detail }];
   }
   // A node has an alarm for each member that it cannot reach.
@@ -70,8 +70,8 @@ function viewerProblems({ viewers }) {
   const problems = [];
   const add = (level, answer, detail) => problems.push({ level, answer, detail });
   const { wrong_resumes, acknowledged_lost } = viewers ?? {};
-  if (wrong_resumes) add("bad", `${wrong_resumes} wrong resume points`, "Run cluster/ctl diagnostics, and open an issue.");
-  if (acknowledged_lost) add("bad", `${acknowledged_lost} acknowledged heartbeats are lost`, "Expected only after cluster/ctl wipe.");
+  if (wrong_resumes) add("bad", `${wrong_resumes} wrong resume points`, "Run cluster/ctl diagnostics and open an issue.");
+  if (acknowledged_lost) add("bad", `${acknowledged_lost} acknowledged heartbeats lost`, "Expected only after cluster/ctl wipe.");
   return problems;
 }
 

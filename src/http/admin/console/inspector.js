@@ -27,9 +27,9 @@ export class Inspector {
     // With titles, the card of each node has its current error.
     if (errors.length && !contents.length) this.parent.append(html("p", { class: "warn" }, errors.join("; ")));
     // Without an answer, the profile may well have titles.
-    if (errors.length === responses.length) return announce("The titles cannot be read.");
-    announce(contents.length ? "The titles are below." : "No titles.");
-    if (!contents.length) return this.parent.append(html("p", {}, `No titles of profile ${profile}.`));
+    if (errors.length === responses.length) return announce("Could not load titles.");
+    announce(contents.length ? "Titles are listed below." : "No titles.");
+    if (!contents.length) return this.parent.append(html("p", {}, `No titles for profile ${profile}.`));
     const list = html("ul", { class: "titles", "aria-label": "Titles" });
     const details = html("div");
     for (const content of contents) {
@@ -69,7 +69,7 @@ export class Inspector {
 
 // Shows the resume point of a replica, its warnings, and the sessions that it considered.
 function createReplica({ node, body, error }) {
-  const warnings = body ? listWarnings(body) : [`No answer: ${error}`];
+  const warnings = body ? listWarnings(body) : [`No response: ${error}`];
   const level = warnings.length ? "warn" : null;
   const element = html("article", { class: "replica", "data-replica": node.name, "data-level": level },
     html("h3", {}, node.name));

@@ -45,7 +45,7 @@ async function readEvents(onEvent) {
   let timer;
   const restartTimer = () => {
     clearTimeout(timer);
-    timer = setTimeout(() => timeout.abort(new Error("the server does not respond")), IDLE_TIMEOUT_MS);
+    timer = setTimeout(() => timeout.abort(new Error("the server is not responding")), IDLE_TIMEOUT_MS);
   };
   restartTimer();
   try {

@@ -98,9 +98,9 @@ themeButton.addEventListener("click", () => setTheme(document.documentElement.da
 followOverview(showOverview, ({ message, status }) => {
   if (status === 401 || status === 403) {
     byId("access").hidden = false;
-    const detail = hasCredential() ? `The node refuses this one: ${message}` : "Enter it below.";
+    const detail = hasCredential() ? `The node rejected this one: ${message}` : "Enter it below.";
     showHealth({ level: "warn", answer: "This node needs a credential", detail });
     return;
   }
-  showHealth({ level: "bad", answer: `No data: ${message}`, detail: extension?.remedy ?? "Check that the node runs." });
+  showHealth({ level: "bad", answer: `No data: ${message}`, detail: extension?.remedy ?? "Check that the node is running." });
 });

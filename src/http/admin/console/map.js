@@ -18,7 +18,7 @@ export class ClusterMap {
   // Calls `onLinkClick` with both regions and the state of the link.
   constructor(parent, onLinkClick) {
     this.onLinkClick = onLinkClick;
-    this.svg = svg("svg", { role: "group", "aria-label": "Map of the cluster" });
+    this.svg = svg("svg", { role: "group", "aria-label": "Cluster map" });
     this.linkGroup = svg("g");
     this.regionGroup = svg("g");
     this.svg.append(this.linkGroup, this.regionGroup);

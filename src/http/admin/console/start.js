@@ -31,10 +31,10 @@ export class Start {
     if (!this.isShown) return;
     const find = (id) => this.section.querySelector(`#${id}`);
     const url = reachableOrigin(node.players_url);
-    const keyHint = hasCredential() ? " First set KEY to a credential with the scope play." : "";
+    const keyHint = hasCredential() ? " First set KEY to a credential with the play scope." : "";
     const state = node.is_empty
       ? `Playmark remembers where each viewer stopped. This node has no data yet.${keyHint}`
-      : "✓ The node has data now. The inspector below shows what it knows of a profile.";
+      : "✓ The node has data now. Look up a profile in the inspector below.";
     setText(find("start-state"), state);
     find("start-state").className = node.is_empty ? "muted" : "good";
     setText(find("first-write"), formatWrite(url));

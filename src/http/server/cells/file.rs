@@ -94,8 +94,8 @@ mod tests {
         assert!(CellsFile::parse(valid).is_ok());
         for (right, wrong, reason) in [
             ("urls", "url", "unknown field `url`"),
-            ("0-4095", "0-4096", "must be the first and the last shard"),
-            ("0-4095", "0-4094", "no cell has shard 4095"),
+            ("0-4095", "0-4096", "must be a shard range"),
+            ("0-4095", "0-4094", "no cell owns shard 4095"),
             ("\"http://a:7080\"", "", "must list 1 to 32 addresses"),
             ("http://a:7080", "a:7080", "must be a URL"),
             ("a:7080", "a:7080/v1", "must be a URL without a path"),
