@@ -16,7 +16,7 @@ pub(crate) struct LagTracker {
 
 #[derive(Debug)]
 struct KnownNode {
-    /// The origin of its latest incarnation.
+    /// The node's latest origin.
     origin: String,
     versions: StoredVersions,
 }
@@ -104,7 +104,7 @@ impl StoredVersions {
 }
 
 impl OriginStarts {
-    /// Records when an incarnation started. Each has its own origin.
+    /// Records when the node's current origin started.
     fn record(&mut self, status: &NodeStatus) {
         let started_ms = status.now_ms.saturating_sub(status.uptime_ms);
         self.0.entry(status.origin.clone()).or_insert(started_ms);

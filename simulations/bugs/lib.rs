@@ -36,7 +36,7 @@ pub enum Bug {
     OtherOriginsNotLogged,
     /// A title is reissued only if it still has the register with its entry's dot.
     OnlyLatestWriteReissued,
-    /// No replica feeds the origins of ended incarnations, so lost writes are never recovered.
+    /// No replica feeds origins that have ended, so lost writes are never recovered.
     OldOriginsNotFed,
     /// A replica logs a received write only if the merge changed something.
     OnlyChangesLogged,

@@ -17,7 +17,7 @@ pub(crate) struct Ledger {
     dropped: BTreeMap<Key, Stamp>,
 }
 
-/// An incarnation that was restored to an earlier state while it ran, and continued from there.
+/// An origin whose running node was restored to an earlier state, and continued from there.
 #[derive(Debug)]
 pub(crate) struct Fork {
     pub(crate) origin: Origin,
@@ -74,7 +74,7 @@ impl Ledger {
         self.dropped.keys().any(|key| key.title == *title)
     }
 
-    /// The write of a dot. A forked incarnation can have two.
+    /// The write of a dot. A forked origin can have two.
     pub(crate) fn find(&self, dot: Dot) -> impl Iterator<Item = &WriteRecord> {
         let records = self.records_of(dot.origin);
         let position = records.binary_search_by_key(&dot.version, |record| record.version).ok();
@@ -83,7 +83,7 @@ impl Ledger {
         position.map(|index| &records[index]).into_iter().chain(discarded)
     }
 
-    /// Records that an incarnation was restored to the state in which its version was `up_to`.
+    /// Records that an origin was restored to the state in which its version was `up_to`.
     pub(crate) fn restore(&mut self, origin: Origin, up_to: Version) {
         let records = self.origins.entry(origin).or_default();
         let discarded = records.split_off(records.partition_point(|record| record.version <= up_to));
@@ -106,7 +106,7 @@ impl Ledger {
         since.chain(&fork.discarded)
     }
 
-    /// Titles that the forked incarnation has written since it was restored.
+    /// Titles written under the forked origin since it was restored.
     pub(crate) fn titles_since_restore(&self) -> Vec<TitleId> {
         let Some(fork) = &self.fork else { return Vec::new() };
         let since = self.records_of(fork.origin).iter().filter(|record| record.version > fork.shared);
@@ -117,7 +117,7 @@ impl Ledger {
         self.fork().filter(|fork| fork.origin == origin)
     }
 
-    /// Records a commit of the forked incarnation. If the other run had a commit that ended at the
+    /// Records a commit under the forked origin. If the other run had a commit that ended at the
     /// same version, peers mix up the two even without a feed.
     pub(crate) fn record_commit(&mut self, origin: Origin, up_to: Version) {
         if let Some(fork) = self.fork.as_mut().filter(|fork| fork.origin == origin && fork.shared < up_to) {

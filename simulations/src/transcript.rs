@@ -17,7 +17,7 @@
 //! > show a                  prints a's version vector, readiness and registers
 //! ```
 //!
-//! Lines that start with `#` are comments. Origins have names: `b2` is the second incarnation of b.
+//! Lines that start with `#` are comments. Origins have names: `b2` is the second origin of b.
 
 use std::{collections::BTreeMap, fmt::Write, time::Duration};
 
@@ -80,7 +80,7 @@ struct ScriptRunner {
     nodes: Vec<Node>,
     names: Vec<String>,
     start_modes: Vec<StartMode>,
-    incarnation_names: BTreeMap<Origin, String>,
+    origin_names: BTreeMap<Origin, String>,
     /// Frames in flight: time of arrival, sender, receiver, connection, bytes.
     frames: Vec<(SimTime, usize, usize, u64, Vec<u8>)>,
     partitioned_links: BTreeMap<(usize, usize), bool>,
@@ -160,15 +160,10 @@ impl ScriptRunner {
             self.unlink(index, peer);
         }
         let name = &self.names[index];
-        let count = self
-            .incarnation_names
-            .values()
-            .filter(|incarnation| incarnation.starts_with(name.as_str()))
-            .count()
-            + 1;
+        let count = self.origin_names.values().filter(|origin| origin.starts_with(name.as_str())).count() + 1;
         let origin = Origin::from_random(((index as u128 + 1) << 120) | (count as u128) << 112);
         self.output.push(format!("{name} starts as {name}{count}"));
-        self.incarnation_names.insert(origin, format!("{name}{count}"));
+        self.origin_names.insert(origin, format!("{name}{count}"));
         let start_mode = (self.start_modes[index], SOLO_TIMEOUT);
         let booted = self.nodes[index].boot(
             origin,
@@ -340,7 +335,7 @@ impl ScriptRunner {
 
     /// Replaces origins by their names.
     fn name_origins(&self, text: &str) -> String {
-        self.incarnation_names
+        self.origin_names
             .iter()
             .fold(text.into(), |text, (origin, name)| text.replace(&format!("{origin:?}"), name))
     }

@@ -203,7 +203,7 @@ pub struct NodeStatus {
     pub origin: String,
     /// `caught-up`, or the reason why the node rejects requests.
     pub readiness: String,
-    /// Uptime of this incarnation.
+    /// Uptime of the node.
     pub uptime_ms: u64,
     /// Wall clock of the node.
     pub now_ms: u64,
@@ -212,9 +212,9 @@ pub struct NodeStatus {
     /// Peers that the node knows.
     #[serde(default)]
     pub peers: Vec<PeerStatus>,
-    /// Heartbeats acknowledged by this incarnation.
+    /// Heartbeats acknowledged since the node started.
     pub heartbeats_total: u64,
-    /// Registers that differed from a peer's, since this incarnation started.
+    /// Registers that differed from a peer's since the node started.
     #[serde(default)]
     pub anti_entropy_mismatches_total: u64,
     /// Digest of the data, equal on nodes with the same data.

@@ -35,7 +35,7 @@ struct LastState {
     rates: Rates,
 }
 
-/// Rates per second, within one incarnation.
+/// Rates per second, measured while the node keeps its origin.
 #[derive(Clone, PartialEq, Default, Debug)]
 struct Rates {
     /// Bytes sent to each peer.
@@ -167,7 +167,7 @@ impl LastState {
                 (response.clone(), Rates::between(&previous.baseline, response))
             }
             Some(previous) => (previous.baseline.clone(), previous.rates.clone()),
-            // A new incarnation counts from 0.
+            // A new origin starts a new baseline.
             None => (response.clone(), Rates::default()),
         };
         Self { process: node.process.clone(), origin: response.origin.clone(), baseline, rates }

@@ -1,4 +1,4 @@
-//! An incarnation detects a fork exactly if a peer claims a later version than it has written, or
+//! A replica detects a fork exactly if a peer claims a later version than it has written, or
 //! if its clock jumps ahead.
 
 use playmark_core::{
@@ -21,7 +21,7 @@ pub(crate) fn claimed_version(message: &Message, origin: Origin) -> Option<Versi
     (claimed > Version::ZERO).then_some(claimed)
 }
 
-/// Checks the result of a message that claims the writes of this incarnation up to `claimed`.
+/// Checks the result of a message that claims this origin's writes up to `claimed`.
 pub(crate) fn check_claim(
     written: Version,
     claimed: Option<Version>,

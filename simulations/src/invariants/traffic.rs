@@ -13,9 +13,9 @@ use crate::time::SimTime;
 /// status, and occasional digests.
 const BYTES_PER_SECOND_MAX: u64 = 2_048;
 
-/// Additional bytes for each incarnation that ever wrote, as an entry in version vectors. Statuses
+/// Additional bytes for each origin that ever wrote, as an entry in version vectors. Statuses
 /// repeat an entry until it is confirmed, which takes a few seconds at most.
-const INCARNATION_BYTES: u64 = 64;
+const ORIGIN_BYTES: u64 = 64;
 
 /// Counts the bytes from each node to each other one at rest.
 #[derive(Default, Debug)]
@@ -39,10 +39,10 @@ impl TrafficAtRest {
         *self.bytes.entry((from, to)).or_default() += bytes as u64;
     }
 
-    /// Checks the traffic since the start, for a cluster with this many incarnations.
-    pub(crate) fn check(&self, incarnations: usize, now: SimTime) -> Result<(), Violation> {
+    /// Checks the traffic since the start, for a cluster with this many origins.
+    pub(crate) fn check(&self, origins: usize, now: SimTime) -> Result<(), Violation> {
         let seconds = self.duration(now).as_secs().max(1);
-        let allowed = seconds * (BYTES_PER_SECOND_MAX + INCARNATION_BYTES * incarnations as u64);
+        let allowed = seconds * (BYTES_PER_SECOND_MAX + ORIGIN_BYTES * origins as u64);
         match self.bytes.iter().find(|&(_, &bytes)| bytes > allowed) {
             None => Ok(()),
             Some(((from, to), bytes)) => {

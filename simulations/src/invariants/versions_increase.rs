@@ -1,6 +1,6 @@
-//! The versions of an incarnation strictly increase.
+//! The versions of an origin strictly increase.
 //!
-//! They start above all versions that its store kept of the same origin.
+//! After a restart, they continue above all of that origin's versions in the store.
 
 use playmark_core::crdt::{Origin, Version};
 

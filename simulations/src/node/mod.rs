@@ -67,7 +67,7 @@ pub(crate) struct Node {
     /// Round-trip time of its links, as the transport would measure it.
     pub(crate) rtt: Duration,
     pub(crate) acknowledgements: Acknowledgements,
-    /// Incarnations on the current disk, with the greatest version that each assigned and kept.
+    /// Origins on the current disk, with the greatest version that each assigned and kept.
     /// Versions that it lost and received again do not count, since no clock could know them.
     origins: Vec<(Origin, Version)>,
     /// Number of runs of the machine. A power cut starts another one.

@@ -7,10 +7,10 @@
 //! ```
 //!
 //! A cursor is a version vector of limited size. Origins are random, so eight bytes identify one.
-//! The cursor names the [`CURSOR_ORIGINS_MAX`] origins that wrote last. The others belong to
-//! incarnations that ended long ago. For these it keeps the greatest version (the *floor*) and a
-//! hash. A node compares the hash with the origins that it holds. If they differ, it cannot tell
-//! which changes are missing, and the client must read everything again.
+//! The cursor names the [`CURSOR_ORIGINS_MAX`] origins that wrote last. The others ended long ago,
+//! so it keeps only their greatest version (the *floor*) and a hash. A node compares the hash with
+//! the origins that it holds. If they differ, it cannot tell which changes are missing, and the
+//! client must read everything again.
 //!
 //! *Recent hashes* identify the states that were sent last. A node need not send such a state again.
 
@@ -20,7 +20,7 @@ use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use playmark_core::crdt::{Origin, Version, VersionVector};
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-/// Maximum number of origins that a cursor names: the incarnations of a cluster over many restarts.
+/// Maximum number of origins that a cursor names: enough for a cluster over many restarts.
 pub const CURSOR_ORIGINS_MAX: usize = 64;
 
 /// Maximum number of recent hashes: twice the titles that one viewer's devices play at the same time.

@@ -39,7 +39,7 @@ async fn node_with_a_full_disk_still_reads_and_erases_and_recovers_later() {
     wait_until(async || node.status().await["disk_full"] == false).await;
     node.store_position("metropolis", 99_000).await;
     assert_eq!(node.position("metropolis").await, Some(99_000));
-    assert_eq!(node.status().await["origin"], before["origin"], "it is the same incarnation");
+    assert_eq!(node.status().await["origin"], before["origin"], "the origin is unchanged");
 }
 
 #[tokio::test]

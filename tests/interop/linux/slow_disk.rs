@@ -58,5 +58,5 @@ async fn node_accepts_heartbeats_and_reports_the_stall_if_syncs_are_slow() {
     let synced = node.post("/v1/heartbeats?durability=synced", "application/json", heartbeat).await;
     assert_eq!(synced.headers()["playmark-durability"], "synced");
     assert_eq!(node.position("metropolis").await, Some(position_ms));
-    assert_eq!(node.status().await["origin"], before["origin"], "it is the same incarnation");
+    assert_eq!(node.status().await["origin"], before["origin"], "the origin is unchanged");
 }

@@ -76,7 +76,7 @@ async fn node_reports_failed_syncs_and_recovers_in_the_same_process() {
     load.assert_nothing_lost(&node).await;
     node.store_position("metropolis", 61_000).await;
     let after = node.status().await;
-    assert_ne!(after["origin"], before["origin"], "it is another incarnation");
+    assert_ne!(after["origin"], before["origin"], "the origin is new");
     assert_eq!(after["replica"], before["replica"], "of the same replica");
 }
 

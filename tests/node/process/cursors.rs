@@ -102,7 +102,7 @@ fn invalid_text_is_not_a_cursor() {
 }
 
 #[test]
-fn cursor_in_the_middle_of_the_log_is_valid_after_many_incarnations() {
+fn cursor_in_the_middle_of_the_log_is_valid_with_many_origins() {
     // Each wrote longer than the time between two starts.
     let log: Vec<_> = (1..=200).map(|n| (n, 1_000 * n, 1_000 * n + 5_500)).collect();
     let latest = vector(&log.iter().map(|&(n, _, last)| (n, last)).collect::<Vec<_>>());

@@ -29,7 +29,7 @@ async fn node_restarts_itself_after_store_failures_without_losing_acked_writes()
         load.assert_nothing_lost(&node).await;
     }
     let status = node.status().await;
-    assert!(!origins.contains(&status["origin"].to_string()), "it is another incarnation: {status}");
+    assert!(!origins.contains(&status["origin"].to_string()), "the origin is new: {status}");
     assert_eq!(origins.len(), INCARNATIONS);
     assert_eq!(status["incarnations_total"], INCARNATIONS + 1);
     // If a sync fails first, the next commit reports only that an earlier write has failed.

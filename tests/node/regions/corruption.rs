@@ -18,7 +18,7 @@ async fn writes_lost_to_a_corrupt_log_are_recovered_from_peers() {
     cluster.ap.wait_until_ready().await;
 
     cluster.wait_until_converged().await;
-    assert_ne!(cluster.ap.status_view().await.origin, before, "it is another incarnation");
+    assert_ne!(cluster.ap.status_view().await.origin, before, "the origin is new");
     cluster.ap.assert_has_films(200).await;
     // Newer than everything it has lost, so it replaces no other write.
     cluster.ap.store_position("film 7", 99_000).await;

@@ -1,4 +1,4 @@
-//! Version vectors that are larger than a frame, after thousands of incarnations.
+//! Version vectors that are larger than a frame, after thousands of origins.
 
 use std::path::Path;
 
@@ -11,16 +11,16 @@ use playmark_core::{
 use playmark_rocks::{RocksOptions, RocksStore};
 
 /// More origins than fit into a frame.
-const INCARNATIONS: u64 = 3_000;
+const ORIGINS: u64 = 3_000;
 
-/// Adds the origins of many incarnations, whose writes are all superseded, to a stopped node.
-fn add_incarnations(store: &Path) {
+/// Adds many origins, whose writes are all superseded, to a stopped node.
+fn add_origins(store: &Path) {
     let mut store = RocksStore::open(store, RocksOptions::default()).expect("it has ended");
     let first = Version::new(WallTime::from_ms(1_700_000_000_000), 0).as_u64();
     let mut batch = Batch::default();
-    for incarnation in 1..=INCARNATIONS {
-        let origin = Origin::from_random(u128::from(incarnation) << 64 | 1);
-        batch.vector.advance(origin, Version::from_u64(first + incarnation));
+    for number in 1..=ORIGINS {
+        let origin = Origin::from_random(u128::from(number) << 64 | 1);
+        batch.vector.advance(origin, Version::from_u64(first + number));
     }
     assert!(encode(1, &batch.vector).len() > FRAME_BYTES_MAX);
     store.commit(&batch, CommitMode::Synced).expect("the disk can be written");
@@ -28,7 +28,7 @@ fn add_incarnations(store: &Path) {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn node_with_thousands_of_incarnations_sends_and_receives_writes() {
+async fn node_with_thousands_of_origins_sends_and_receives_writes() {
     let authority = Authority::create().await;
     let serve_eu = authority.prepare_node("eu", &[]).await;
     let eu = serve_eu.start().await;
@@ -36,10 +36,10 @@ async fn node_with_thousands_of_incarnations_sends_and_receives_writes() {
     let us = serve_us.start().await;
     us.wait_until_ready().await;
     us.stop().await;
-    add_incarnations(&serve_us.store());
+    add_origins(&serve_us.store());
     let us = serve_us.start().await;
     us.wait_until_ready().await;
-    wait_until(async || eu.status_view().await.vector.len() as u64 >= INCARNATIONS).await;
+    wait_until(async || eu.status_view().await.vector.len() as u64 >= ORIGINS).await;
     eu.store_position("metropolis", 61_000).await;
     us.store_position("nosferatu", 62_000).await;
     us.wait_until_position("metropolis", 61_000).await;

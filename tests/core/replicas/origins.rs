@@ -1,4 +1,4 @@
-//! Old clusters: each incarnation of each replica is an origin that stays in every version vector.
+//! Old clusters: every origin that ever wrote stays in every version vector.
 
 use super::*;
 use playmark_core::{
@@ -7,11 +7,11 @@ use playmark_core::{
 };
 
 /// More than fit into a frame.
-const INCARNATIONS: u64 = 4_000;
+const ORIGINS: u64 = 4_000;
 
-/// A store with writes of all these incarnations.
-fn store_with_incarnations() -> SharedStore {
-    let batch = Batch { vector: (0..INCARNATIONS).map(incarnation).collect(), ..Batch::default() };
+/// A store with writes from all these origins.
+fn store_with_origins() -> SharedStore {
+    let batch = Batch { vector: (0..ORIGINS).map(vector_entry).collect(), ..Batch::default() };
     assert!(encode(1, &batch.vector).len() > wire::FRAME_BYTES_MAX);
     let mut store = SharedStore::default();
     store.commit(&batch, CommitMode::Synced).expect("memory can be written");
@@ -55,16 +55,16 @@ fn opening_and_closing_sync_the_store() {
     let mut store = replica.close(now).unwrap();
     assert_eq!(store.unsynced(), 0);
 
-    let batch = Batch { vector: (0..1).map(incarnation).collect(), ..Batch::default() };
+    let batch = Batch { vector: (0..1).map(vector_entry).collect(), ..Batch::default() };
     store.commit(&batch, CommitMode::Buffered).unwrap();
     assert_eq!(Replica::open(options(0, 1), store, now).unwrap().store().unsynced(), 0);
 }
 
 #[test]
-fn writes_are_replicated_after_thousands_of_incarnations() {
+fn writes_are_replicated_after_thousands_of_origins() {
     let mut net = Net::new(0);
     for index in 0..2 {
-        let replica = Replica::open(options(index, 100 + index as u128), store_with_incarnations(), net.now);
+        let replica = Replica::open(options(index, 100 + index as u128), store_with_origins(), net.now);
         net.replicas.push(replica.expect("memory can be read"));
     }
     net.link_all(0);
@@ -75,7 +75,7 @@ fn writes_are_replicated_after_thousands_of_incarnations() {
     net.advance_time(2 * STATUS_INTERVAL);
     let [vector, synced] = [net.replicas[1].vector(), &net.replicas[0].peers()[&id(1)].synced];
     assert!(
-        vector.len() as u64 > INCARNATIONS && synced == vector,
+        vector.len() as u64 > ORIGINS && synced == vector,
         "{} of {} origins are sent",
         synced.len(),
         vector.len()
@@ -87,7 +87,7 @@ fn writes_are_replicated_after_thousands_of_incarnations() {
 fn origins_that_have_ended_cost_no_traffic() {
     let mut net = Net::new(0);
     // The second replica subscribes to all these origins, and stays subscribed.
-    for (index, store) in [(0, store_with_incarnations()), (1, SharedStore::default())] {
+    for (index, store) in [(0, store_with_origins()), (1, SharedStore::default())] {
         let replica = Replica::open(options(index, 100 + index as u128), store, net.now);
         net.replicas.push(replica.expect("memory can be read"));
     }
@@ -106,7 +106,7 @@ fn origins_that_have_ended_cost_no_traffic() {
         net.advance_time(STATUS_INTERVAL);
     }
     net.assert_converged();
-    assert!(net.replicas[0].peers()[&id(1)].synced.len() as u64 > INCARNATIONS);
+    assert!(net.replicas[0].peers()[&id(1)].synced.len() as u64 > ORIGINS);
 }
 
 #[test]
@@ -121,6 +121,6 @@ fn entry_of_a_lost_status_is_repeated() {
     assert!(net.replicas[1].peers()[&id(0)].vector.covers(dot));
 }
 
-fn incarnation(incarnation: u64) -> (Origin, Version) {
-    (origin(u128::from(incarnation) << 64 | 1), Version::from_u64(1_000 + incarnation))
+fn vector_entry(number: u64) -> (Origin, Version) {
+    (origin(u128::from(number) << 64 | 1), Version::from_u64(1_000 + number))
 }
