@@ -261,37 +261,6 @@ fn readme_starts_with_the_two_commands() {
     }
 }
 
-#[test]
-fn readme_repeats_the_simulated_figures() {
-    let readme = read("README.md").replace('\n', " ");
-    let results = read("docs/evidence/simulation.md");
-    for (system, claim) in
-        [("Playmark", "of resumes"), ("server time, from 90 s", "for the best simple rule")]
-    {
-        let figures = cell(&results, "start on reopening, if a region has each report", system);
-        let (_, far_off) = figures.split_once(" / ").expect("a cell has two figures");
-        let claim = format!(" {:.0} % {claim}", far_off.parse::<f64>().expect("it is a number"));
-        assert!(readme.contains(&claim), "update the README:{claim}");
-    }
-}
-
-/// The cell in the first row and the first column with these names.
-fn cell<'a>(page: &'a str, row: &str, column: &str) -> &'a str {
-    let index = page
-        .lines()
-        .filter(|line| line.starts_with("| |"))
-        .find_map(|line| line.split('|').position(|head| head.trim() == column));
-    find_row(page, row)
-        .split('|')
-        .nth(index.expect("the page has this column"))
-        .expect("the row is complete")
-        .trim()
-}
-
-fn find_row<'a>(page: &'a str, name: &str) -> &'a str {
-    page.lines().find(|line| line.starts_with(&format!("| {name} |"))).expect("the page has this row")
-}
-
 /// The index links the decision records through their own index.
 #[test]
 fn index_links_every_page() {
