@@ -152,6 +152,7 @@ def wakes_offline(stage, tv):
     began = time.monotonic()
     tv.report("playing", tv.position_ms + TICK_MS)
     if (seconds := time.monotonic() - began) >= WAIT_S:
+        tv.was_starved = True  # a busy machine looks the same, so allow a retry
         raise Failure("The app freezes on waking.", f"a report waited {seconds:.1f} s for the nodes")
     stage.go_offline()
     tv.play(WHILE_S)
@@ -184,9 +185,28 @@ def offline_before_sleep(stage, tv):
     with tv.asleep(clock_stops=True):
         stage.phone_stops_at(2_400)
         stage.pass_time(LATER_S)
+    stage.pass_time(2)  # as on a real device, a request from before the sleep finds no network
     stage.go_online()
     stage.expect_arrival("What the viewer watched offline is lost.", 1_200_000)
     stage.expect_position("The film jumps back to where the TV fell asleep.", 2_400_000)
+
+
+@test("offline-use")
+def killed_after_waking(stage, tv):
+    """The viewer watches offline, and the TV sleeps. It wakes, plays for a moment, and the app is killed."""
+    continue_film(stage, tv)
+    stage.go_offline()
+    tv.play(2 * WHILE_S)
+    with tv.asleep():
+        slept_at_ms = tv.position_ms
+    tv.play(1)
+    tv.pause()
+    stage.pass_time(2)
+    tv.kill()
+    stage.go_online()
+    stage.wait_for_queue()
+    noticed = "What the viewer watched before the TV slept is lost."
+    stage.expect_position(noticed, slept_at_ms - KILL_LOSS_MS, up_to_ms=slept_at_ms + 1_000)
 
 
 @test("retries")

@@ -690,11 +690,7 @@ private class Timeline(
     val isWorthKeeping get() = commands.isNotEmpty() || samples.any(Sample::isViewing)
 
     /** The samples that wait for no answer. */
-    val sendable: List<Sample>
-        get() {
-            val lastSeq = question?.takeIf { it.isWaiting }?.seq ?: Int.MAX_VALUE
-            return samples.filter { it.seq <= lastSeq }
-        }
+    val sendable: List<Sample> get() = samples.filterNot(::holds)
 
     constructor(json: JSONObject) : this(
         content = json.getString("content"),
@@ -708,6 +704,8 @@ private class Timeline(
         commands += json.objects("commands")
         state = json.text("state")
     }
+
+    fun holds(sample: Sample): Boolean = question?.let { it.isWaiting && sample.seq > it.seq } ?: false
 
     fun elapsedMs(nowMs: Long): Long? = startMs?.let { nowMs - it }
 
@@ -744,7 +742,9 @@ private class Store(private val file: File, private val monotonicMs: () -> Long)
     fun add(timeline: Timeline, sample: Sample, isActivity: Boolean) {
         val samples = timeline.samples
         // Nodes keep only the latest position, so hours offline need little space.
-        if (samples.isNotEmpty() && sample.continues(samples.last())) samples -= samples.last()
+        val previous = samples.lastOrNull()?.takeIf(sample::continues)
+        // A held sample may yet be dropped, so it must not replace one from before the question.
+        if (previous != null && timeline.holds(sample) == timeline.holds(previous)) samples -= previous
         // An end stays if possible, because it makes the title watched.
         if (samples.size == SAMPLES_MAX) samples -= samples.find { it.event != Event.ENDED } ?: samples[0]
         samples += sample

@@ -664,9 +664,10 @@ class _Timeline:
     @property
     def sendable(self) -> list[dict]:
         """The samples that wait for no answer."""
-        if self.question and self.question.is_waiting:
-            return [each for each in self.samples if each["seq"] <= self.question.seq]
-        return list(self.samples)
+        return [each for each in self.samples if not self.holds(each)]
+
+    def holds(self, sample: dict) -> bool:
+        return self.question is not None and self.question.is_waiting and sample["seq"] > self.question.seq
 
     @property
     def is_worth_keeping(self) -> bool:
@@ -690,7 +691,8 @@ class _Store:
 
     def add(self, timeline: _Timeline, sample: dict, is_activity: bool) -> None:
         samples = timeline.samples
-        if samples and _continues(sample, samples[-1]):
+        # A held sample may yet be dropped, so it must not replace one from before the question.
+        if samples and _continues(sample, samples[-1]) and timeline.holds(sample) == timeline.holds(samples[-1]):
             samples.pop()  # nodes keep only the latest position, so hours offline need little space
         samples.append(sample)
         if len(samples) > SAMPLES_MAX:

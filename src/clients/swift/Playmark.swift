@@ -704,9 +704,11 @@ private final class Timeline: Codable {
     var isWorthKeeping: Bool { !commands.isEmpty || samples.contains(where: \.isViewing) }
 
     /// The samples that wait for no answer.
-    var sendable: [Sample] {
-        guard let question, question.isWaiting else { return samples }
-        return samples.filter { $0.seq <= question.seq }
+    var sendable: [Sample] { samples.filter { !holds($0) } }
+
+    func holds(_ sample: Sample) -> Bool {
+        guard let question else { return false }
+        return question.isWaiting && sample.seq > question.seq
     }
 
     /// A copy without the samples that wait. The next run could not tell if they are from a wrong place.
@@ -752,7 +754,8 @@ private final class Store {
     }
 
     func add(_ sample: Sample, to timeline: Timeline, isActivity: Bool) {
-        if let previous = timeline.samples.last, sample.continues(previous) {
+        // A held sample may yet be dropped, so it must not replace one from before the question.
+        if let last = timeline.samples.last, sample.continues(last), timeline.holds(sample) == timeline.holds(last) {
             timeline.samples.removeLast()  // nodes keep only the latest position, so hours offline need little space
         }
         if timeline.samples.count == Limit.samples {

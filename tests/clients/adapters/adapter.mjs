@@ -53,9 +53,11 @@ const commands = {
   online: () => void window.dispatchEvent(new Event("online")),
   ...clockCommands,
   playing: (position_ms) => video.takeMove() ?? video.advance(position_ms),
-  paused() {
+  paused(position_ms) {
+    const move_ms = video.takeMove();
+    if (move_ms === undefined && !video.paused) video.advance(position_ms);
     video.pause();
-    return video.takeMove();
+    return move_ms;
   },
   seeked: (position_ms) => video.seek(position_ms),
   restarted: (position_ms) => video.seek(position_ms),
