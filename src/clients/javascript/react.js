@@ -24,6 +24,8 @@ export function usePlaymark(playmark, content, options) {
     const previous = isOfTitle(viewing.current, playmark, content) ? viewing.current : null;
     const isReopened = previous !== null && wasClosed(previous, media);
     if (!previous || isReopened) viewing.current = { playmark, content, applied: {} };
+    // Privacy does not expire, because a slow replacement looks like closing the player.
+    if (isReopened) viewing.current.handover = { options: { incognito: previous.handover.options.incognito } };
     if (!media) return undefined;
     const { current } = viewing;
     // The handover keeps a new session from going back to `start_ms`, or to an older `state`.
@@ -31,9 +33,7 @@ export function usePlaymark(playmark, content, options) {
     const merged = Object.assign({}, wanted, handover && handover.options, takeChanges(current, wanted));
     const session = playmark.attach(media, content, merged);
     if (handover) session.takeOver(handover);
-    // A session expects its title to start at 0, but an element that stayed loaded is where the viewer left it.
-    const resumes = merged.resume !== false && !Number.isFinite(merged.start_ms);
-    if (isReopened && resumes && media === previous.left.media && media.currentTime > 0) session.seekTo(0);
+    if (isReopened && media === previous.left.media && needsRewind(media, merged)) session.seekTo(0);
     current.session = session;
     setAttached({ playmark, content, session });
     return () => {
@@ -65,8 +65,14 @@ function isOfTitle(record, playmark, content) {
 function wasClosed({ left }, media) {
   if (!left) return false;
   // The title may be missing for a long time during playback, while the app refetches its catalogue.
-  const hasPlayedOn = media === left.media && !media.paused && media.currentTime > left.position_s + 1;
+  const hasPlayedOn = media === left.media && !media.paused && Math.abs(media.currentTime - left.position_s) > 1;
   return !hasPlayedOn && Math.abs(Date.now() - left.at_ms) > HANDOVER_MS;
+}
+
+/** A session expects its title to start at 0, but an element that stayed loaded is where the viewer left it. */
+function needsRewind(media, { resume, start_ms, live, playingDate }) {
+  const isLive = live || playingDate || media.duration === Infinity;
+  return media.currentTime > 0 && !isLive && resume !== false && !Number.isFinite(start_ms);
 }
 
 /** Returns the options that have changed since the last call. A removed option is `undefined`. */

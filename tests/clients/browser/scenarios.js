@@ -499,6 +499,11 @@ const scenarios = {
     await page.arriveAt(40);
     await page.seek(50);
     await page.expect({ position_ms: 20_000 });
+    await page.closePlayer("both", {});
+    await page.render({}, "replaced");
+    await page.arriveAt(20);
+    await page.seek(60);
+    await page.expect({ position_ms: 20_000 });
     await page.render({ incognito: false }, "replaced");
     await page.seek(70);
     await page.expect({ position_ms: 70_000 });
