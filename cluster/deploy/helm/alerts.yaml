@@ -255,7 +255,7 @@ groups:
         expr: changes(playmark_incarnations_total[1h]) > 0 and playmark_incarnations_total > 1
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} restarted its replica after a store failure, a clock jump or a snapshot restore. See `last_failure` in its status."
+          summary: "{{ $labels.instance }} restarted its replica after a store failure. See `last_failure` in its status."
           runbook: docs/operations/runbooks.md#playmarkreplicarestarted
       - alert: PlaymarkDataRepaired
         expr: increase(playmark_anti_entropy_mismatches_total[1h]) > 0 or increase(playmark_corrupt_registers_total[1h]) > 0 or increase(playmark_scrub_errors_total[1h]) > 0
