@@ -109,7 +109,7 @@ enum Command {
         /// Data directory to create.
         #[arg(long)]
         data_dir: PathBuf,
-        /// Serve the backup's data. Use this when no other node has any.
+        /// Serve the backup's data. Use only if no other node has any data.
         #[arg(long)]
         last_copy: bool,
         /// Merge the backup into a cluster with a different ID, such as one initialised after a

@@ -105,7 +105,7 @@ pub(crate) async fn get_resume_point(
 pub(crate) struct BatchGetResponse {
     /// The results, in request order.
     resume_points: Vec<ResumeView>,
-    /// Titles that were erased or never played, marked or dismissed, in request order.
+    /// Titles with no playback, mark or dismissal, and erased titles, in request order.
     missing: Vec<String>,
     #[serde(flatten)]
     warnings: Warnings,

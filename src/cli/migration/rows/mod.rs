@@ -44,7 +44,7 @@ pub(super) struct RowOptions {
     /// String to treat as null, replacing defaults such as NULL and \N. Repeatable.
     #[arg(long = "null", value_name = "TEXT", allow_hyphen_values = true)]
     nulls: Vec<String>,
-    /// Accept arbitrarily large positions, such as live-stream positions counted from 1970.
+    /// Accept positions of any size, such as live-stream positions counted from 1970.
     #[arg(long)]
     any_length: bool,
     /// Use this profile for every row, overriding the file.

@@ -57,7 +57,7 @@ pub(super) async fn route(delivery: &Delivery<'_>, request: Outgoing) -> Result<
             // A repeated import changes nothing, so the client can send all rows again.
             Err(failed) if failed.status().is_client_error() => return Ok(failed.map(Body::from)),
             Err(_) => {
-                let detail = "a cell failed, so only the rows for other cells were stored; resend all rows";
+                let detail = "a cell failed, but the rows for other cells were stored; resend all rows";
                 return Err(Problem::OUTCOME_UNKNOWN.because(detail));
             }
         }
