@@ -75,7 +75,7 @@ async fn node_whose_clock_makes_valid_tokens_expire_leaves_reads_to_others() {
     let ap = serve_ap.with_setting("auth.jwt_secret_file", secret).start().await;
     wait_until(async || {
         let reason = ap.get("/readyz").await.text().await.expect("it is text");
-        reason.contains("until its clock is set")
+        reason.contains("because its clock is off")
     })
     .await;
 
