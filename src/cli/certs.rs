@@ -11,11 +11,11 @@ pub(super) fn run(command: CertsCommand) -> Result<(), Failure> {
             let files = certs::make_ca(&cluster, &out, Clock::wall()).map_err(to_failure)?;
             print_line(format_args!("created {}: copy it to every node", files.certificate.display()))?;
             print_line(format_args!(
-                "created {}: keep it secret, and do not copy it to any node",
+                "created {}: keep it secret and do not copy it to any node",
                 files.key.display()
             ))?;
             print_line(format_args!(
-                "created {}: keep it secret, and copy it to every node",
+                "created {}: keep it secret and copy it to every node",
                 files.secret.display()
             ))?;
         }

@@ -38,7 +38,7 @@ impl Verdict {
             // The process is older than this command, as it is during an upgrade.
             let is_caught_up = status.readiness == Readiness::CaughtUp.as_str();
             let list = if is_caught_up { &mut verdict.warnings } else { &mut verdict.critical };
-            list.push(format!("{} is {}, and its version reports no health", status.name, status.readiness));
+            list.push(format!("{} is {}; its version does not report health", status.name, status.readiness));
         }
         for MemberView { name, region, health } in &status.members {
             let name = status.label(name, region);

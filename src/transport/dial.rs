@@ -124,7 +124,7 @@ pub(super) async fn resolve(shared: &Shared, address: &str) -> Result<Vec<Socket
     let usable: Vec<_> = resolved.filter(|resolved| resolved.is_ipv4() || shared.local.is_ipv6()).collect();
     if usable.is_empty() {
         let local = shared.local;
-        return Err(CloseReason::ConnectionLost(format!("{address} has no address that {local} can reach")));
+        return Err(CloseReason::ConnectionLost(format!("{address} has no IP reachable from {local}")));
     }
     Ok(usable)
 }

@@ -90,7 +90,7 @@ pub fn check_identity(paths: &TlsPaths, name: &NodeName, now: WallTime) -> Resul
     });
     match verified {
         Err(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-            let error = format!("no CA in {} has signed this certificate", paths.ca.display());
+            let error = format!("no CA in {} signed this certificate", paths.ca.display());
             Err(PemError::new(&paths.certificate, &error))
         }
         // The clock may not be set yet.

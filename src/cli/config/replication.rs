@@ -175,7 +175,7 @@ fn check_peers(reader: &mut Reader<'_>, own: &NodeName, peers: &[PeerAddress]) {
     let mut seen = BTreeSet::new();
     for peer in peers {
         if peer.name == *own {
-            reader.add_problem("replication.peers", &format!("{own} is this node itself: remove it"));
+            reader.add_problem("replication.peers", &format!("{own} is the local node: remove it"));
         } else if !seen.insert(&peer.name) {
             reader.add_problem(
                 "replication.peers",

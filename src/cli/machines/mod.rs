@@ -53,7 +53,7 @@ pub(super) fn run(MachinesFlags { description: file, out }: &MachinesFlags) -> R
         print_line(format_args!("the description has no [alerts] section, so no one will be notified"))?;
     }
     print_line(format_args!(
-        "{}: keep it secret, and do not copy it to any machine",
+        "{}: keep it secret and do not copy it to any machine",
         authority.path.display()
     ))?;
     Ok(())

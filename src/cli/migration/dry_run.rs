@@ -63,7 +63,7 @@ pub(super) fn run(file: &Path, mut rows: Rows, options: &RowOptions) -> anyhow::
         bail!("{count} of {} rows are invalid, the first on {first}", count + totals.valid);
     }
     if let Some(error) = rows.survey.column_error() {
-        bail!("a column is wrong: {error}");
+        bail!("check the columns: {error}");
     }
     ensure!(totals.valid > 0, "the file has no rows");
     Ok(())

@@ -128,7 +128,7 @@ impl Length {
     /// Reports a known length that [`Self::of_title`] drops.
     pub fn report_misfit(duration: Option<&Self>, position_ms: u64) -> Option<Ignored> {
         let is_dropped = duration?.0.is_some() && Self::of_title(duration, position_ms).is_none();
-        let reason = "is less than `position_ms`: send the length of the title in milliseconds";
+        let reason = "is less than `position_ms`: send the title's length in milliseconds";
         is_dropped.then(|| Ignored::new("duration_ms", reason))
     }
 }

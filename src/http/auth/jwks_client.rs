@@ -192,7 +192,7 @@ impl JwksClient {
                     }
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "cannot fetch issuer keys: keeping the last ones");
+                    tracing::warn!(%error, "cannot fetch issuer keys: keeping the current ones");
                     self.state.send_modify(|state| state.error = Some(error));
                 }
             }

@@ -89,7 +89,7 @@ problems! {
          cursor for it. Keep your copy of the data: the new cells list everything the old one held, \
          including erasures.";
     CONFLICT: 409 "conflict" "Not possible now" {}
-        "another backup is running; retry after it is complete"
+        "another backup is running; retry when it finishes"
         "The admin command is not allowed in the node's or cluster's current state. Nothing was changed."
         "Follow the instructions in `detail`, then retry.";
     UNAVAILABLE: 503 "unavailable" "Unavailable" {"readiness": "catching-up"}

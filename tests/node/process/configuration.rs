@@ -100,7 +100,7 @@ async fn configuration_error_names_the_key_and_the_fix() {
         ("[replication]", "replication.ca", "certs"),
         // An invalid address does not hide other problems.
         ("[http]\nlisten = \"7080\"\nallowed_hosts = [\"tv:80\"]", "http.allowed_hosts", "without a port"),
-        (PEERS, "replication.peers", "node.local.local is this node itself"),
+        (PEERS, "replication.peers", "node.local.local is the local node"),
         (PEERS, "replication.peers", "7.eu.local is listed twice"),
         (PEERS, "replication.peers", "entry 4: the address \"b\" must be host:port"),
         (PEERS, "replication.peers", "entry 5: region: "),
@@ -149,7 +149,7 @@ async fn variable_keeps_a_name_that_looks_like_a_number() {
 #[tokio::test]
 async fn doubtful_setting_is_a_warning_of_check() {
     for (text, warning) in [
-        ("memory_mb = 512\ntitle_cache_mb = 300", "title_cache_mb: is more than half of the node's 512 MB"),
+        ("memory_mb = 512\ntitle_cache_mb = 300", "title_cache_mb: exceeds half of the node's 512 MB"),
         ("memory_mb = 4_000_000", "memory_mb: exceeds the"),
         ("backup.dir = '/dev/null/backups'", "backup.dir: cannot write to /dev/null/backups"),
         ("backup.keep = 3", "has no effect without backup.interval_h"),
@@ -258,12 +258,7 @@ async fn check_reads_all_files_that_the_configuration_names() {
     for (ca, certificate, key, error) in [
         ("certs/ca.crt", "certs/eu-1.crt", "certs/eu-1.key", None),
         ("certs/ca.crt", "old/eu-1.crt", "old/eu-1.key", Some("old/eu-1.crt: the certificate has expired")),
-        (
-            "other/ca.crt",
-            "certs/eu-1.crt",
-            "certs/eu-1.key",
-            Some("other/ca.crt has signed this certificate"),
-        ),
+        ("other/ca.crt", "certs/eu-1.crt", "certs/eu-1.key", Some("other/ca.crt signed this certificate")),
         ("certs/ca.crt", "empty.crt", "certs/eu-1.key", Some("empty.crt: no certificate found")),
         ("certs/ca.crt", "certs/eu-1.crt", "locked.key", Some("locked.key: the key has a passphrase")),
     ] {

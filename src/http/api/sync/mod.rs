@@ -225,7 +225,7 @@ fn check_profile(profile: &ProfileId, token: &str) -> Result<(), InvalidRequest>
 fn parse_sample(profile: &ProfileId, item: &[u8]) -> Result<Heartbeat, InvalidRequest> {
     let mut heartbeat = Heartbeat::from_json(item)?;
     let Some(token) = &heartbeat.token else {
-        let reason = "is missing: request one with `sessions`, and store it with the sample";
+        let reason = "is missing: request one with `sessions` and store it with the sample";
         return Err(InvalidRequest::new("token", reason));
     };
     check_profile(profile, token)?;
