@@ -5,10 +5,9 @@ use std::fmt::Write;
 use playmark_core::cells::CellState;
 use playmark_http::admin::CellView;
 use serde_json::Value;
-use ureq::http::StatusCode;
 
 use super::{
-    client::{Client, has_status},
+    client::Client,
     output::{format_table, print_note},
 };
 
@@ -27,8 +26,6 @@ pub(super) fn read_status(node: &Client) -> anyhow::Result<Value> {
                 fields.insert("cells".to_owned(), view["cells"].take());
             }
         }
-        // A node of an earlier build.
-        Err(error) if has_status(&error, StatusCode::NOT_FOUND) => {}
         Err(error) => print_note(format_args!("playmark: cannot list the cells: {error:#}")),
     }
     Ok(status)

@@ -4,7 +4,6 @@ use std::{collections::BTreeSet, fmt::Write};
 
 use playmark_core::cells::CellState;
 use playmark_http::admin::{CellView, MemberView, StatusView};
-use playmark_node::Readiness;
 
 use super::{output::format_table, status::format_duration};
 
@@ -34,12 +33,6 @@ pub(super) struct Verdict {
 impl Verdict {
     pub(super) fn new(status: &StatusView, cells: &[CellView]) -> Self {
         let mut verdict = Self { size: describe_size(&status.members, cells), ..Self::default() };
-        if status.members.is_empty() {
-            // The process is older than this command, as it is during an upgrade.
-            let is_caught_up = status.readiness == Readiness::CaughtUp.as_str();
-            let list = if is_caught_up { &mut verdict.warnings } else { &mut verdict.critical };
-            list.push(format!("{} is {}; its version does not report health", status.name, status.readiness));
-        }
         for MemberView { name, region, health } in &status.members {
             let name = status.label(name, region);
             for alarm in &health.alarms {

@@ -54,7 +54,7 @@ pub struct PeerStatus {
     pub bytes_received: u64,
     /// The last error. Cleared when a link comes up.
     pub last_error: Option<String>,
-    /// What it has last said about its health over the current link. Earlier releases say nothing.
+    /// The peer's latest health report on the current link, if it has sent one.
     pub health: Option<Arc<str>>,
 }
 

@@ -145,7 +145,7 @@ fn stored_values_have_stable_formats() {
     assert_eq!(Sample::decode(&value), Ok(sample));
     let mark = Watched { watched: true, position_ms: Some(7), series: Series::parse("s").ok() };
     assert_eq!(*mark.encode(), *b"\x02\x83\xa1w\xc3\xa1p\x07\xa1k\xa1s");
-    assert_eq!(Watched::decode(b"\x01\xc3"), Ok(Watched::new(true)));
+    assert_eq!(Watched::decode(&mark.encode()), Ok(mark));
     assert_eq!(*Settings::default().encode(), *b"\x01\x80");
     let settings = Settings { paused: true, completed_percent: Some(80) };
     assert_eq!(*settings.encode(), *b"\x01\x82\xa1p\xc3\xa1c\x50");

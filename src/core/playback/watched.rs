@@ -10,9 +10,6 @@ use crate::{
 /// Format version of the values that this build writes.
 const FORMAT: u8 = 2;
 
-/// Format version of values that are only a boolean. Stores keep marks for years.
-const FORMAT_BOOLEAN: u8 = 1;
-
 /// A mark as watched or unwatched.
 ///
 /// The encoding is a version byte and a MessagePack map, as for a [`Sample`](super::Sample).
@@ -45,9 +42,6 @@ impl Watched {
     /// # Errors
     /// See [`decode`]: a later build wrote the value, or it is corrupt.
     pub fn decode(value: &[u8]) -> Result<Self, DecodeError> {
-        if value.first() == Some(&FORMAT_BOOLEAN) {
-            return decode(FORMAT_BOOLEAN, value).map(Self::new);
-        }
         decode(FORMAT, value)
     }
 }
