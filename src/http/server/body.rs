@@ -137,8 +137,15 @@ pub(crate) fn parse_media_type(headers: &HeaderMap) -> Option<MediaType> {
 
 /// Builds a JSON response. Unlike axum's `Json`, preallocates for the headers added later.
 pub(crate) fn json_response(value: &impl Serialize) -> Response {
-    let bytes = serde_json::to_vec(value).expect("a response can be encoded as JSON");
-    let mut response = Response::new(Body::from(bytes));
+    encoded_json_response(encode_json(value))
+}
+
+pub(super) fn encode_json(value: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(value).expect("a response can be encoded as JSON")
+}
+
+pub(super) fn encoded_json_response(json: Vec<u8>) -> Response {
+    let mut response = Response::new(Body::from(json));
     response.headers_mut().reserve(RESPONSE_HEADERS);
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response

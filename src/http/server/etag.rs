@@ -7,15 +7,19 @@ use axum::{
 use serde::Serialize;
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::server::body::json_response;
+use crate::server::body::{encode_json, encoded_json_response, json_response};
 
 /// Clients may store responses, but revalidate them each time. The hash makes that cheap.
 const REVALIDATED: HeaderValue = HeaderValue::from_static("private, no-cache");
 
 /// Responds with the view, or with 304 if the client has it.
 pub(crate) fn respond_conditionally(headers: &HeaderMap, view: &impl Serialize) -> Response {
-    let etag = compute(view);
-    if matches_if_none_match(headers, &etag) { not_modified(etag) } else { with_etag(etag, view) }
+    let json = encode_json(view);
+    let etag = hash(&json);
+    if matches_if_none_match(headers, &etag) {
+        return not_modified(etag);
+    }
+    (etag_headers(etag), encoded_json_response(json)).into_response()
 }
 
 /// Responds with the view and its `ETag`.
@@ -34,7 +38,7 @@ fn etag_headers(etag: HeaderValue) -> [(HeaderName, HeaderValue); 2] {
 
 /// Returns a strong `ETag`: the hash of the response without its token.
 pub(crate) fn compute(view: &impl Serialize) -> HeaderValue {
-    hash(&serde_json::to_vec(view).expect("a response can be encoded as JSON"))
+    hash(&encode_json(view))
 }
 
 fn hash(content: &[u8]) -> HeaderValue {
