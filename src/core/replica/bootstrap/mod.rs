@@ -69,17 +69,26 @@ pub(super) struct Bootstrap {
     donors: BTreeMap<ReplicaId, Donor>,
     last_number: u64,
     is_saved: bool,
-    lost_since: Option<Monotonic>,
+    phase: Phase,
     /// The only donor of entries, after no peer had everything that several donors did. That would
     /// happen again if these learn of each other's writes only through this replica.
     sole_donor: Option<ReplicaId>,
-    /// Since when none of the linked peers has caught up.
-    no_donor_since: Option<Monotonic>,
-    /// No peer can be a donor, so peers that are ahead feed all origins. The bootstrap continues
-    /// later.
-    is_suspended: bool,
     /// Requests of peers that are not answered yet.
     requests: VecDeque<(ReplicaId, ChunkRequest)>,
+}
+
+/// Whether the linked peers can supply the rest of the copy.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Phase {
+    /// A caught-up peer holds everything that is needed, or no peer is linked.
+    #[default]
+    Normal,
+    /// Some peers have caught up, but none holds everything that the earlier donors did.
+    DonorLost { since: Monotonic },
+    /// None of the linked peers has caught up.
+    NoDonor { since: Monotonic },
+    /// `NoDonor` timed out. Until a donor appears, peers that are ahead feed all origins.
+    Suspended,
 }
 
 /// The state needed to resume after a restart.
@@ -119,7 +128,7 @@ impl Bootstrap {
         for &origin in &core.stage.restarted_origins {
             self.discard_origin(origin);
         }
-        if self.is_active() && !self.is_suspended {
+        if self.is_active() && self.phase != Phase::Suspended {
             core.stage.set_bulk();
         }
         if !std::mem::replace(&mut self.is_saved, true) {
@@ -157,7 +166,7 @@ impl Bootstrap {
 
     /// The origins that have no feed yet, because they are being copied.
     pub(super) fn deferred_origins(&self) -> impl Iterator<Item = Origin> + '_ {
-        let is_deferred = self.is_active() && !self.is_suspended;
+        let is_deferred = self.is_active() && self.phase != Phase::Suspended;
         self.state.origins.keys().copied().filter(move |_| is_deferred)
     }
 
@@ -306,29 +315,26 @@ impl Bootstrap {
                 donor.is_unresponsive = true;
             }
         }
-        let mut candidates = Vec::new();
-        for (&peer, view) in peers {
-            if !view.is_catching_up {
-                candidates.push((peer, view));
-            }
-        }
-        if peers.is_empty() || !candidates.is_empty() {
-            self.no_donor_since = None;
-        } else {
-            self.no_donor_since.get_or_insert(now);
-        }
-        self.is_suspended = self.no_donor_since.is_some_and(|since| now.since(since) >= DONOR_LOST_TIMEOUT);
-        let has_full_donor = candidates.iter().any(|(_, view)| covers_all_donors(view, &self.state.origins));
-        let most_complete = candidates.into_iter().max_by_key(|(_, view)| self.count_complete_origins(view));
-        let Some((peer, view)) = most_complete.filter(|_| !has_full_donor) else {
-            self.lost_since = None;
-            return;
+        let caught_up = peers.iter().filter(|(_, view)| !view.is_catching_up);
+        let best_donor = caught_up.max_by_key(|(_, view)| self.count_complete_origins(view));
+        self.phase = match best_donor {
+            Some((_, view)) if covers_all_donors(view, &self.state.origins) => Phase::Normal,
+            Some((&peer, view)) => match self.phase {
+                Phase::DonorLost { since } if now.since(since) >= DONOR_LOST_TIMEOUT => {
+                    self.sole_donor = Some(peer);
+                    self.recopy_lost_origins(&view.vector);
+                    Phase::Normal
+                }
+                Phase::DonorLost { .. } => self.phase,
+                Phase::Normal | Phase::NoDonor { .. } | Phase::Suspended => Phase::DonorLost { since: now },
+            },
+            None if peers.is_empty() => Phase::Normal,
+            None => match self.phase {
+                Phase::NoDonor { since } if now.since(since) >= DONOR_LOST_TIMEOUT => Phase::Suspended,
+                Phase::NoDonor { .. } | Phase::Suspended => self.phase,
+                Phase::Normal | Phase::DonorLost { .. } => Phase::NoDonor { since: now },
+            },
         };
-        if now.since(*self.lost_since.get_or_insert(now)) >= DONOR_LOST_TIMEOUT {
-            self.lost_since = None;
-            self.sole_donor = Some(peer);
-            self.recopy_lost_origins(&view.vector);
-        }
     }
 
     /// Number of origins in which a peer holds as much as the donors did.
