@@ -53,7 +53,7 @@ pub(crate) enum ErasureScope {
     Title,
     Profile,
     /// All times up to now.
-    Span,
+    TimeRange,
 }
 
 /// Writes that share a commit.

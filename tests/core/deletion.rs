@@ -1,13 +1,13 @@
-//! Deletions of a series or a span cover late reports at every node.
+//! Erasures of a series or a time range cover late reports at every node.
 
 use std::collections::BTreeSet;
 
 use playmark_core::{
     crdt::{Origin, ProfileId, Register, RegisterValue, Slot, Stamp, TitleId, WallTime},
     playback::{
-        CLOCK_TOLERANCE_MS, CommandContext, Deletion, DeletionScope, Deletions, Eraser, Margin,
-        ProfileErasure, Sample, Series, SessionId, Settings, TIME_MS_MAX, TitleState, Tombstone, Write,
-        close_profile,
+        CLOCK_TOLERANCE_MS, CommandContext, ErasurePlan, ErasurePlanner, ErasureTarget, Margin,
+        PartialErasure, PartialErasures, PartialScope, Sample, Series, SessionId, Settings, TIME_MS_MAX,
+        TitleState, Tombstone, Write, close_profile,
         slot::{TOMBSTONE, WATCHED, session},
     },
 };
@@ -61,23 +61,23 @@ fn context<'a>(title: &'a TitleId, state: &'a TitleState, now: WallTime) -> Comm
 }
 
 /// The erasure that a single node makes of a request.
-fn erasure(profile: &ProfileId, scope: DeletionScope, now: WallTime) -> ProfileErasure {
-    let eraser = Eraser { origin: Origin::from_random(9), now, margin: Margin::None };
-    let entry = &TitleState::default();
-    match scope {
-        DeletionScope::Series(series) => eraser.erase_series(profile, entry, series, BTreeSet::new()),
-        DeletionScope::Span(from_ms, to_ms) => eraser.erase_span(profile, entry, from_ms, to_ms),
-    }
+fn erasure(profile: &ProfileId, scope: PartialScope, now: WallTime) -> ErasurePlan {
+    let planner = ErasurePlanner { origin: Origin::from_random(9), now, margin: Margin::None };
+    let target = match scope {
+        PartialScope::Series(series) => ErasureTarget::Series(series),
+        PartialScope::TimeRange(from_ms, to_ms) => ErasureTarget::TimeRange(from_ms..=to_ms),
+    };
+    planner.plan(profile, &[], target)
 }
 
 /// Executes a deletion at a node, as the API does.
-fn delete(node: &mut Node, scope: DeletionScope, now: WallTime) {
+fn delete(node: &mut Node, scope: PartialScope, now: WallTime) {
     let profile = View { episode: 0, minute: 0 }.title().profile;
     let erasure = erasure(&profile, scope, now);
-    let mut writes = vec![erasure.to_write()];
+    let mut writes = vec![erasure.final_write()];
     for (content, state) in node.titles(&profile) {
         let title = TitleId { profile: profile.clone(), content };
-        writes.extend(erasure.erase_stored(&title, &state));
+        writes.extend(erasure.title_writes(&title, &state));
     }
     node.deliver(&Request::Command(writes));
     node.commit();
@@ -107,12 +107,12 @@ fn any_views() -> impl Strategy<Value = Vec<View>> {
     })
 }
 
-fn any_scope() -> impl Strategy<Value = DeletionScope> {
-    // A span from 0 is erased with the profile's tombstone.
-    let span = (prop_oneof![Just(0), 0..100_u64], 0..100_u64).prop_map(|(one, other)| {
-        DeletionScope::Span(minute(one.min(other)).as_ms(), minute(one.max(other)).as_ms())
+fn any_scope() -> impl Strategy<Value = PartialScope> {
+    // A time range from 0 is erased with the profile's tombstone.
+    let range = (prop_oneof![Just(0), 0..100_u64], 0..100_u64).prop_map(|(one, other)| {
+        PartialScope::TimeRange(minute(one.min(other)).as_ms(), minute(one.max(other)).as_ms())
     });
-    prop_oneof![Just(DeletionScope::Series(series(0))), span]
+    prop_oneof![Just(PartialScope::Series(series(0))), range]
 }
 
 /// A number of a view, a node, and links to partition before.
@@ -156,8 +156,8 @@ proptest! {
         let mut expected = BTreeSet::new();
         for view in &views {
             let is_in_scope = match &scope {
-                DeletionScope::Series(deleted) => *deleted == series(view.episode),
-                DeletionScope::Span(from, to) => (*from..=*to).contains(&minute(view.minute).as_ms()),
+                PartialScope::Series(deleted) => *deleted == series(view.episode),
+                PartialScope::TimeRange(from, to) => (*from..=*to).contains(&minute(view.minute).as_ms()),
             };
             if view.minute >= 50 || !is_in_scope {
                 expected.insert(view.minute);
@@ -170,13 +170,13 @@ proptest! {
 }
 
 /// The deletions of a profile after this command.
-fn deletions(scope: DeletionScope) -> Deletions {
-    Deletions::new(&[written(
-        &Deletion { scope, tombstone: Tombstone::at(stamp_ms(100, 9)) }.to_write(&title().profile),
+fn deletions(scope: PartialScope) -> PartialErasures {
+    PartialErasures::new(&[written(
+        &PartialErasure { scope, tombstone: Tombstone::at(stamp_ms(100, 9)) }.to_write(&title().profile),
     )])
 }
 
-fn remaining(deletions: &Deletions, registers: &[(Slot, Register)]) -> Vec<Slot> {
+fn remaining(deletions: &PartialErasures, registers: &[(Slot, Register)]) -> Vec<Slot> {
     deletions.apply(registers.into()).iter().map(|(slot, _)| *slot).collect()
 }
 
@@ -184,14 +184,14 @@ fn remaining(deletions: &Deletions, registers: &[(Slot, Register)]) -> Vec<Slot>
 fn deletion_covers_marks_but_nothing_later() {
     let marked = register(WATCHED, stamp_ms(90, 7), RegisterValue::default());
     let later = played(2, 101, &at(900_000));
-    let deleted = deletions(DeletionScope::Series(series(0)));
+    let deleted = deletions(PartialScope::Series(series(0)));
     assert_eq!(remaining(&deleted, &[of_series(0), marked.clone(), later.clone()]), [session(id(2))]);
     assert_eq!(remaining(&deleted, &[of_series(1), marked, later]).len(), 3);
 
-    let deleted = deletions(DeletionScope::Span(10, 20));
+    let deleted = deletions(PartialScope::TimeRange(10, 20));
     let (slot, late) = played(2, 15, &at(100_000));
     let late = Write { key: title().key(slot), stamp: late.stamp, value: late.value };
-    assert!(deleted.covers(&[], &late) && !Deletions::default().covers(&[], &late));
+    assert!(deleted.covers(&[], &late) && !PartialErasures::default().covers(&[], &late));
 }
 
 #[test]
@@ -199,13 +199,13 @@ fn erased_registers_win_over_their_old_values_and_stay_hidden() {
     let title = title();
     let registers = [played(1, 15, &at(100_000)), played(2, 25, &at(100_000))];
     let now = minute(1);
-    let writes = erasure(&title.profile, DeletionScope::Span(10, 20), now)
-        .erase_stored(&title, &title_state(&registers));
+    let writes = erasure(&title.profile, PartialScope::TimeRange(10, 20), now)
+        .title_writes(&title, &title_state(&registers));
     let [write] = &writes[..] else { panic!("{writes:?}") };
     let named = title_state(&[played(1, 15, &Sample { series: Some(series(0)), ..at(100_000) })]);
-    let of_series = erasure(&title.profile, DeletionScope::Series(series(0)), now);
+    let of_series = erasure(&title.profile, PartialScope::Series(series(0)), now);
     assert_eq!(
-        of_series.erase_stored(&title, &named),
+        of_series.title_writes(&title, &named),
         [crate::fixtures::erase_title(&context(&title, &named, now))]
     );
     let erased = written(write);
@@ -213,7 +213,7 @@ fn erased_registers_win_over_their_old_values_and_stay_hidden() {
         one.merge(other);
         assert_eq!(one.value, erased.1.value);
     }
-    assert_eq!(remaining(&deletions(DeletionScope::Span(1, 2)), &[erased]), []);
+    assert_eq!(remaining(&deletions(PartialScope::TimeRange(1, 2)), &[erased]), []);
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn span_from_the_beginning_is_the_tombstone_of_its_profile() {
     let profile = title().profile;
     let now = minute(10);
     let tombstone = |to: WallTime| {
-        let write = erasure(&profile, DeletionScope::Span(0, to.as_ms()), now).to_write();
+        let write = erasure(&profile, PartialScope::TimeRange(0, to.as_ms()), now).final_write();
         assert_eq!(write.key, profile.profile_entry().key(TOMBSTONE));
         Tombstone::decode(&written(&write).1)
     };
@@ -264,20 +264,20 @@ fn of_series(n: u8) -> (Slot, Register) {
     played(1, 100, &Sample { series: Some(series(n)), ..at(100_000) })
 }
 
-/// With one write per span, a title's writes would never fit into the driver's queue, and the purge would hang.
+/// With one write per range, a title's writes would never fit into the driver's queue, and the purge would hang.
 #[test]
 fn overlapping_spans_remove_a_register_with_one_write() {
     let title = View { episode: 1, minute: 1 }.title();
     let stamp = |time| Stamp { time, ..Stamp::default() };
     let mut entry = TitleState::default();
     for from_ms in 0..128 {
-        let scope = DeletionScope::Span(from_ms, minute(2).as_ms());
+        let scope = PartialScope::TimeRange(from_ms, minute(2).as_ms());
         entry.apply(&[
-            Deletion { scope, tombstone: Tombstone::at(stamp(minute(3))) }.to_write(&title.profile)
+            PartialErasure { scope, tombstone: Tombstone::at(stamp(minute(3))) }.to_write(&title.profile)
         ]);
     }
     let mut stored = TitleState::default();
     let key = title.key(session(SessionId::from_random(1)));
     stored.apply(&[Write { key, stamp: stamp(minute(1)), value: at(100_000).encode() }]);
-    assert_eq!(Deletions::new(&entry.registers).remove_covered(&title, &stored.registers).len(), 1);
+    assert_eq!(PartialErasures::new(&entry.registers).remove_covered(&title, &stored.registers).len(), 1);
 }

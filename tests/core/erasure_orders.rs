@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use playmark_core::{
     crdt::{Series, TitleId},
     playback::{
-        Claims, Heartbeat, MARGIN_MS, Policy, Rights, Sender, SessionId, TitleState, Write, accept,
-        close_profile,
+        Claims, ErasureTarget, Heartbeat, MARGIN_MS, Policy, Rights, Sender, SessionId, TitleState, Write,
+        accept, close_profile,
     },
 };
 
@@ -30,7 +30,7 @@ enum Action {
     Close,
     EraseTitle,
     EraseSeries,
-    EraseSpan,
+    EraseTimeRange,
     EraseProfile,
 }
 
@@ -39,7 +39,7 @@ const ACTIONS: [Action; 6] = [
     Action::Close,
     Action::EraseTitle,
     Action::EraseSeries,
-    Action::EraseSpan,
+    Action::EraseTimeRange,
     Action::EraseProfile,
 ];
 
@@ -106,27 +106,25 @@ fn all_orders() -> Vec<(TitleId, Vec<Step>)> {
 fn act(node: &Node, title: &TitleId, action: Action, index: usize) -> Vec<Write> {
     let profile = &title.profile;
     let state = node.state_of(title);
-    let entry = node.state_of(&profile.profile_entry());
-    let eraser = node.eraser();
-    let erasure = match action {
+    let planner = node.planner();
+    let target = match action {
         Action::Close => return vec![close_profile(profile)],
         _ if state.profile.is_closed() => return Vec::new(),
         Action::Play => return play(node, title, &state, index),
-        Action::EraseTitle => return vec![eraser.erase_title(title, &state)],
-        Action::EraseSeries => {
-            eraser.erase_series(profile, &entry, Series::parse("films").expect("a key"), BTreeSet::new())
-        }
-        Action::EraseSpan => eraser.erase_span(profile, &entry, 1, u64::MAX),
-        Action::EraseProfile => eraser.erase_profile(profile, &entry),
+        Action::EraseTitle => return vec![planner.title_tombstone(title, &state)],
+        Action::EraseSeries => ErasureTarget::Series(Series::parse("films").expect("a key")),
+        Action::EraseTimeRange => ErasureTarget::TimeRange(1..=u64::MAX),
+        Action::EraseProfile => ErasureTarget::Profile,
     };
-    let mut writes = erasure.erase_stored(title, &state);
-    writes.push(erasure.to_write());
+    let erasure = planner.plan(profile, &node.stored(&profile.profile_entry()), target);
+    let mut writes = erasure.title_writes(title, &state);
+    writes.push(erasure.final_write());
     writes
 }
 
 /// Opens a session, and reports from a player whose clock is as far ahead as nodes accept.
 fn play(node: &Node, title: &TitleId, state: &TitleState, index: usize) -> Vec<Write> {
-    let now = node.eraser().now;
+    let now = node.planner().now;
     let policy = Policy::default();
     let session = SessionId::from_random(index as u128);
     let claims = Claims::open(title.clone(), session, None, Rights::ALL, state, now, &policy);

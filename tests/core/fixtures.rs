@@ -3,8 +3,8 @@
 use playmark_core::{
     crdt::{Dot, Origin, Register, RegisterValue, ReplicaId, Slot, Stamp, WallTime},
     playback::{
-        CommandContext, Completion, EndReport, Eraser, Event, Margin, ProfileState, Sample, SessionId,
-        TitleState, Write, retain,
+        CommandContext, Completion, EndReport, ErasurePlanner, Event, Margin, ProfileState, Sample,
+        SessionId, TitleState, Write, retain,
         slot::{TOMBSTONE, completed, session, start},
     },
     replica::{INDEX_MEMORY_BYTES, Linger, ReplicaOptions, RetainRule, SOLO_TIMEOUT, StartMode},
@@ -83,11 +83,11 @@ pub(crate) fn replica_options(number: u128) -> ReplicaOptions {
 }
 
 /// A single node that accepts an erasure instead of a command.
-pub(crate) fn eraser(context: &CommandContext<'_>) -> Eraser {
-    Eraser { origin: context.origin, now: context.now, margin: Margin::None }
+pub(crate) fn planner(context: &CommandContext<'_>) -> ErasurePlanner {
+    ErasurePlanner { origin: context.origin, now: context.now, margin: Margin::None }
 }
 
 /// Erases the title of a command.
 pub(crate) fn erase_title(context: &CommandContext<'_>) -> Write {
-    eraser(context).erase_title(context.title, context.state)
+    planner(context).title_tombstone(context.title, context.state)
 }

@@ -3,8 +3,8 @@
 use playmark_core::{
     crdt::{ContentId, Monotonic, Now, ProfileId, Register, RegisterValue, Slot, Stamp, TitleId, WallTime},
     playback::{
-        Accepted, Claims, Eraser, Heartbeat, HeartbeatReply, Margin, OfflineCommand, Policy, ProfileState,
-        RejectReason, ResumePoint, Sender, TitleState, Write, accept, fill_defaults, reply,
+        Accepted, Claims, ErasurePlanner, Heartbeat, HeartbeatReply, Margin, OfflineCommand, Policy,
+        ProfileState, RejectReason, ResumePoint, Sender, TitleState, Write, accept, fill_defaults, reply,
     },
     replica::{Replica, STATUS_INTERVAL},
     store::{CommitMode, MemoryStore, Read},
@@ -142,8 +142,8 @@ impl Node {
     }
 
     /// The node as it accepts an erasure.
-    pub(crate) fn eraser(&self) -> Eraser {
-        Eraser { origin: self.replica.origin(), now: self.wall, margin: Margin::ClockSkew }
+    pub(crate) fn planner(&self) -> ErasurePlanner {
+        ErasurePlanner { origin: self.replica.origin(), now: self.wall, margin: Margin::ClockSkew }
     }
 
     /// The committed state of any title, as reads see it.
@@ -155,10 +155,14 @@ impl Node {
         TitleState::new(registers.into(), profile)
     }
 
+    /// A title's registers, including those that erasures hide.
+    pub(crate) fn stored(&self, title: &TitleId) -> Vec<(Slot, Register)> {
+        self.replica.store().title(title).expect("memory can be read")
+    }
+
     /// The slots that a title holds.
     pub(crate) fn slots(&self, title: &TitleId) -> Vec<Slot> {
-        let registers = self.replica.store().title(title).expect("memory can be read");
-        registers.into_iter().map(|(slot, _)| slot).collect()
+        self.stored(title).into_iter().map(|(slot, _)| slot).collect()
     }
 
     /// The registers without their dots, which depend on the node that wrote them.

@@ -4,7 +4,7 @@ use playmark_core::{
     admission::open_offline_session,
     crdt::{ContentId, Origin, Stamp, WallTime},
     playback::{
-        Claims, CommandKind, Eraser, Margin, OfflineCommand, OfflineSession, Policy, ProfileState,
+        Claims, CommandKind, ErasurePlanner, Margin, OfflineCommand, OfflineSession, Policy, ProfileState,
         RejectReason, Rights, Series, SessionId, TitleState, Tombstone, Watched, Write,
         slot::{DISMISSED, NEXT, WATCHED},
     },
@@ -139,8 +139,9 @@ fn offline_command_is_checked_like_a_sample() {
 #[test]
 fn session_escapes_the_margin_of_an_erasure_only_if_it_began_later() {
     let erased_at = NOW.minus_ms(60_000);
-    let eraser = Eraser { origin: Origin::from_random(1), now: erased_at, margin: Margin::ClockSkew };
-    let tombstone = eraser.erase_title(&title(), &TitleState::default());
+    let planner =
+        ErasurePlanner { origin: Origin::from_random(1), now: erased_at, margin: Margin::ClockSkew };
+    let tombstone = planner.title_tombstone(&title(), &TitleState::default());
     assert_eq!(tombstone.stamp.time, erased_at.plus_ms(9_000));
     let series = Series::parse("dark").ok();
     for (started_ago_ms, escapes) in [(59_999, true), (60_000, false), (60_001, false)] {

@@ -12,10 +12,10 @@ use playmark_core::{
     deferral::Window,
     driver::DurabilityLevel,
     playback::{
-        AnswerVersion, Claims, CommandContext, CommandKind, ContinueWatchingItem, Eraser, Grouping,
-        Heartbeat, Margin, OfflineCommand, OfflineSession, PLAYED_MS_MIN, PageItem, Policy, RejectReason,
-        ResumePoint, Rights, RowEntry, Sender, SessionId, TitleFilter, TitleState, Watched, Write,
-        continue_watching, reply, retain, slot::TOMBSTONE,
+        AnswerVersion, Claims, CommandContext, CommandKind, ContinueWatchingItem, ErasurePlanner,
+        ErasureTarget, Grouping, Heartbeat, Margin, OfflineCommand, OfflineSession, PLAYED_MS_MIN, PageItem,
+        Policy, RejectReason, ResumePoint, Rights, RowEntry, Sender, SessionId, TitleFilter, TitleState,
+        Watched, Write, continue_watching, reply, retain, slot::TOMBSTONE,
     },
     replica::{
         INDEX_MEMORY_BYTES, Linger, Replica, ReplicaOptions, RetainRule, SOLO_TIMEOUT, STATUS_INTERVAL,
@@ -348,12 +348,12 @@ impl Regions {
         let entry = profile.profile_entry();
         let titles = replica.store().titles(profile, None, usize::MAX).expect("memory can be read");
         let from_ms = RUN_START.plus_ms(from.as_ms()).as_ms();
-        let state = self.title_state(index, &entry);
-        let erasure =
-            Eraser { origin, now, margin: Margin::ClockSkew }.erase_span(profile, &state, from_ms, u64::MAX);
-        let mut writes = vec![erasure.to_write()];
+        let registers = replica.store().title(&entry).expect("memory can be read");
+        let planner = ErasurePlanner { origin, now, margin: Margin::ClockSkew };
+        let erasure = planner.plan(profile, &registers, ErasureTarget::TimeRange(from_ms..=u64::MAX));
+        let mut writes = vec![erasure.final_write()];
         for title in &titles {
-            writes.extend(erasure.erase_stored(title, &self.title_state(index, title)));
+            writes.extend(erasure.title_writes(title, &self.title_state(index, title)));
         }
         self.write(index, time, &writes);
     }

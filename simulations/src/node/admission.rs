@@ -6,7 +6,8 @@ use playmark_core::{
     deferral::Window,
     driver::DurabilityLevel,
     playback::{
-        Claims, Eraser, Margin, Policy, ProfileState, RejectReason, Rights, Sender, TitleState, Write,
+        Claims, ErasurePlanner, ErasureTarget, Margin, Policy, ProfileState, RejectReason, Rights, Sender,
+        TitleState, Write,
     },
     store::Read,
 };
@@ -46,19 +47,20 @@ pub(super) fn open_session(open: &SessionRequest, disk: &Disk, wall: WallTime) -
 pub(super) fn erase(erasure: &Erasure, disk: &Disk, origin: Origin, wall: WallTime) -> Vec<Write> {
     let Erasure { title, scope } = erasure;
     let image = disk.image();
-    let entry = image.title_state(&title.profile.profile_entry());
-    let eraser = Eraser { origin, now: wall, margin: Margin::ClockSkew };
-    let erasure = match scope {
-        ErasureScope::Title => return vec![eraser.erase_title(title, &image.title_state(title))],
-        ErasureScope::Profile => eraser.erase_profile(&title.profile, &entry),
-        ErasureScope::Span => eraser.erase_span(&title.profile, &entry, 1, u64::MAX),
+    let registers = image.title(&title.profile.profile_entry());
+    let planner = ErasurePlanner { origin, now: wall, margin: Margin::ClockSkew };
+    let target = match scope {
+        ErasureScope::Title => return vec![planner.title_tombstone(title, &image.title_state(title))],
+        ErasureScope::Profile => ErasureTarget::Profile,
+        ErasureScope::TimeRange => ErasureTarget::TimeRange(1..=u64::MAX),
     };
+    let plan = planner.plan(&title.profile, &registers, target);
     let mut writes = Vec::new();
     for title in image.store().titles(&title.profile, None, usize::MAX).expect("memory can be read") {
         // An empty profile state also exposes the registers that earlier erasures hide.
         let stored = TitleState::new(image.title(&title).into(), ProfileState::default());
-        writes.extend(erasure.erase_stored(&title, &stored));
+        writes.extend(plan.title_writes(&title, &stored));
     }
-    writes.push(erasure.to_write());
+    writes.push(plan.final_write());
     writes
 }

@@ -11,7 +11,7 @@
 //! | a command | [`decide_command`], or [`decide_offline_command`] if its device has timestamped it |
 //! | a session that began offline | [`open_offline_session`] |
 //! | a row of an import | [`decide_row`] |
-//! | an erasure | [`Eraser`](crate::playback::Eraser) |
+//! | an erasure | [`ErasurePlanner`](crate::playback::ErasurePlanner) |
 //! | any of these, for a new title | then also by [`Room`] |
 
 mod commands;
@@ -28,10 +28,10 @@ pub use quota::{Fit, Quota, Room};
 
 use crate::playback::{RejectReason, TitleState, Write};
 
-/// Rejects the writes of one report or command if the deletion of a series or a span would hide them at once.
+/// Rejects a report or command whose writes a partial erasure would hide immediately.
 fn check_not_deleted(writes: &[Write], state: &TitleState) -> Result<(), RejectReason> {
     // All the writes share one event time, so checking the last is enough.
     let is_deleted =
-        writes.last().is_some_and(|write| state.profile.deletions.covers(&state.registers, write));
+        writes.last().is_some_and(|write| state.profile.partial_erasures.covers(&state.registers, write));
     if is_deleted { Err(RejectReason::Erased) } else { Ok(()) }
 }

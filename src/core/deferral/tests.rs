@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     crdt::{Dot, Monotonic, Now, Register, Slot, Stamp, TitleId, WallTime},
     playback::{
-        Deletion, DeletionScope, Event, ProfileState, Sample, SessionId, TitleState, Write,
+        Event, PartialErasure, PartialScope, ProfileState, Sample, SessionId, TitleState, Write,
         slot::{self, NEXT, WATCHED},
     },
 };
@@ -141,11 +141,11 @@ fn promotion_replaces_registers_and_creates_none() {
     assert_eq!(entry.to_writes(&stored(&[playing(0)])), [playing(5)]);
     assert_eq!(entry.to_writes(&stored(&[write(slot::TOMBSTONE, 1, b"")])), []);
 
-    let deletion = Deletion {
-        scope: DeletionScope::Span(4_000, 6_000),
+    let erasure = PartialErasure {
+        scope: PartialScope::TimeRange(4_000, 6_000),
         tombstone: crate::playback::Tombstone::at(playing(7).stamp),
     };
-    let Write { key, stamp, value } = deletion.to_write(&title().profile);
+    let Write { key, stamp, value } = erasure.to_write(&title().profile);
     let profile = ProfileState::new(&[(key.slot, Register::new(&key, stamp, Dot::default(), value))]);
     assert_eq!(entry.to_writes(&TitleState { profile, ..stored(&episode(0)) }), []);
 }

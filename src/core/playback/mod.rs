@@ -14,13 +14,13 @@
 //! `docs/design/rules.md` states the rules with worked examples.
 
 mod completion;
-mod deletion;
 mod dismissal;
 mod event;
 pub mod fields;
 mod ingest;
 pub mod json;
 mod limits;
+mod partial_erasure;
 mod player_state;
 mod policy;
 mod read;
@@ -35,16 +35,17 @@ mod watched;
 
 pub use crate::crdt::{SERIES_BYTES_MAX, Series};
 pub use completion::{Completion, EndReport};
-pub use deletion::{Deletion, DeletionScope, Deletions};
 pub use dismissal::Dismissal;
 pub use event::Event;
 pub use ingest::{
-    Accepted, Bookmark, CommandContext, CommandKind, Eraser, HEARTBEATS_MAX, Heartbeat, HeartbeatReply,
-    ImportRow, Imported, MARGIN_MS, Margin, OfflineCommand, OfflineSession, POSITION_MIN_MS, ProfileErasure,
-    Progress, RawHeartbeat, RawRow, Sender, accept, coalesce, fill_defaults, reply,
+    Accepted, Bookmark, CommandContext, CommandKind, ErasurePlan, ErasurePlanner, ErasureTarget,
+    HEARTBEATS_MAX, Heartbeat, HeartbeatReply, ImportRow, Imported, MARGIN_MS, Margin, OfflineCommand,
+    OfflineSession, POSITION_MIN_MS, Progress, RawHeartbeat, RawRow, Sender, accept, coalesce, fill_defaults,
+    reply,
 };
 pub use json::{InvalidRequest, Request};
 pub use limits::{POSITION_MS_MAX, SPAN_MS_MAX, TIME_MS_MAX};
+pub use partial_erasure::{PartialErasure, PartialErasures, PartialScope};
 pub use player_state::{PlayerState, STATE_BYTES_MAX};
 pub use policy::{COUNTS_FROM_MS, PLAYED_MS_MIN, Policy, UNMOVED_TOLERANCE_MS, bookmark_event, to_ms};
 pub use read::{

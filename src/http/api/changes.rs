@@ -130,7 +130,8 @@ struct ChangePage {
     sent: BTreeSet<TitleId>,
     /// Titles that a later entry reports, each with how far the log must be read for that.
     postponed: BTreeMap<TitleId, VersionVector>,
-    /// The profile of the last title, whose deletions cost more to decode than a title. A later page reports new ones.
+    /// The last title's profile, whose erasures are costly to decode. A later page reports new
+    /// ones.
     last_profile: Option<(ProfileId, ProfileState)>,
     lines: Vec<u8>,
     limit: usize,

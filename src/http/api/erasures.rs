@@ -1,5 +1,4 @@
-//! Erases a title, a series, a span of time or a profile, and reports which replicas have
-//! applied it.
+//! Erases a title, a series, a time range or a profile, and reports which replicas have confirmed.
 
 use axum::{
     Json,
@@ -9,7 +8,7 @@ use axum::{
 };
 use playmark_core::{
     crdt::{Dot, ProfileId, ReplicaId, TitleId},
-    playback::{Margin, fields},
+    playback::{ErasureTarget, Margin, fields},
 };
 use playmark_node::{DurabilityLevel, ErasureReceipt, NodeName, ReplicationStatus};
 use serde::{Deserialize, Serialize};
@@ -17,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     api::{
         params::{
-            DurabilityQuery, ProfileParams, TitleParams, check_span, parse_profile, parse_series_path,
+            DurabilityQuery, ProfileParams, TitleParams, check_time_range, parse_profile, parse_series_path,
             write_headers,
         },
         schemas,
@@ -27,10 +26,10 @@ use crate::{
     server::{App, path::PathParameters},
 };
 
-/// A span of time.
+/// A time range.
 #[derive(Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct SpanQuery {
+pub(crate) struct TimeRangeQuery {
     /// Start of the time range. Defaults to the beginning of the history.
     #[param(value_type = Option<fields::Timestamp>)]
     from_ms: Option<u64>,
@@ -119,9 +118,7 @@ pub(crate) async fn erase_series(
     durability: DurabilityLevel,
 ) -> Result<Response, Problem> {
     let (profile, series) = parse_series_path(&app, &path)?;
-    let reading = app.guard.limits.locks.read(&auth, &profile).await?;
-    let _admitted = app.guard.limits.writes.admit(&auth, &profile, 1)?;
-    Ok(respond(app.ingest().erase_series(&profile, series, margin(&app), durability, reading).await?))
+    scan_and_erase(&app, &auth, &profile, ErasureTarget::Series(series), durability).await
 }
 
 #[utoipa::path(
@@ -132,7 +129,7 @@ pub(crate) async fn erase_series(
     description = "Permanently erases the viewer's activity in this time range, even if a device reports \
         it later. Requires `from_ms`, `to_ms` or both. If `from_ms` is absent or 0, this removes \
         everything up to `to_ms`, including title ids, and ends any sessions opened by then.",
-    params(ProfileParams, SpanQuery, DurabilityQuery),
+    params(ProfileParams, TimeRangeQuery, DurabilityQuery),
     responses((status = 202, description = "Erased on this node. Others will follow.",
         body = Erasure, headers(("Playmark-Dot"), ("Playmark-Durability"), ("Location")))),
 )]
@@ -140,18 +137,16 @@ pub(crate) async fn erase_history(
     State(app): State<App>,
     auth: RequestAuth,
     profile: ProfileId,
-    span: Result<Query<SpanQuery>, QueryRejection>,
+    query: Result<Query<TimeRangeQuery>, QueryRejection>,
     durability: DurabilityLevel,
 ) -> Result<Response, Problem> {
-    let Query(SpanQuery { from_ms, to_ms }) = span?;
+    let Query(TimeRangeQuery { from_ms, to_ms }) = query?;
     if from_ms.is_none() && to_ms.is_none() {
         let fix = "is missing: send `from_ms`, `to_ms` or both, or erase the profile";
         return Err(Problem::invalid("from_ms", fix));
     }
-    let span_ms = check_span(from_ms, to_ms)?;
-    let reading = app.guard.limits.locks.read(&auth, &profile).await?;
-    let _admitted = app.guard.limits.writes.admit(&auth, &profile, 1)?;
-    Ok(respond(app.ingest().erase_span(&profile, span_ms, margin(&app), durability, reading).await?))
+    let range_ms = check_time_range(from_ms, to_ms)?;
+    scan_and_erase(&app, &auth, &profile, ErasureTarget::TimeRange(range_ms), durability).await
 }
 
 #[utoipa::path(
@@ -171,10 +166,7 @@ pub(crate) async fn erase_profile(
     profile: ProfileId,
     durability: DurabilityLevel,
 ) -> Result<Response, Problem> {
-    let reading = app.guard.limits.locks.read(&auth, &profile).await?;
-    // A service can always erase a profile, also that of a viewer who is over the limit.
-    let _admitted = auth.viewer().map(|_| app.guard.limits.writes.admit(&auth, &profile, 1)).transpose()?;
-    Ok(respond(app.ingest().erase_profile(&profile, margin(&app), durability, reading).await?))
+    scan_and_erase(&app, &auth, &profile, ErasureTarget::Profile, durability).await
 }
 
 #[utoipa::path(
@@ -199,7 +191,24 @@ pub(crate) async fn close_profile(
     Ok(respond(app.ingest().close_profile(&profile, durability).await?))
 }
 
-/// An erasure needs a clock-skew margin if other nodes accept reports of the same profiles.
+async fn scan_and_erase(
+    app: &App,
+    auth: &RequestAuth,
+    profile: &ProfileId,
+    target: ErasureTarget,
+    durability: DurabilityLevel,
+) -> Result<Response, Problem> {
+    let read_lock = app.guard.limits.locks.read(auth, profile).await?;
+    // A service can always erase a whole profile, even if its viewer is over the write limit.
+    let is_exempt = target == ErasureTarget::Profile && auth.viewer().is_none();
+    let _admitted = if is_exempt { None } else { Some(app.guard.limits.writes.admit(auth, profile, 1)?) };
+    let pending = app.ingest().begin_erasure(profile, target, margin(app), durability).await?;
+    // The scan is over, and the viewer's reads should not wait for a sync or a peer.
+    drop(read_lock);
+    Ok(respond(app.ingest().finish_erasure(pending).await?))
+}
+
+/// An erasure needs a clock-skew margin if other nodes accept reports for the same profiles.
 fn margin(app: &App) -> Margin {
     if app.node.replicates() || is_cell_changing(app) { Margin::ClockSkew } else { Margin::None }
 }

@@ -22,7 +22,7 @@ use futures_util::stream::unfold;
 use playmark_core::{
     crdt::{ContentId, ProfileId, Register, Slot, TitleId},
     playback::{
-        Completion, Deletion, DeletionScope, Dismissal, Event, PlayerState, Sample, SessionId, Settings,
+        Completion, Dismissal, Event, PartialErasure, PartialScope, PlayerState, Sample, SessionId, Settings,
         SlotKind, TitleState, Watched, fields, slot::TOMBSTONE,
     },
 };
@@ -405,11 +405,13 @@ impl RegisterValue {
                 let event = report.event().map(Event::as_str);
                 Self::Completed { certain, length_ms, event, position_ms: report.seek_ms() }
             }
-            SlotKind::Tombstone => match Deletion::decode(slot, register).map(|deletion| deletion.scope) {
-                Some(DeletionScope::Series(series)) => Self::Series { series: series.as_str().to_owned() },
-                Some(DeletionScope::Span(from_ms, to_ms)) => Self::Span { from_ms, to_ms },
-                None => Self::Nothing {},
-            },
+            SlotKind::Tombstone => {
+                match PartialErasure::decode(slot, register).map(|erasure| erasure.scope) {
+                    Some(PartialScope::Series(series)) => Self::Series { series: series.as_str().to_owned() },
+                    Some(PartialScope::TimeRange(from_ms, to_ms)) => Self::Span { from_ms, to_ms },
+                    None => Self::Nothing {},
+                }
+            }
             SlotKind::Dismissed => match Dismissal::decode(value) {
                 Dismissal::Dismissed { position_ms } => Self::Dismissed { dismissed: true, position_ms },
                 Dismissal::Undone => Self::Dismissed { dismissed: false, position_ms: None },

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     api::{
-        params::{ProfileParams, check_span, parse_limit, parse_series, parse_series_path},
+        params::{ProfileParams, check_time_range, parse_limit, parse_series, parse_series_path},
         schemas,
         views::{TitleView, to_text},
         warnings::Warnings,
@@ -145,8 +145,7 @@ pub(crate) async fn list_continue_watching(
         Some(_) => return Err(Problem::invalid("group", "must be `series` or `none`")),
     };
     let _reading = app.guard.limits.locks.read(&auth, &list.profile).await?;
-    let state = app.node.profiles().profile_state(&list.profile)?;
-    let mut scan = app.node.profiles().scan(&list.profile, &state);
+    let mut scan = app.node.profiles().scan(&list.profile)?;
     let entries = read_entries(&app, &mut scan).await?;
     let mut items = continue_watching(entries, grouping, &list.filter).into_iter();
     let mut page = list.start_page();
@@ -181,8 +180,7 @@ pub(crate) async fn get_series(
     let (profile, series) = parse_series_path(&app, &path)?;
     let _reading = app.guard.limits.locks.read(&auth, &profile).await?;
     let warnings = Warnings::new(&app, &ignored);
-    let state = app.node.profiles().profile_state(&profile)?;
-    let mut scan = app.node.profiles().scan(&profile, &state);
+    let mut scan = app.node.profiles().scan(&profile)?;
     let entries = read_entries(&app, &mut scan).await?;
     let progress = series_progress(entries, &series);
     next_slice().await;
@@ -211,8 +209,7 @@ pub(crate) async fn list_history(
     list: PageRequest,
 ) -> Result<Response, Problem> {
     let _reading = app.guard.limits.locks.read(&auth, &list.profile).await?;
-    let state = app.node.profiles().profile_state(&list.profile)?;
-    let mut scan = app.node.profiles().scan(&list.profile, &state);
+    let mut scan = app.node.profiles().scan(&list.profile)?;
     let mut page = list.start_page();
     visit_titles(&mut scan, |content, title| {
         let item = HistoryItem::from_title(content, title);
@@ -240,10 +237,9 @@ pub(crate) async fn list_plays(
     query: Result<Query<PlayedQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let Query(PlayedQuery { from_ms, to_ms }) = query?;
-    let played_in = check_span(from_ms, to_ms)?;
+    let played_in = check_time_range(from_ms, to_ms)?;
     let _reading = app.guard.limits.locks.read(&auth, &list.profile).await?;
-    let state = app.node.profiles().profile_state(&list.profile)?;
-    let mut scan = app.node.profiles().scan(&list.profile, &state);
+    let mut scan = app.node.profiles().scan(&list.profile)?;
     let mut page = list.start_page();
     visit_titles(&mut scan, |content, title| {
         let mut ends = EndItem::from_title(&content, title);

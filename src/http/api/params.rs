@@ -130,8 +130,11 @@ pub(super) fn parse_title(profile: &str, content: &str) -> Result<TitleId, Probl
 /// Times that are plainly in seconds: as seconds, they begin in 2000, and as milliseconds, they end in 1973.
 const IN_SECONDS: Range<u64> = 946_684_800..100_000_000_000;
 
-/// Checks a span of time. If a limit is missing, the span is open there.
-pub(super) fn check_span(from_ms: Option<u64>, to_ms: Option<u64>) -> Result<RangeInclusive<u64>, Problem> {
+/// Validates a time range. A missing bound leaves that end open.
+pub(super) fn check_time_range(
+    from_ms: Option<u64>,
+    to_ms: Option<u64>,
+) -> Result<RangeInclusive<u64>, Problem> {
     for (field, time_ms) in [("from_ms", from_ms), ("to_ms", to_ms)] {
         if time_ms.is_some_and(|time_ms| time_ms > TIME_MS_MAX) {
             return Err(Problem::invalid(field, format!("must be at most {TIME_MS_MAX}")));
@@ -141,8 +144,8 @@ pub(super) fn check_span(from_ms: Option<u64>, to_ms: Option<u64>) -> Result<Ran
             return Err(Problem::invalid(field, fix));
         }
     }
-    let span = from_ms.unwrap_or_default()..=to_ms.unwrap_or(u64::MAX);
-    if span.is_empty() { Err(Problem::invalid("to_ms", "must not be before `from_ms`")) } else { Ok(span) }
+    let range = from_ms.unwrap_or_default()..=to_ms.unwrap_or(u64::MAX);
+    if range.is_empty() { Err(Problem::invalid("to_ms", "must not be before `from_ms`")) } else { Ok(range) }
 }
 
 /// Parses the maximum length of a page.

@@ -36,7 +36,7 @@ use playmark_core::{
         VersionVector, WallTime, decode, encode,
     },
     membership::ClusterId,
-    playback::{Deletion, DeletionScope, Tombstone, Write, slot::TOMBSTONE},
+    playback::{PartialErasure, PartialScope, Tombstone, Write, slot::TOMBSTONE},
     store::{Read, StoreError},
 };
 use playmark_util::{clock::Clock, durable};
@@ -73,13 +73,19 @@ pub(crate) struct ErasureLog {
     cluster: String,
     /// The file that was used last, and its cluster.
     current: Mutex<Option<(PathBuf, ClusterId)>>,
-    /// When the last watermark was written. The lock also keeps two writers of the file apart.
-    watermarked_at: Mutex<Option<Monotonic>>,
+    /// Held while appending to the file or compacting it.
+    writer: Mutex<Writer>,
     /// Why the last attempt to write the log failed.
     error: Mutex<Option<String>>,
     clock: Clock,
     /// When the running update began or last read the store; `None` between updates.
     progressed_at: Mutex<Option<Monotonic>>,
+}
+
+/// Exclusive write access to the log file.
+#[derive(Default, Debug)]
+struct Writer {
+    watermarked_at: Option<Monotonic>,
 }
 
 /// Whether an update of the log ends with a watermark.
@@ -135,8 +141,8 @@ struct LogRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     content: Option<ContentId>,
     /// The part of the profile, if one was deleted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    deletion: Option<DeletionScope>,
+    #[serde(rename = "deletion", default, skip_serializing_if = "Option::is_none")]
+    scope: Option<PartialScope>,
     /// The time of the request, if the erasure has a clock-skew margin.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     requested_ms: Option<WallTime>,
@@ -154,21 +160,21 @@ impl LogRecord {
         let TitleId { profile, content } = &key.title;
         let Stamp { time, counter, writer } = register.stamp;
         let is_profile = key.title.is_profile_entry();
-        let mut deletion = None;
+        let mut scope = None;
         let mut tombstone = Tombstone::decode(register);
         if key.slot != TOMBSTONE {
             if !is_profile {
                 return None;
             }
-            let decoded = Deletion::decode(key.slot, register)?;
-            deletion = Some(decoded.scope);
+            let decoded = PartialErasure::decode(key.slot, register)?;
+            scope = Some(decoded.scope);
             tombstone = decoded.tombstone;
         }
         Some(Self {
             profile: profile.clone(),
             content: if is_profile { None } else { Some(content.clone()) },
             requested_ms: Some(tombstone.requested_at).filter(|&requested_at| requested_at != time),
-            deletion,
+            scope,
             time_ms: time,
             counter,
             writer: format!("{:032x}", u128::from_be_bytes(writer)),
@@ -178,12 +184,12 @@ impl LogRecord {
 
     /// The write that repeats the erasure; `None` if the line is invalid.
     fn into_write(self) -> Option<Write> {
-        let Self { profile, content, deletion, requested_ms, time_ms: time, counter, writer, .. } = self;
+        let Self { profile, content, scope, requested_ms, time_ms: time, counter, writer, .. } = self;
         let writer = u128::from_str_radix(&writer, 16).ok()?.to_be_bytes();
         let tombstone =
             Tombstone { stamp: Stamp { time, counter, writer }, requested_at: requested_ms.unwrap_or(time) };
-        if let Some(scope) = deletion {
-            return Some(Deletion { scope, tombstone }.to_write(&profile));
+        if let Some(scope) = scope {
+            return Some(PartialErasure { scope, tombstone }.to_write(&profile));
         }
         let title = match content {
             Some(content) => TitleId { profile, content },
@@ -245,7 +251,7 @@ impl ErasureLog {
             node: node.to_owned(),
             cluster: cluster.to_owned(),
             current: Mutex::default(),
-            watermarked_at: Mutex::default(),
+            writer: Mutex::default(),
             error: Mutex::default(),
             clock,
             progressed_at: Mutex::default(),
@@ -306,13 +312,13 @@ impl ErasureLog {
         up_to: &VersionVector,
         watermarking: Watermarking,
     ) -> io::Result<()> {
-        let mut watermarked_at = self.watermarked_at.lock();
+        let mut writer = self.writer.lock();
         let (ref file, cluster_id) = self.file(store)?;
         if !file.exists() {
             // An operator may have moved it away, so the next one starts at the beginning.
             match fs::remove_file(progress_path(file)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                Ok(()) | Err(_) => *watermarked_at = None,
+                Ok(()) | Err(_) => writer.watermarked_at = None,
             }
         }
         // Without a valid file, the log starts at the beginning.
@@ -325,18 +331,19 @@ impl ErasureLog {
         let mut log = open_log(file)?;
         let end = log.stream_position()?;
         // The next attempt logs the same again.
-        self.append_spans(&mut log, store, missing).inspect_err(|_| drop(log.set_len(end)))?;
+        self.append_erasures(&mut log, store, missing).inspect_err(|_| drop(log.set_len(end)))?;
         let has_erasures = log.stream_position()? > end;
         let watermark = match watermarking {
             Watermarking::Never => None,
             Watermarking::IfDue(now) => {
-                let is_due = watermarked_at.is_none_or(|last| now.mono.since(last) >= WATERMARK_INTERVAL);
+                let is_due =
+                    writer.watermarked_at.is_none_or(|last| now.mono.since(last) >= WATERMARK_INTERVAL);
                 (is_due || has_erasures).then_some(now)
             }
             Watermarking::Always(now) => Some(now),
         };
         // A time from before the last watermark has waited for the lock.
-        if let Some(now) = watermark.filter(|now| Some(now.mono) >= *watermarked_at) {
+        if let Some(now) = watermark.filter(|now| Some(now.mono) >= writer.watermarked_at) {
             let CellDescriptor { predecessors, successors, .. } =
                 self.read(store, |store| CellDescriptor::read(store))?;
             let watermark = Watermark {
@@ -347,7 +354,7 @@ impl ErasureLog {
                 successors,
             };
             log.write_all(encode_line(&JsonLine::Watermark(watermark)).as_bytes())?;
-            *watermarked_at = Some(now.mono);
+            writer.watermarked_at = Some(now.mono);
         }
         // Erasures are rare, and this runs every second.
         if log.stream_position()? > end {
@@ -362,8 +369,8 @@ impl ErasureLog {
         fs::rename(unfinished, target)
     }
 
-    fn append_spans(&self, log: &mut File, store: &Weak<impl Read>, spans: Vec<Span>) -> io::Result<()> {
-        for mut span in spans {
+    fn append_erasures(&self, log: &mut File, store: &Weak<impl Read>, missing: Vec<Span>) -> io::Result<()> {
+        for mut span in missing {
             loop {
                 let entries = self.read(store, |store| store.changes(span, ENTRIES_MAX))?;
                 log.write_all(self.read(store, |store| encode_erasures(store, &entries))?.as_bytes())?;
@@ -410,7 +417,7 @@ impl ErasureLog {
     pub(crate) fn compact(&self, store: &Weak<impl Read>) -> io::Result<()> {
         let logged = self.read(store, Read::vector)?;
         self.update(store, &logged, Watermarking::Never)?;
-        let _only_writer = self.watermarked_at.lock();
+        let _writer = self.writer.lock();
         let (file, _) = self.file(store)?;
         let unfinished = file.with_added_extension("compacted");
         let mut compacted = BufWriter::new(File::create(&unfinished)?);
@@ -452,14 +459,14 @@ fn is_obsolete(erasure: &Write, store: &impl Read, logged: &VersionVector) -> Re
         return Ok(true);
     }
     let erasure = Register::new(key, *stamp, Dot::default(), value.clone());
-    if let Some(Deletion { scope: DeletionScope::Span(from_ms, to_ms), .. }) =
-        Deletion::decode(key.slot, &erasure)
+    if let Some(PartialErasure { scope: PartialScope::TimeRange(from_ms, to_ms), .. }) =
+        PartialErasure::decode(key.slot, &erasure)
     {
         // A span without an end gets another one, and so another key, each time.
         let entry = store.title(&key.title)?;
         let later = entry.iter().filter(|(_, later)| later.stamp > *stamp && logged.covers(later.dot));
-        return Ok(later.filter_map(|(slot, register)| Deletion::decode(*slot, register)).any(
-            |later| matches!(later.scope, DeletionScope::Span(from, to) if from <= from_ms && to >= to_ms),
+        return Ok(later.filter_map(|(slot, register)| PartialErasure::decode(*slot, register)).any(
+            |later| matches!(later.scope, PartialScope::TimeRange(from, to) if from <= from_ms && to >= to_ms),
         ));
     }
     Ok(store.register(key)?.is_some_and(|latest| latest.stamp > *stamp && logged.covers(latest.dot)))
@@ -545,10 +552,10 @@ mod tests {
         Tombstone::at(stamp).to_write(&title)
     }
 
-    fn series_deletion(profile: &str) -> Write {
+    fn series_erasure(profile: &str) -> Write {
         let Write { key, stamp, .. } = tombstone(profile, None, 7);
-        let scope = DeletionScope::Series(Series::parse("a").expect("a key"));
-        Deletion { scope, tombstone: Tombstone::at(stamp) }.to_write(&key.title.profile)
+        let scope = PartialScope::Series(Series::parse("a").expect("a key"));
+        PartialErasure { scope, tombstone: Tombstone::at(stamp) }.to_write(&key.title.profile)
     }
 
     fn register(write: &Write, dot: Dot) -> Register {
@@ -590,7 +597,7 @@ mod tests {
                 r#"{"profile":"bob","time_ms":6,"counter":2,"writer":"W","accepted_ms":0}"#,
             ),
             (
-                series_deletion("bob"),
+                series_erasure("bob"),
                 r#"{"profile":"bob","deletion":{"s":"a"},"time_ms":7,"counter":2,"writer":"W","accepted_ms":0}"#,
             ),
         ];
@@ -619,12 +626,12 @@ mod tests {
         let profile = ProfileId::parse(&"y".repeat(100)).expect("it is an id");
         for time in 1..400 {
             let now = WallTime::from_ms(time);
-            let span = Deletion {
-                scope: DeletionScope::Span(1, time),
+            let range = PartialErasure {
+                scope: PartialScope::TimeRange(1, time),
                 tombstone: Tombstone::at(Stamp { time: now, ..Stamp::default() }),
             };
             let write =
-                if time < 200 { tombstone("ada", Some(&content), time) } else { span.to_write(&profile) };
+                if time < 200 { tombstone("ada", Some(&content), time) } else { range.to_write(&profile) };
             let up_to = commit(&mut store, &write, time);
             log.update(&Arc::downgrade(&store), &up_to, Watermarking::Never)
                 .expect("the disk can be written");
@@ -638,17 +645,17 @@ mod tests {
 
     #[test]
     fn compaction_drops_an_erasure_only_for_a_later_one_that_covers_all_of_it() {
-        let span = |from_ms, to_ms, time| {
+        let range = |from_ms, to_ms, time| {
             let Write { key, stamp, .. } = tombstone("ada", None, time);
-            let scope = DeletionScope::Span(from_ms, to_ms);
-            Deletion { scope, tombstone: Tombstone::at(stamp) }.to_write(&key.title.profile)
+            let scope = PartialScope::TimeRange(from_ms, to_ms);
+            PartialErasure { scope, tombstone: Tombstone::at(stamp) }.to_write(&key.title.profile)
         };
         let film = tombstone("ada", Some("film"), 500);
         for (first, second, is_dropped) in [
-            (span(10, 20, 500), span(10, 21, 600), true),
-            (span(10, 20, 500), span(9, 20, 600), true),
-            (span(10, 20, 500), span(11, 30, 600), false),
-            (span(10, 20, 500), span(5, 19, 600), false),
+            (range(10, 20, 500), range(10, 21, 600), true),
+            (range(10, 20, 500), range(9, 20, 600), true),
+            (range(10, 20, 500), range(11, 30, 600), false),
+            (range(10, 20, 500), range(5, 19, 600), false),
             (film.clone(), tombstone("ada", None, 500), true),
             // An erasure up to an earlier date.
             (film.clone(), tombstone("ada", None, 499), false),
@@ -685,7 +692,7 @@ mod tests {
         let mut store = new_store();
         let (file, _) = log.file(&Arc::downgrade(&store)).expect("memory can be read");
         let tombstones =
-            [tombstone("ada", Some("film"), 5), tombstone("bob", None, 6), series_deletion("bob")];
+            [tombstone("ada", Some("film"), 5), tombstone("bob", None, 6), series_erasure("bob")];
         for (version, write) in (1..).zip(&tombstones) {
             let dot = Dot { origin: Origin::from_random(1), version: Version::from_u64(version) };
             let other =

@@ -11,7 +11,7 @@ mod quota;
 mod work;
 
 pub use commands::CommandReceipt;
-pub use erasures::ErasureReceipt;
+pub use erasures::{ErasureReceipt, PendingErasure};
 pub use heartbeats::{HeartbeatIngest, HeartbeatReceipt, HeartbeatStatus, PendingHeartbeat};
 pub use imports::{ImportLine, RowOutcome};
 pub use work::WorkMeter;

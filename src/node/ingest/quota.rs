@@ -125,13 +125,13 @@ impl Eviction {
         Ok(is_kept?)
     }
 
-    /// Reads the latest stamp of each stored title.
+    /// Reads the latest stamp of each stored title, even one that an erasure hides.
     ///
     /// Stamps need little memory, so the scan takes no large-read permit. The viewer may already
     /// hold one.
     async fn read_latest_stamps(&self) -> Result<BTreeMap<ContentId, Stamp>, ReadError> {
         let profile = &self.title.profile;
-        let everything = ProfileState::default();
+        let no_erasures = ProfileState::default();
         let mut work = Work::new(self.meter.as_ref(), profile);
         let mut stamps = BTreeMap::new();
         let mut after = None;
@@ -141,7 +141,7 @@ impl Eviction {
                 profile,
                 after.as_ref(),
                 SLICE_REGISTERS,
-                &everything,
+                &no_erasures,
             )?;
             let Some((last, _)) = titles.last() else { return Ok(stamps) };
             after = Some(last.content.clone());

@@ -24,15 +24,21 @@ const SCAN_REGISTERS: usize = 256;
 pub struct TitleScan<'a> {
     reader: ProfileReader<'a>,
     profile: &'a ProfileId,
-    state: &'a ProfileState,
+    state: ProfileState,
     after: Option<ContentId>,
     meter: ReadMeter<'a>,
 }
 
 impl<'a> ProfileReader<'a> {
-    /// Begins a scan of a profile. `state` applies to all titles. The default shows everything that is stored.
-    pub fn scan(self, profile: &'a ProfileId, state: &'a ProfileState) -> TitleScan<'a> {
-        TitleScan { reader: self, profile, state, after: None, meter: self.start_read() }
+    /// Begins a scan that hides whatever the profile's erasures cover.
+    pub fn scan(self, profile: &'a ProfileId) -> Result<TitleScan<'a>, ReadError> {
+        Ok(TitleScan { state: self.profile_state(profile)?, ..self.scan_unfiltered(profile) })
+    }
+
+    /// Begins a scan that ignores the profile's erasures, and so returns everything still stored.
+    pub(crate) fn scan_unfiltered(self, profile: &'a ProfileId) -> TitleScan<'a> {
+        let no_erasures = ProfileState::default();
+        TitleScan { reader: self, profile, state: no_erasures, after: None, meter: self.start_read() }
     }
 
     /// Begins to count what a request reads from many titles.
@@ -50,7 +56,7 @@ impl TitleScan<'_> {
         self.meter.wait_if_large().await;
         next_slice().await;
         let after = self.after.as_ref();
-        let titles = self.reader.titles_with_state(self.profile, after, SCAN_REGISTERS, self.state)?;
+        let titles = self.reader.titles_with_state(self.profile, after, SCAN_REGISTERS, &self.state)?;
         for (_, title) in &titles {
             self.meter.add(title);
         }

@@ -17,7 +17,7 @@ pub use accept::{Accepted, POSITION_MIN_MS, Sender, accept};
 pub use batch::fill_defaults;
 pub use coalesce::coalesce;
 pub use command::{Bookmark, CommandContext};
-pub use erasure::{Eraser, MARGIN_MS, Margin, ProfileErasure};
+pub use erasure::{ErasurePlan, ErasurePlanner, ErasureTarget, MARGIN_MS, Margin};
 pub use heartbeat::{HEARTBEATS_MAX, Heartbeat, RawHeartbeat};
 pub use import::{ImportRow, Imported, Progress, RawRow};
 pub use offline::OfflineSession;

@@ -6,7 +6,8 @@ use super::ends::End;
 use crate::{
     crdt::{Dot, Register, Slot, Stamp, WallTime},
     playback::{
-        Deletions, RejectReason, ResumePoint, SessionId, Settings, SlotKind, Tombstone, Write, resume, slot,
+        PartialErasures, RejectReason, ResumePoint, SessionId, Settings, SlotKind, Tombstone, Write, resume,
+        slot,
     },
 };
 
@@ -17,15 +18,15 @@ pub struct ProfileState {
     pub tombstone: Option<Tombstone>,
     /// The viewer's settings for the profile.
     pub settings: Settings,
-    /// Deletions of a part of the profile. Reads have applied them to its titles.
-    pub deletions: Deletions,
+    /// The erased series and time ranges, which reads filter out.
+    pub partial_erasures: PartialErasures,
 }
 
 impl ProfileState {
     /// Reads the state from the registers of the profile's own entry. Settings that this build cannot
     /// decode are the defaults.
     pub fn new(registers: &[(Slot, Register)]) -> Self {
-        let mut state = Self { deletions: Deletions::new(registers), ..Self::default() };
+        let mut state = Self { partial_erasures: PartialErasures::new(registers), ..Self::default() };
         for (slot, register) in registers {
             match *slot {
                 slot::TOMBSTONE => state.tombstone = Some(Tombstone::decode(register)),
@@ -63,7 +64,7 @@ impl ProfileState {
             registers =
                 registers.iter().filter(|(_, register)| register.stamp > tombstone).cloned().collect();
         }
-        self.deletions.apply(registers)
+        self.partial_erasures.apply(registers)
     }
 }
 
@@ -74,7 +75,7 @@ pub struct TitleState {
     pub registers: Arc<[(Slot, Register)]>,
     /// State of the title's profile.
     pub profile: ProfileState,
-    /// The greatest stamp among the registers that the erasure of a span has blanked.
+    /// The greatest stamp among the registers blanked by erasing a time range.
     ///
     /// Reads leave such a register out, but it keeps its stamp, which can be ahead of the erasure's own.
     /// A new write to its slot must still beat it.
@@ -84,7 +85,7 @@ pub struct TitleState {
 impl TitleState {
     /// Creates the state that requests see: the stored registers, without those that were erased.
     pub fn new(stored: Arc<[(Slot, Register)]>, profile: ProfileState) -> Self {
-        let latest_blanked = profile.deletions.latest_blanked(&stored);
+        let latest_blanked = profile.partial_erasures.latest_blanked(&stored);
         Self { registers: profile.without_erased(stored), profile, latest_blanked }
     }
 
@@ -130,7 +131,7 @@ impl TitleState {
     /// seen, through any node and with any clock.
     pub fn next_time(&self, now: WallTime) -> WallTime {
         let known = self.registers.iter().map(|(_, register)| register.stamp).max();
-        let erased = self.profile.erased_up_to().max(self.profile.deletions.latest());
+        let erased = self.profile.erased_up_to().max(self.profile.partial_erasures.latest());
         let latest = known.max(erased).max(self.latest_blanked);
         latest.map_or(now, |latest| latest.time.plus_ms(1).max(now))
     }
