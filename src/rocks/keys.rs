@@ -14,9 +14,8 @@
 //! └──────────┴─────────┘
 //! ```
 //!
-//! Ids have no control characters. So a zero byte ends them, and the keys of one profile are
-//! adjacent and ordered like [`TitleId`]. The shard is a hash of the profile. It
-//! spreads profiles evenly, and a later layout can assign shards to machines without changing keys.
+//! Ids contain no control characters, so a zero byte terminates them. A profile's keys are adjacent
+//! and ordered like [`TitleId`]. The shard, a hash of the profile, spreads profiles evenly.
 
 use std::ops::Range;
 

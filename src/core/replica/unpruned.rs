@@ -1,9 +1,9 @@
 //! Profiles whose tombstone is committed, but has not deleted all registers yet.
 //!
-//! A tombstone usually deletes in its own batch. But a profile can have 11,000 titles of 293 registers, and
-//! one batch with all their keys takes over a gigabyte. Every node would run out of memory, and again after
-//! each restart, when a peer sends the tombstone again. Just to read them all would stall the driver
-//! for seconds. So a batch examines about a thousand registers, and the next commits continue.
+//! A tombstone usually deletes in its own batch, but a profile can hold 11,000 titles of 293
+//! registers, whose keys alone take over a gigabyte. Every node would run out of memory, and do so
+//! again after each restart when a peer resent the tombstone. Even reading them would stall the
+//! driver for seconds, so each commit examines only about a thousand registers.
 //!
 //! Meanwhile:
 //!

@@ -5,20 +5,19 @@
 //! backup.dir/NAME.ID.erasures.upto    the version vector up to which the log is complete
 //! ```
 //!
-//! A backup contains earlier tombstones, but not later ones. So a task follows the change index and
-//! logs each tombstone, whichever node accepted the erasure. After a crash, the next incarnation
-//! may log some of them again. Duplicate lines are harmless.
+//! A backup lacks the tombstones written after it, so a task follows the change index and logs each
+//! one, whichever node accepted the erasure. A crash may leave duplicate lines, which are harmless.
 //!
-//! An old copy of a log looks like a log without recent erasures. So the node also appends *watermarks*: a
-//! watermark says that the lines before it have all erasures that the node had received by its time.
+//! A stale copy of a log looks just like a log with no recent erasures, so the node also appends
+//! *watermarks*, which record the time up to which the log is complete.
 //!
-//! `ID` is random, and lasts as long as the file. Suppose that all disks are lost, and a new cluster starts with the
-//! same names. With a fixed name, the upload of its empty log would replace the only copy of the old one.
+//! `ID` is random and lasts as long as the file. Without it, a cluster rebuilt under the same names
+//! after losing every disk would upload an empty log over the only copy of the old one.
 //!
-//! A log belongs to one cluster ID. A node whose store has another ID starts another log.
+//! A log belongs to one cluster ID. If the store's ID changes, the node starts a new log.
 //!
-//! `backup.dir` may be on a volume that hangs. So the log holds the store only during single reads, and never keeps a
-//! failed one from being reopened.
+//! `backup.dir` may be on a volume that hangs, so the log holds the store only for individual reads
+//! and never prevents a failed store from being reopened.
 
 use std::{
     fs::{self, File},
@@ -53,13 +52,13 @@ const PROGRESS_FORMAT: u8 = 1;
 /// Maximum number of index entries that are read at a time.
 const ENTRIES_MAX: usize = 4_096;
 
-/// Maximum length of a line, from the limits of its ids.
+/// Maximum line length, derived from the limits on ids.
 const LINE_BYTES_MAX: u64 = 4_096;
 
-/// Interval between two watermarks while nothing is erased.
+/// Interval between watermarks while nothing is being erased.
 pub(super) const WATERMARK_INTERVAL: Duration = Duration::from_mins(1);
 
-/// Time without progress after which an update counts as hanging. A usual one takes milliseconds.
+/// Time without progress after which an update counts as hung. Most take milliseconds.
 const HANG_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Size below which only a purge compacts a log.
@@ -91,11 +90,11 @@ struct Writer {
 /// Whether an update of the log ends with a watermark.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Watermarking {
-    /// The node may lack erasures of its peers.
+    /// The node may be missing some of its peers' erasures.
     Never,
     /// After new erasures, or after [`WATERMARK_INTERVAL`].
     IfDue(Now),
-    /// A backup is made at this time.
+    /// A backup is being taken at this time.
     Always(Now),
 }
 
@@ -107,11 +106,11 @@ enum JsonLine {
     Watermark(Watermark),
 }
 
-/// A line that was read.
+/// A parsed line.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum LogLine {
     Erasure {
-        /// The write that repeats the erasure.
+        /// The write that replays the erasure.
         write: Write,
         /// When a node of the log's cluster accepted it.
         accepted_at: WallTime,
@@ -119,7 +118,7 @@ pub(super) enum LogLine {
     Watermark(Watermark),
 }
 
-/// The lines before a watermark have all erasures that the node had received by its time.
+/// Certifies that the preceding lines include every erasure the node had received by its time.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Watermark {
     pub(super) cluster: String,
@@ -133,14 +132,14 @@ pub(super) struct Watermark {
     pub(super) successors: Vec<String>,
 }
 
-/// A line of the erasure log: a title or a profile was erased, or a part of a profile was deleted.
+/// The log line for one erasure.
 #[derive(Serialize, Deserialize)]
 struct LogRecord {
     profile: ProfileId,
     /// The title, if one was erased.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     content: Option<ContentId>,
-    /// The part of the profile, if one was deleted.
+    /// The series or time range, if one was erased.
     #[serde(rename = "deletion", default, skip_serializing_if = "Option::is_none")]
     scope: Option<PartialScope>,
     /// The time of the request, if the erasure has a clock-skew margin.
@@ -150,12 +149,12 @@ struct LogRecord {
     counter: u32,
     /// 32 hexadecimal digits.
     writer: String,
-    /// When a node accepted the erasure. The stamp of a closing has no real time.
+    /// When a node accepted the erasure. A closed profile's stamp is not a real time.
     accepted_ms: WallTime,
 }
 
 impl LogRecord {
-    /// Returns `None` if the register is no erasure.
+    /// Returns `None` if the register is not an erasure.
     fn new(key: &Key, register: &Register) -> Option<Self> {
         let TitleId { profile, content } = &key.title;
         let Stamp { time, counter, writer } = register.stamp;
@@ -182,7 +181,7 @@ impl LogRecord {
         })
     }
 
-    /// The write that repeats the erasure; `None` if the line is invalid.
+    /// The write that replays the erasure; `None` if the line is invalid.
     fn into_write(self) -> Option<Write> {
         let Self { profile, content, scope, requested_ms, time_ms: time, counter, writer, .. } = self;
         let writer = u128::from_str_radix(&writer, 16).ok()?.to_be_bytes();
@@ -199,7 +198,7 @@ impl LogRecord {
     }
 }
 
-/// Visits the lines of a log with their text. Ignores an incomplete last line, which will be logged again.
+/// Visits each line and its text, except an incomplete last line, which will be logged again.
 ///
 /// # Errors
 /// Returns an error if the file cannot be read. An invalid line is an error too, named by its
@@ -268,8 +267,8 @@ impl ErasureLog {
         self.error.lock().clone()
     }
 
-    /// Updates the log, compacts it if it has doubled, and records the result for [`Self::error`]. Takes and returns
-    /// its size after the last compaction.
+    /// Updates the log, compacts it if it has doubled, and records the result for [`Self::error`].
+    /// Takes and returns its size after the last compaction.
     pub(super) fn maintain(
         &self,
         store: &Weak<impl Read>,
@@ -315,22 +314,21 @@ impl ErasureLog {
         let mut writer = self.writer.lock();
         let (ref file, cluster_id) = self.file(store)?;
         if !file.exists() {
-            // An operator may have moved it away, so the next one starts at the beginning.
+            // An operator may have moved the log away, so the new one starts from scratch.
             match fs::remove_file(progress_path(file)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 Ok(()) | Err(_) => writer.watermarked_at = None,
             }
         }
-        // Without a valid file, the log starts at the beginning.
+        // Without a valid progress file, start from the beginning.
         let progress = fs::read(progress_path(file)).unwrap_or_default();
         let missing = up_to.missing_in(&decode(PROGRESS_FORMAT, &progress).unwrap_or_default());
         let has_advanced = !missing.is_empty();
         fs::create_dir_all(&self.directory)?;
-        // Open the log before the scan, which can be slow and is wasted if the disk is not
-        // writable.
+        // Open the log first: the scan can be slow, and is wasted if the disk is not writable.
         let mut log = open_log(file)?;
         let end = log.stream_position()?;
-        // The next attempt logs the same again.
+        // Truncate on failure, because the next attempt logs the same erasures again.
         self.append_erasures(&mut log, store, missing).inspect_err(|_| drop(log.set_len(end)))?;
         let has_erasures = log.stream_position()? > end;
         let watermark = match watermarking {
@@ -342,7 +340,7 @@ impl ErasureLog {
             }
             Watermarking::Always(now) => Some(now),
         };
-        // A time from before the last watermark has waited for the lock.
+        // Skip the watermark if a later one was written while this call waited for the lock.
         if let Some(now) = watermark.filter(|now| Some(now.mono) >= writer.watermarked_at) {
             let CellDescriptor { predecessors, successors, .. } =
                 self.read(store, |store| CellDescriptor::read(store))?;
@@ -383,8 +381,8 @@ impl ErasureLog {
         Ok(())
     }
 
-    /// Returns the path of the log for the store's cluster, and that cluster's ID. Continues the log that the
-    /// node has in its directory, or chooses the name of a new one.
+    /// Returns the log's path and the store's cluster ID. Reuses the node's existing log for that
+    /// cluster, or picks a name for a new one.
     fn file(&self, store: &Weak<impl Read>) -> io::Result<(PathBuf, ClusterId)> {
         let mut current = self.current.lock();
         let cluster_id = self.read(store, |store| identity::read_cluster(store))?.id;
@@ -412,8 +410,8 @@ impl ErasureLog {
         self.bytes(store)
     }
 
-    /// Removes the lines that a later erasure of their whole profile makes obsolete, because they name its titles
-    /// and series. Also removes erasures that were repeated later, and all watermarks but the last.
+    /// Drops lines superseded by an erasure of the whole profile, since they name its titles and
+    /// series. Also drops erasures that were repeated later, and all but the last watermark.
     pub(crate) fn compact(&self, store: &Weak<impl Read>) -> io::Result<()> {
         let logged = self.read(store, Read::vector)?;
         self.update(store, &logged, Watermarking::Never)?;
@@ -426,7 +424,7 @@ impl ErasureLog {
             let write = match line {
                 LogLine::Erasure { write, .. } => write,
                 LogLine::Watermark(mut watermark) => {
-                    // A retired cell no longer knows them.
+                    // A retired cell forgets its predecessors.
                     if let Some(last) = last_watermark.take().filter(|_| watermark.predecessors.is_empty()) {
                         watermark.predecessors = last.predecessors;
                     }
@@ -447,7 +445,7 @@ impl ErasureLog {
     }
 }
 
-/// Whether the log has a later erasure that covers all of this one.
+/// Whether a later erasure in the log covers all of this one.
 fn is_obsolete(erasure: &Write, store: &impl Read, logged: &VersionVector) -> Result<bool, StoreError> {
     let Write { key, stamp, value } = erasure;
     let profile_key = key.title.profile.profile_entry().key(TOMBSTONE);
@@ -462,7 +460,7 @@ fn is_obsolete(erasure: &Write, store: &impl Read, logged: &VersionVector) -> Re
     if let Some(PartialErasure { scope: PartialScope::TimeRange(from_ms, to_ms), .. }) =
         PartialErasure::decode(key.slot, &erasure)
     {
-        // A span without an end gets another one, and so another key, each time.
+        // An open-ended time range gets a new end, and so a new key, each time it is erased.
         let entry = store.title(&key.title)?;
         let later = entry.iter().filter(|(_, later)| later.stamp > *stamp && logged.covers(later.dot));
         return Ok(later.filter_map(|(slot, register)| PartialErasure::decode(*slot, register)).any(
@@ -472,7 +470,7 @@ fn is_obsolete(erasure: &Write, store: &impl Read, logged: &VersionVector) -> Re
     Ok(store.register(key)?.is_some_and(|latest| latest.stamp > *stamp && logged.covers(latest.dot)))
 }
 
-/// Returns the log of a node that was written last.
+/// Returns the node's most recently written log.
 fn find_log(directory: &Path, node: &str, cluster: &str, cluster_id: ClusterId) -> Option<PathBuf> {
     let prefix = format!("{node}.");
     let entries = fs::read_dir(directory).ok()?.flatten();
@@ -482,12 +480,12 @@ fn find_log(directory: &Path, node: &str, cluster: &str, cluster_id: ClusterId) 
     Some(own.max_by_key(|entry| entry.metadata().and_then(|it| it.modified()).ok())?.path())
 }
 
-/// Whether the watermarks of a log name this cluster. A node of another cell can have the same name and directory.
+/// Whether a log's watermarks name this cluster. Nodes in two cells can share a name and directory.
 ///
-/// A log without watermarks may be anybody's. To leave it loses nothing, because a new log starts at the beginning.
+/// A log without watermarks could be anyone's. Ignoring it is safe: a new log starts from scratch.
 fn is_of_cluster(log: &Path, cluster: &str, cluster_id: ClusterId) -> bool {
     let mut is_own = false;
-    // The watermarks before an invalid line decide.
+    // If a line is invalid, go by the watermarks before it.
     let _ = visit_lines(log, |line, _| {
         if let LogLine::Watermark(watermark) = line {
             is_own = watermark.cluster == cluster && watermark.cluster_id == cluster_id;
@@ -511,7 +509,7 @@ fn encode_erasures(store: &impl Read, entries: &[(Version, IndexEntry)]) -> Resu
     Ok(lines)
 }
 
-/// Opens a log at its end. Removes an incomplete last line that a power cut has left.
+/// Opens a log for appending, and removes any incomplete last line left by a power cut.
 fn open_log(file: &Path) -> io::Result<File> {
     let mut log = File::options().create(true).truncate(false).read(true).write(true).open(file)?;
     let tail = log.metadata()?.len().saturating_sub(LINE_BYTES_MAX);

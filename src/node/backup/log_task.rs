@@ -24,13 +24,13 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 pub(crate) async fn log_erasures(node: Handle, log: Arc<ErasureLog>) {
     let mut compacted_bytes = None;
     loop {
-        // The store before the vector: if another incarnation starts between the two, the update fails.
+        // Take the store before the vector, so that the update fails if it is reopened in between.
         let Ok(store) = node.weak_reader() else {
             sleep(LINGER).await;
             continue;
         };
         let mut commits = node.commits();
-        // The time before the vector, so that the vector covers everything before it.
+        // Read the clock before the vector, so that the vector covers everything up to that time.
         let now = node.now();
         let is_current = node.health().readiness.is_some_and(Readiness::is_caught_up) && !node.is_behind();
         let watermarking = if is_current { Watermarking::IfDue(now) } else { Watermarking::Never };

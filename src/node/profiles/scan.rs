@@ -19,7 +19,7 @@ const SCAN_REGISTERS: usize = 256;
 /// Each title is read from one committed state, but not the whole profile. Titles that change
 /// meanwhile may appear in their old or new state.
 ///
-/// Only a few large scans run at a time. Keep the scan as long as what was collected from it.
+/// Only a few large scans run at a time. Keep the scan alive for as long as you hold its results.
 #[derive(Debug)]
 pub struct TitleScan<'a> {
     reader: ProfileReader<'a>,
@@ -67,7 +67,7 @@ impl TitleScan<'_> {
         Ok(Some(titles))
     }
 
-    /// Lets other large scans run. Call it only when nothing that was collected so far is kept.
+    /// Lets other large scans run. Call this only after letting go of the results so far.
     pub(crate) fn release(&mut self) {
         self.meter = self.reader.start_read();
     }

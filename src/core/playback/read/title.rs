@@ -55,9 +55,9 @@ impl ProfileState {
         if self.is_closed() { Err(RejectReason::Closed) } else { Ok(()) }
     }
 
-    /// Leaves out the registers of a title that the profile has erased, but that are still stored.
+    /// Filters out registers that the profile has erased but that are still stored.
     fn without_erased(&self, mut registers: Arc<[(Slot, Register)]>) -> Arc<[(Slot, Register)]> {
-        // The tombstone of a large profile takes several commits to delete them.
+        // Deleting a large profile's registers takes several commits.
         if let Some(tombstone) = self.erased_up_to()
             && registers.iter().any(|(_, register)| register.stamp <= tombstone)
         {
@@ -77,7 +77,7 @@ pub struct TitleState {
     pub profile: ProfileState,
     /// The greatest stamp among the registers blanked by erasing a time range.
     ///
-    /// Reads leave such a register out, but it keeps its stamp, which can be ahead of the erasure's own.
+    /// Reads hide a blanked register, but it keeps its stamp, which can be ahead of the erasure's.
     /// A new write to its slot must still beat it.
     pub latest_blanked: Option<Stamp>,
 }
@@ -119,7 +119,7 @@ impl TitleState {
         self.register(slot::TOMBSTONE).map(|register| register.stamp).max(self.profile.erased_up_to())
     }
 
-    /// When the title or its profile was last asked to be erased.
+    /// When erasure of the title or its profile was last requested.
     pub fn erasure_requested_at(&self) -> Option<WallTime> {
         let own = self.register(slot::TOMBSTONE).map(Tombstone::decode);
         own.into_iter().chain(self.profile.tombstone).map(|tombstone| tombstone.requested_at).max()
