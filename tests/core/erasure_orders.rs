@@ -1,7 +1,5 @@
 //! Every short order of closings, erasures and playback on both sides of a partition.
 
-use std::collections::BTreeSet;
-
 use playmark_core::{
     crdt::{Series, TitleId},
     playback::{
