@@ -27,7 +27,18 @@ async fn position(node: &HttpClient, profile: &str) -> Option<u64> {
 
 /// The profiles in the feed of a cell, which has all that it stores.
 async fn stored_profiles(node: &HttpClient, cell: &str) -> Vec<String> {
-    let lines = node.get_text(&format!("/v1/changes?cell={cell}")).await;
+    let mut lines = String::new();
+    let mut cursor = String::new();
+    // On a busy machine, even a short page can run out of time.
+    loop {
+        let response = node.get(&format!("/v1/changes?cell={cell}&cursor={cursor}")).await;
+        response.headers()["playmark-cursor"].to_str().expect("it is ASCII").clone_into(&mut cursor);
+        let page = response.text().await.expect("it is text");
+        if page.is_empty() {
+            break;
+        }
+        lines.push_str(&page);
+    }
     let changes = lines.lines().map(|line| serde_json::from_str::<Value>(line).expect("it is JSON"));
     let mut profiles: Vec<_> =
         changes.map(|change| change["profile"].as_str().expect("a text").to_owned()).collect();

@@ -56,7 +56,8 @@ async fn profile_that_takes_several_commits_to_delete_is_erased_with_the_respons
             json!({ "profile": "ada", "content": content, "position_ms": 99_000, "state": "s", "next": "n" })
         };
         let heartbeats: Value = (0..500).map(heartbeat).collect();
-        assert_eq!(node.post_json("/v1/heartbeats", &heartbeats).await.status(), 200);
+        // On a busy machine, the node may ask for a retry.
+        wait_until(async || node.post_json("/v1/heartbeats", &heartbeats).await.status() == 200).await;
     }
     assert_eq!(node.delete("/v1/profiles/ada").await.status(), 202);
     assert_eq!(node.position("film 9 99").await, None);
