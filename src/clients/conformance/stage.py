@@ -265,7 +265,7 @@ class Stage:
             if status < 300:
                 return json.loads(answer) if answer else None
             # A busy node asks for a retry, and so does one whose limit the client has used up.
-            if status not in (429, 503):
+            if status not in (408, 429, 503):
                 raise RuntimeError(f"a node answered the suite's {method} {path} with {status} {answer}")
             self.pass_time(0.25)
 
