@@ -63,7 +63,7 @@ pub(super) struct KubernetesFlags {
     /// File containing the `admin` key used to leave the cluster after a handover.
     #[arg(long = "kubernetes-key-file", requires = "pod")]
     key_file: Option<PathBuf>,
-    /// ConfigMap that authorises a new cluster. Whichever node deletes it initialises the cluster.
+    /// `ConfigMap` that authorises a new cluster. Whichever node deletes it initialises the cluster.
     #[arg(long = "kubernetes-ticket", value_name = "NAME", requires = "pod")]
     ticket: Option<String>,
 }
@@ -113,7 +113,7 @@ impl Pod {
         // After the deletion: a crash in between leaves no cluster, which is better than two.
         match node.operator().init_cluster().await {
             Ok(()) => {
-                tracing::info!("ticket claimed: initialising a cluster unless this node already knows of one")
+                tracing::info!("ticket claimed: initialising a cluster unless this node knows of one");
             }
             Err(error) => tracing::error!(%error, "cannot initialise the cluster: run `playmark init`"),
         }
