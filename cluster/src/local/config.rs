@@ -61,7 +61,7 @@ impl Certificates {
     }
 }
 
-/// Title cache of a node: enough for 130,000 viewers. The nodes share one machine.
+/// Title cache of a node that shares the machine's memory with the others: enough for 130,000 viewers.
 const TITLE_CACHE_MB: u64 = 128;
 
 /// Name, addresses and directory of a node.
@@ -107,7 +107,6 @@ impl LocalCluster {
             "region": spec.name.region().as_str(),
             "cluster": spec.name.cell().map_or(self.topology.cluster.as_str(), CellName::as_str),
             "data_dir": node.data_dir(),
-            "title_cache_mb": TITLE_CACHE_MB,
             "testing": { "clock_offset_ms": clock_offset_ms },
             "backup": { "dir": spec.backup_dir() },
             // No load balancer has to notice the end.
@@ -124,6 +123,9 @@ impl LocalCluster {
             },
             "tokens": { "secret_file": format!("{certs}/cluster.secret") },
         });
+        if node.cgroup_procs.get().is_none() {
+            config["title_cache_mb"] = json!(TITLE_CACHE_MB);
+        }
         if let Some(balancer) = self.balancer(spec.name.region()) {
             config["cells_file"] = json!(balancer.cells_file());
             config["http"]["trusted_proxies"] = json!([balancer.address.ip()]);

@@ -436,6 +436,18 @@ impl LocalCluster {
         Ok(nodes.iter().map(|node| node.spec().name.clone()).collect())
     }
 
+    /// Restarts a node in an existing cgroup, from whose memory limit it then sizes its caches.
+    pub async fn restart_in_cgroup(&self, name: &str, cgroup: &Path) -> Result<()> {
+        let node = self.find_single_node(name)?;
+        let procs = fs::canonicalize(cgroup.join("cgroup.procs")).with_context(|| {
+            format!("{} is not a cgroup: create one under /sys/fs/cgroup", cgroup.display())
+        })?;
+        ensure!(node.cgroup_procs.set(procs).is_ok(), "{name} already has a cgroup");
+        node.shut_down().await;
+        self.write_config(&node, &self.replication_addresses(), 0)?;
+        self.start_nodes(name).await.map(drop)
+    }
+
     fn find_nodes(&self, name: &str) -> Result<Vec<Arc<Node>>> {
         let mut nodes = self.all_nodes();
         let names = nodes.iter().map(|node| node.spec().name.to_string()).collect::<Vec<_>>().join(", ");

@@ -4,7 +4,7 @@ use std::{
     fs::{self, File},
     path::PathBuf,
     process::{ExitStatus, Stdio},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -35,6 +35,8 @@ pub const KILLED: &str = "killed";
 pub(super) struct Node {
     spec: NodeSpec,
     binary: PathBuf,
+    /// The `cgroup.procs` file of the cgroup in which the process starts, if it has its own.
+    pub(super) cgroup_procs: OnceLock<PathBuf>,
     watchdog: Arc<Watchdog>,
     state: watch::Sender<ProcessState>,
     process: Mutex<Option<ProcessHandle>>,
@@ -77,7 +79,7 @@ struct ProcessHandle {
 impl Node {
     pub(super) fn new(spec: NodeSpec, binary: PathBuf, watchdog: Arc<Watchdog>) -> Self {
         let state = watch::Sender::new(ProcessState::Down { reason: "not started".to_owned() });
-        Self { spec, binary, watchdog, state, process: Mutex::new(None) }
+        Self { spec, binary, cgroup_procs: OnceLock::new(), watchdog, state, process: Mutex::new(None) }
     }
 
     pub(super) fn spec(&self) -> &NodeSpec {
@@ -134,7 +136,7 @@ impl Node {
             .append(true)
             .open(&file)
             .with_context(|| file.display().to_string())?;
-        Command::new(&self.binary)
+        self.command()
             .arg("serve")
             .arg("--config")
             .arg(self.config_file())
@@ -146,6 +148,14 @@ impl Node {
             .kill_on_drop(true)
             .spawn()
             .with_context(|| format!("cannot start {}", self.binary.display()))
+    }
+
+    fn command(&self) -> Command {
+        let Some(procs) = self.cgroup_procs.get() else { return Command::new(&self.binary) };
+        // A node reads its memory limit once, so it must be in the cgroup before it starts.
+        let mut shell = Command::new("sh");
+        shell.args(["-c", r#"echo $$ >"$0" && exec "$@""#]).arg(procs).arg(&self.binary);
+        shell
     }
 
     /// Pauses the process. Returns whether it was running.

@@ -173,8 +173,8 @@ impl Crowd {
         Ok(())
     }
 
-    /// Reads the witnesses of the phase and the closed accounts at all nodes, which must have converged.
-    pub(super) async fn check(&self, cluster: &LocalCluster) -> CrowdVerdict {
+    /// Reads the phase's witnesses, the closed accounts and these old titles at all nodes, which must have converged.
+    pub(super) async fn check(&self, cluster: &LocalCluster, old_titles: &[(String, u64)]) -> CrowdVerdict {
         let promises = std::mem::take(&mut *lock(&self.promises));
         let mut verdict = CrowdVerdict { heartbeats: promises.heartbeats, ..CrowdVerdict::default() };
         let mut expected = Vec::new();
@@ -184,6 +184,9 @@ impl Crowd {
                 expected.push((node.clone(), witness.profile.clone(), Some(witness.position_ms)));
             }
             expected.extend(self.closed_accounts.iter().map(|profile| (node.clone(), profile.clone(), None)));
+            for (profile, position_ms) in old_titles {
+                expected.push((node.clone(), profile.clone(), Some(*position_ms)));
+            }
         }
         verdict.compared = expected.len() as u64;
         let reads = stream::iter(expected).map(async |(node, profile, expected)| {
@@ -289,7 +292,7 @@ impl Batch {
     }
 }
 
-fn heartbeat_line(profile: &str, position_ms: u64) -> String {
+pub(super) fn heartbeat_line(profile: &str, position_ms: u64) -> String {
     let mut line = format!(r#"{{"profile":"{profile}","content":"{CONTENT}","event":"playing","#);
     let _ = writeln!(line, r#""position_ms":{position_ms},"played_ms":60000}}"#);
     line

@@ -11,6 +11,7 @@
 mod crowd;
 mod faults;
 mod growth;
+mod old_titles;
 mod positions;
 mod totals;
 mod usage;
@@ -24,7 +25,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 use tokio::time::{Instant, sleep};
 
@@ -72,6 +73,12 @@ pub struct Soak {
     /// Number of extra viewers reporting every 10 s through a gateway. Large crowds need a release build.
     #[arg(long, value_name = "VIEWERS", default_value_t = 2_000)]
     crowd: u32,
+    /// Number of titles to store before the first fault. Each check reads a sample of them.
+    #[arg(long, value_name = "N", default_value_t = 0)]
+    old_titles: u64,
+    /// Run the first node in this existing cgroup, and let it size its caches from the cgroup's memory limit.
+    #[arg(long, value_name = "DIR")]
+    cgroup: Option<PathBuf>,
     /// Seconds of faults before each check.
     #[arg(long, value_name = "S", default_value_t = 60)]
     phase_s: u64,
@@ -90,6 +97,8 @@ pub struct Soak {
 struct Run {
     options: Soak,
     cluster: LocalCluster,
+    /// Process id of the first node, which must last for the whole run.
+    spared_pid: u32,
     faults: Faults,
     crowd: Crowd,
     totals: Totals,
@@ -101,8 +110,8 @@ struct Run {
     earlier_s: u64,
 }
 
-/// Runs until a signal arrives, or until all `checks` are done. Fails if a position differed, or a store
-/// has leaked.
+/// Runs until a signal arrives, or until all `checks` are done. Fails if a position differed, a store
+/// has leaked, or the first node has exited.
 pub async fn run(options: Soak) -> Result<ExitCode> {
     let mut stop = std::pin::pin!(shutdown_signal()?);
     let mut run = Run::start(options).await?;
@@ -160,11 +169,22 @@ impl Run {
         let faults = Faults::new(topology.seed, &totals.faults);
         let titles = viewers::all_titles(options.viewers).into_iter().collect();
         let cluster = LocalCluster::start(topology, &binary, state_dir).await?;
+        let (spared, _) = &cluster.nodes()[0];
+        if let Some(cgroup) = &options.cgroup {
+            cluster.restart_in_cgroup(&spared.to_string(), cgroup).await?;
+        }
+        let spared_pid = spared_pid(&cluster).with_context(|| format!("{spared} has exited"))?;
+        if options.old_titles > totals.old_titles {
+            println!("storing {} old titles …", options.old_titles);
+            old_titles::write(cluster.api(), &cluster.node_url(spared), options.old_titles).await?;
+            totals.old_titles = options.old_titles;
+        }
         let earlier_s = totals.seconds;
         Ok(Self {
             crowd: Crowd::new(options.crowd),
             options,
             cluster,
+            spared_pid,
             faults,
             totals,
             known: Vec::new(),
@@ -246,7 +266,9 @@ impl Run {
         operations.extend(reads);
         self.check_crowd().await;
         self.check(operations).await?;
-        self.totals.measure(self.measure());
+        self.check_spared_node();
+        self.totals.seconds = self.seconds();
+        self.totals.measure(self.measure(), usage::take_peak_mb(self.spared_pid));
         self.save()
     }
 
@@ -263,8 +285,20 @@ impl Run {
         self.save()
     }
 
+    /// Checks that the first node has not crashed or run out of memory. The repair would have restarted it.
+    fn check_spared_node(&mut self) {
+        let pid = spared_pid(&self.cluster);
+        if pid != Some(self.spared_pid) {
+            let difference = "the first node exited: see its log and the kernel's";
+            println!("DIFFERENT: {difference}");
+            self.totals.add_difference(format!("phase {}: {difference}", self.totals.phases));
+            self.spared_pid = pid.unwrap_or(self.spared_pid);
+        }
+    }
+
     async fn check_crowd(&mut self) {
-        let verdict = self.crowd.check(&self.cluster).await;
+        let old_titles = old_titles::sample(self.totals.old_titles, self.totals.phases);
+        let verdict = self.crowd.check(&self.cluster, &old_titles).await;
         self.totals.crowd_heartbeats += verdict.heartbeats;
         self.totals.witnesses += verdict.compared;
         self.totals.replicated_witnesses += verdict.replicated;
@@ -317,7 +351,7 @@ impl Run {
 
     /// Saves the totals, the known positions and the report.
     fn save(&mut self) -> Result<()> {
-        self.totals.seconds = self.earlier_s + self.started_at.elapsed().as_secs();
+        self.totals.seconds = self.seconds();
         history::save(&self.options.dir.join("known.jsonl"), &self.known)?;
         self.totals.save(&self.options.dir.join("totals.json"))?;
         let report = self.totals.to_markdown(&self.describe());
@@ -332,6 +366,11 @@ impl Run {
         Ok(())
     }
 
+    /// Duration of all runs.
+    fn seconds(&self) -> u64 {
+        self.earlier_s + self.started_at.elapsed().as_secs()
+    }
+
     fn describe(&self) -> String {
         let Soak { topology, viewers, crowd, phase_s, .. } = &self.options;
         let rate = u64::from(*crowd) / crowd::INTERVAL.as_secs();
@@ -341,7 +380,7 @@ impl Run {
              The viewers recorded every request. The crowd sent {rate} heartbeats per second in batches, except \
              during checks. Requests alternated between a region's nodes. After every {phase_s} s of random faults, \
              everything was repaired and all positions in all regions were compared with what had been \
-             acknowledged. `{spared}` was never restarted during a run. [Contributing](../CONTRIBUTING.md#soak-test) explains the checks."
+             acknowledged. No fault restarts `{spared}`. [Contributing](../CONTRIBUTING.md#soak-test) explains the checks."
         )
     }
 
@@ -354,5 +393,13 @@ impl Run {
             megabytes.insert(name.to_string(), (usage::memory_mb(&pid), usage::disk_mb(Path::new(&data))));
         }
         megabytes
+    }
+}
+
+/// Process id of the first node, which no fault restarts.
+fn spared_pid(cluster: &LocalCluster) -> Option<u32> {
+    match cluster.nodes()[0].1 {
+        ProcessState::Running { pid } | ProcessState::Paused { pid } => Some(pid),
+        ProcessState::Down { .. } => None,
     }
 }

@@ -31,7 +31,9 @@ pub(super) struct Totals {
     pub(super) heartbeats: u64,
     /// Acknowledged heartbeats of the crowd.
     pub(super) crowd_heartbeats: u64,
-    /// Witnesses and closed accounts of the crowd that were compared at rest.
+    /// Titles that were stored before the first fault.
+    pub(super) old_titles: u64,
+    /// Witnesses, closed accounts and old titles that were compared at rest.
     pub(super) witnesses: u64,
     /// Those of them that were acknowledged as `replicated`.
     pub(super) replicated_witnesses: u64,
@@ -41,7 +43,7 @@ pub(super) struct Totals {
     pub(super) faults: BTreeMap<String, u64>,
     /// Positions compared at rest.
     pub(super) positions: u64,
-    /// Positions that differed from what viewers know, and stores that leaked.
+    /// Positions that differed from what viewers know, stores that leaked, and exits of the first node.
     pub(super) different: u64,
     /// Descriptions of the first differences.
     pub(super) differences: Vec<String>,
@@ -63,6 +65,8 @@ pub(super) struct Measurement {
     pub(super) seconds: u64,
     /// Resident memory and data on disk in megabytes, by process.
     pub(super) megabytes: BTreeMap<String, (u64, u64)>,
+    /// The first node's highest resident memory since the previous check, in megabytes.
+    pub(super) peak_mb: u64,
 }
 
 impl Totals {
@@ -96,7 +100,7 @@ impl Totals {
     }
 
     /// Adds a measurement.
-    pub(super) fn measure(&mut self, megabytes: BTreeMap<String, (u64, u64)>) {
+    pub(super) fn measure(&mut self, megabytes: BTreeMap<String, (u64, u64)>, peak_mb: u64) {
         if self.measurements.len() == MEASUREMENTS_MAX {
             let mut is_kept = false;
             self.measurements.retain(|_| {
@@ -104,7 +108,7 @@ impl Totals {
                 is_kept
             });
         }
-        self.measurements.push(Measurement { seconds: self.seconds, megabytes });
+        self.measurements.push(Measurement { seconds: self.seconds, megabytes, peak_mb });
     }
 
     /// The report in Markdown.
@@ -119,10 +123,11 @@ impl Totals {
             ("faults injected", self.faults.values().sum::<u64>().to_string()),
             ("checks of all positions", self.phases.to_string()),
             ("positions compared", self.positions.to_string()),
-            ("witnesses and closed accounts compared", self.witnesses.to_string()),
+            ("old titles stored", self.old_titles.to_string()),
+            ("witnesses, closed accounts and old titles compared", self.witnesses.to_string()),
             ("witnesses with `durability=replicated` compared", self.replicated_witnesses.to_string()),
             ("checks for growth", self.growth_checks.to_string()),
-            ("**positions that differed, and leaks**", format!("**{}**", self.different)),
+            ("**wrong positions, leaks and crashes**", format!("**{}**", self.different)),
             ("longest convergence after a repair", format!("{:.1} s", self.convergence_s())),
             ("convergences of over a minute", self.late.to_string()),
         ];
@@ -204,12 +209,12 @@ mod tests {
         let mut totals = Totals { runs: 2, ..Totals::default() };
         for minute in 0..1_000 {
             totals.seconds = minute * 60;
-            totals.measure(BTreeMap::from([("eu-1".to_owned(), (100 + minute, 7))]));
+            totals.measure(BTreeMap::from([("eu-1".to_owned(), (100 + minute, 7))]), 0);
         }
         totals.add_difference("ada/film: eu returned nothing".to_owned());
         assert!(totals.measurements.len() <= MEASUREMENTS_MAX);
         let page = totals.to_markdown("Three regions.");
-        assert!(page.contains("| **positions that differed, and leaks** | **1** |"), "{page}");
+        assert!(page.contains("| **wrong positions, leaks and crashes** | **1** |"), "{page}");
         assert!(page.contains("- ada/film: eu returned nothing"), "{page}");
         assert!(page.contains("| 16 h 39 min | 1099 / 7 |"), "{page}");
         let rows = page.lines().filter(|line| line.ends_with("/ 7 |")).count();

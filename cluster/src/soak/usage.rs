@@ -4,8 +4,20 @@ use std::{fs, os::unix::fs::MetadataExt, path::Path};
 
 /// Resident memory of a process in megabytes. 0 if it does not run, and on systems other than Linux.
 pub(super) fn memory_mb(pid: &str) -> u64 {
+    status_mb(pid, "VmRSS:")
+}
+
+/// The highest resident memory of a process since the previous call, in megabytes.
+pub(super) fn take_peak_mb(pid: u32) -> u64 {
+    let peak_mb = status_mb(&pid.to_string(), "VmHWM:");
+    // Resets the peak (proc(5)). If that fails, later peaks can only be too high.
+    let _ = fs::write(format!("/proc/{pid}/clear_refs"), "5");
+    peak_mb
+}
+
+fn status_mb(pid: &str, field: &str) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let resident = status.lines().find_map(|line| line.strip_prefix(field));
     let kilobytes = resident.and_then(|text| text.trim().strip_suffix(" kB")?.parse::<u64>().ok());
     kilobytes.unwrap_or_default() / 1_024
 }
@@ -34,6 +46,7 @@ mod tests {
     #[test]
     fn measures_this_process_and_its_sources() {
         assert_eq!(memory_mb("self") > 0, cfg!(target_os = "linux"));
+        assert_eq!(take_peak_mb(std::process::id()) > 0, cfg!(target_os = "linux"));
         assert_eq!(memory_mb("none"), 0);
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
         assert!(disk_bytes(&sources) > disk_bytes(&sources.join("soak")));

@@ -12,6 +12,7 @@ async fn soak(dir: &Path) -> String {
     let mut soak = Command::new(env!("CARGO_BIN_EXE_cluster"));
     soak.current_dir(dir).args(["soak", "data", "--topology", "topology.toml"]);
     soak.arg("--binary").arg(local::binary().expect("the binary is built"));
+    soak.args(["--old-titles", "50"]);
     soak.args(["--viewers", "12", "--crowd", "600", "--phase-s", "5", "--checks", "1"]).kill_on_drop(true);
     let output = timeout(TIMEOUT * 3, soak.output()).await.expect("it stops").expect("it starts");
     let report = fs::read_to_string(dir.join("data/report.md")).unwrap_or_default();
@@ -36,7 +37,8 @@ async fn soak_continues_with_the_same_data_and_finds_no_difference() {
     assert!(count(&report, "heartbeats acknowledged") > 0, "{report}");
     let report = soak(dir).await;
     assert!(report.contains("| runs | 2 |"), "{report}");
-    assert!(count(&report, "witnesses and closed accounts compared") > 0, "{report}");
+    // Each run reads all old titles at 4 nodes.
+    assert!(count(&report, "witnesses, closed accounts and old titles compared") > 2 * 50 * 4, "{report}");
     // Each run also checks at its start.
     assert_eq!(count(&report, "checks of all positions"), 4);
     // 12 viewers with 4 films each, at 4 nodes.
