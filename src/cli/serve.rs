@@ -410,9 +410,15 @@ fn configure_allocator(memory: MemoryLimit) {
         // A factor of that delay, by default 4.
         mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_mult, 1);
     } else {
-        // The allocator asks for them. A kernel that refuses this call has none.
-        let _ = platform::disable_huge_pages();
+        decline_huge_pages();
     }
+}
+
+fn decline_huge_pages() {
+    // The allocator has already asked for them. A kernel that refuses this call has none.
+    let _ = platform::disable_huge_pages();
+    // While it expects huge pages, the allocator returns free memory only in whole blocks of 2 MB.
+    mimalloc::option_set_enabled(mimalloc::sys::mi_option_allow_thp, false);
 }
 
 /// Makes the kernel allocate the table of file descriptors for all connections, which takes about 256 kB.
@@ -528,6 +534,27 @@ mod tests {
             .await,
             Ok(())
         );
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn without_huge_pages_gaps_in_the_heap_are_returned_to_the_kernel() {
+        fn resident_mb() -> u64 {
+            let status = std::fs::read_to_string("/proc/self/status").unwrap();
+            let (_, rest) = status.split_once("RssAnon:").unwrap();
+            rest.split_whitespace().next().unwrap().parse::<u64>().unwrap() / 1_024
+        }
+
+        decline_huge_pages();
+        let block = || vec![1_u8; 32 * 1_024];
+        let mut blocks: Vec<_> = (0..8_192).map(|number| (number, block())).collect();
+        let before_mb = resident_mb();
+        // One block in each of the 256 MB stays, so no gap is as large as a huge page.
+        blocks.retain(|(number, _)| number % 32 == 0);
+        mimalloc::collect(true);
+        let after_mb = resident_mb();
+        std::hint::black_box(blocks);
+        assert!(after_mb + 48 < before_mb, "{before_mb} MB before, {after_mb} MB after");
     }
 
     #[test]
