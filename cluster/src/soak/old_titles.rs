@@ -1,6 +1,6 @@
 //! Titles that were watched before the soak, and are only read during it.
 //!
-//! They make the store larger than a node's caches, which could otherwise fill for hours and look like a leak.
+//! Old titles make the store larger than a node's caches, which could otherwise fill for hours and look like a leak.
 //! Each check reads a different sample, so the caches keep evicting.
 
 use std::time::Duration;
