@@ -391,7 +391,9 @@ impl<'a> TitleHistory<'a> {
     fn last_report(&self) -> Option<Operation> {
         let last = self.reads.iter().rfind(|read| *read.includes == Includes::Everything)?;
         let reports = self.reports.values().filter(|sent| Some(sent.report.position_ms) == last.position_ms);
+        // A session that resumes can report the same position again, without winning.
         let sent = reports
+            .filter(|sent| !self.included(*last).any(|other| self.replaces(other, sent.report)))
             .max_by_key(|sent| (sent.promise != Promise::Nothing, sent.report.at_ms, sent.report.seq))?;
         let mut operation = sent.first.clone();
         if let Action::Report { answer, dot, .. } = &mut operation.action {
@@ -695,6 +697,19 @@ mod tests {
         let from_empty_node = read("ap", 70, None, Includes::PreviousHistory);
         let violations = check(&[&remaining[..], &[from_empty_node]].concat()).violations;
         assert!(is_outdated(violations.first().map(|violation| &violation.problem)), "all regions had it");
+    }
+
+    #[test]
+    fn next_history_begins_with_the_winner_among_reports_of_the_same_position() {
+        let mut chosen = report("a", 1, 10, 12, Answer::Ok);
+        if let Action::Report { report, .. } = &mut chosen.action {
+            report.deliberate = true;
+        }
+        let start = report("b", 1, 30, 12, Answer::Ok);
+        let mut next = check(&[chosen, start, read("us", 60, Some(12), Includes::Everything)]).remaining;
+        next.push(report("c", 1, 90, 38, Answer::Ok));
+        assert_eq!(problem_of(next.clone(), Some(12)), None);
+        assert!(is_outdated(problem_of(next, Some(38)).as_ref()));
     }
 
     #[test]
