@@ -32,7 +32,7 @@ fn diagram_of_the_soak_is_up_to_date() {
     drawing.line("fault", (LEFT, TOP), (RIGHT, TOP));
     drawing.text("small", Anchor::End, LEFT - 8, TOP + 4, &format!("{LIMIT_MB} MB"));
     drawing.text("small", Anchor::End, RIGHT, TOP - 8, "cgroup limit");
-    for minute in (0..=duration_s / 60).step_by(15) {
+    for minute in (0..=duration_s / 60).step_by(30) {
         drawing.text("small", Anchor::Middle, x(minute * 60), BOTTOM + 22, &format!("{minute} min"));
     }
     let mut previous = None;
