@@ -18,7 +18,8 @@ use tokio::{
 
 /// Only failing tests wait this long. Two loaded cores need seconds to start a browser.
 const BROWSER_TIMEOUT: Duration = Duration::from_mins(1);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Each poll passes through three processes, and takes milliseconds of CPU time.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Attempts to start a driver on a free port.
 const DRIVER_STARTS_MAX: usize = 5;
 
@@ -81,10 +82,12 @@ impl Browser {
     pub async fn wait_until(&self, expression: &str) {
         let deadline = Instant::now() + BROWSER_TIMEOUT;
         while self.evaluate(&format!("Boolean({expression})")).await != json!(true) {
-            let received = self
-                .evaluate("[window.received, window.video?.currentTime, window.video?.error?.message]")
-                .await;
-            assert!(Instant::now() < deadline, "never: {expression}; received {received}");
+            let state = "[window.received, window.video?.currentTime, window.video?.error?.message]";
+            assert!(
+                Instant::now() < deadline,
+                "never: {expression}; received {}",
+                self.evaluate(state).await
+            );
             sleep(POLL_INTERVAL).await;
         }
     }
@@ -297,6 +300,8 @@ fn capabilities(profile: &TempDir) -> Capabilities {
         "--disable-component-update",
         "--disable-sync",
         "--disable-dev-shm-usage",
+        // The suggestions of the address bar are pages, whose loading is half the CPU time of a start.
+        "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup",
         "--autoplay-policy=no-user-gesture-required",
         "--auto-accept-this-tab-capture",
         "--hide-scrollbars",
