@@ -25,7 +25,7 @@ jobs:
       fail-fast: false
       matrix:
         steps:
-          - rivals interop contract copies migration openid s3 docs
+          - rivals interop contract copies migration openid s3 pages
           - console wrong_cell
           - full_window swift
     runs-on: ubuntu-24.04

@@ -42,7 +42,7 @@ const NOT_RUN: &[&str] = &[
     // Runs tests a second time.
     "cargo test ",
     "tests/run",
-    // Builds and runs a cluster until it is stopped. `tests/run cluster` tests all its commands.
+    // Builds and runs a cluster until it is stopped. `tests/run processes` tests all its commands.
     "cluster/up",
     "cluster/scripts/soak",
     "playmark-cluster soak",

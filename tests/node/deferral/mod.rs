@@ -1,4 +1,4 @@
-//! Deferred heartbeats. The step `full_window` also runs the tests of `http` and `cluster` with them.
+//! Deferred heartbeats. The step `full_window` also runs the tests of `http` and `processes` with them.
 
 mod clusters;
 mod index;
