@@ -51,7 +51,7 @@ own_crates='(playmark|playmark[-_][a-z]+|bugs|cluster|simulations|bench|load|cos
 link_dependencies() {
   local from=$1 to=$2 part pattern
   # Fingerprints first: cargo writes them after the files that they describe.
-  for part in {debug,simulation}/{.fingerprint,build,deps}; do
+  for part in {debug,optimised,simulation}/{.fingerprint,build,deps}; do
     [ -d "$from/$part" ] || continue
     # Besides libraries, `deps` has programs and object files.
     if [[ $part = */deps ]]; then pattern='lib*'; else pattern='*'; fi
@@ -183,7 +183,8 @@ install_packages() {
     [ "$(id -u)" = 0 ] || sudo -n true 2>/dev/null || ask_to_install "$*" "$command"
   fi
   say "installing $* (apt-get) …"
-  ${as_root[@]+"${as_root[@]}"} env DEBIAN_FRONTEND=noninteractive sh -c \
+  # With a lock, because apt-get fails while another step of the tests runs it.
+  ${as_root[@]+"${as_root[@]}"} env DEBIAN_FRONTEND=noninteractive flock --close /etc/apt sh -c \
     'apt-get update -qq && apt-get install -y -qq --no-install-recommends "$@" >/dev/null' sh "$@" >&2 ||
     fail "apt-get failed. Install these and run this again: $*"
 }

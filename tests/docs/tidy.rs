@@ -397,17 +397,34 @@ fn no_file_names_an_address_of_the_project() {
 #[test]
 fn nightly_workflow_runs_every_step() {
     let script = read("tests/run");
-    let mut missing = Vec::new();
-    for list in ["first_steps", "background_steps", "waiting_steps"] {
-        let (_, rest) = script.split_once(&format!("\n{list}=(")).expect("the script has the list");
-        let (steps, _) = rest.split_once(')').expect("the list ends");
-        missing.extend(steps.split_whitespace().filter(|name| !name.contains("basic_steps")));
-    }
+    let (basic, mut missing) = (steps_in(&script, "basic_steps"), steps_of_all(&script));
     let workflows = ["nightly", "ci"].map(|name| read(format!(".github/workflows/{name}.yml"))).concat();
     // Without arguments, the script runs the basic steps.
     assert!(workflows.contains("run: tests/run\n"));
-    missing.retain(|step| !runs_step(&workflows, step));
+    // `optimised` tests nothing.
+    missing.retain(|step| !basic.contains(step) && *step != "optimised" && !runs_step(&workflows, step));
     assert!(missing.is_empty(), "add these steps to .github/workflows/nightly.yml: {missing:?}");
+}
+
+#[test]
+fn full_run_leaves_out_only_the_basic_steps_that_it_repeats() {
+    let script = read("tests/run");
+    let (all, mut left_out) = (steps_of_all(&script), steps_in(&script, "basic_steps"));
+    left_out.retain(|step| !all.contains(step));
+    assert_eq!(left_out, ["unit", "core", "simulator", "network"]);
+}
+
+/// The steps of `tests/run all`.
+fn steps_of_all(script: &str) -> Vec<&str> {
+    let lists = steps_in(script, "all_steps").into_iter().map(|list| list.trim_matches(is_separator));
+    lists.flat_map(|list| steps_in(script, list)).collect()
+}
+
+/// The items of an array in `tests/run`.
+fn steps_in<'a>(script: &'a str, list: &str) -> Vec<&'a str> {
+    let (_, rest) = script.split_once(&format!("\n{list}=(")).expect("the script has the list");
+    let (steps, _) = rest.split_once(')').expect("the list ends");
+    steps.split_whitespace().collect()
 }
 
 #[test]
@@ -427,7 +444,8 @@ fn pull_requests_and_releases_run_what_guards_data_and_the_api() {
 fn runs_step(workflow: &str, step: &str) -> bool {
     workflow.lines().map(str::trim_start).any(|line| {
         let is_in_matrix = line.starts_with("steps: [") || (line.starts_with("- ") && !line.contains(':'));
-        (is_in_matrix || line.starts_with("- run: ")) && line.split(is_separator).any(|word| word == step)
+        let is_command = line.starts_with("- run: ") && line.contains("tests/run ");
+        (is_in_matrix || is_command) && line.split(is_separator).any(|word| word == step)
     })
 }
 
