@@ -440,6 +440,19 @@ fn pull_requests_and_releases_run_what_guards_data_and_the_api() {
     assert!(release.contains("uses: ./.github/workflows/ci.yml") && release.contains("needs: [test, build]"));
 }
 
+#[test]
+fn contributing_says_which_workflow_runs_a_step() {
+    let (page, script) = (read("docs/CONTRIBUTING.md"), read("tests/run"));
+    let steps = script.lines().filter_map(|line| Some(line.strip_prefix("step_")?.split_once('(')?.0));
+    for (when, workflow) in [("| on each pull request |", "ci"), ("| only at night |", "nightly")] {
+        let row = page.lines().find(|line| line.starts_with(when)).expect("the page has the row");
+        let workflow = read(format!(".github/workflows/{workflow}.yml"));
+        for step in steps.clone() {
+            assert_eq!(row.contains(&format!("`{step}`")), runs_step(&workflow, step), "{when} {step}");
+        }
+    }
+}
+
 /// Whether a command or a matrix of a workflow names a step of `tests/run`.
 fn runs_step(workflow: &str, step: &str) -> bool {
     workflow.lines().map(str::trim_start).any(|line| {

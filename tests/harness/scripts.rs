@@ -1,4 +1,5 @@
-//! How `cluster/up` and `tests/run` prepare a machine, and that plain cargo works beside them.
+//! How `cluster/up` and `tests/run` prepare a machine, that plain cargo works beside them, and how
+//! `tests/run` chooses and measures its steps.
 
 #![cfg(test)]
 
@@ -106,6 +107,40 @@ fn new_clone_starts_with_the_dependencies_of_only_one_clone() {
     assert!(!library("new", "playmark-1f").exists());
 }
 
+#[test]
+fn table_of_folders_shows_the_steps_that_run() {
+    let (page, script) = (read("tests/README.md"), read("tests/run"));
+    let table = page.lines().skip_while(|line| !line.starts_with("|---")).skip(1);
+    let rows: Vec<_> = table.take_while(|line| line.starts_with('|')).collect();
+    assert_eq!(rows.len(), script.matches("/*) echo ").count(), "each case of steps_for needs a row");
+    for row in rows {
+        let cells: Vec<_> = row.split('|').map(|cell| cell.trim_matches([' ', '`'])).collect();
+        let (folder, steps) = (cells[2].strip_prefix("tests/run ").unwrap(), cells[3]);
+        assert!(Path::new(folder).is_dir(), "{folder}");
+        // A step would take precedence over a folder of the same name.
+        assert!(!script.contains(&format!("\nstep_{folder}()")), "{folder}");
+        let output = Command::new("tests/run").args(["--call", "steps_for", folder]).output().unwrap();
+        assert_eq!(stdout(output).trim(), steps);
+        for step in steps.split(' ') {
+            assert!(script.contains(&format!("\nstep_{step}()")), "{step}");
+        }
+    }
+}
+
+#[test]
+fn step_is_charged_for_its_children_and_keeps_its_exit_code() {
+    let clone = FakeClone::new();
+    write(&clone.root().join("cpu-time.c"), &read("tests/harness/cpu-time.c"));
+    // The limit kills the inner shell after a second of CPU time, however busy the machine is.
+    let output = clone.run(
+        r"cc -o cpu-time cpu-time.c
+          ./cpu-time seconds bash -c '(ulimit -t 1; while :; do :; done); exit 77' || echo $?
+          ./cpu-time none bash -c 'kill -KILL $$' || echo $?
+          cat seconds none",
+    );
+    assert_eq!(output, "77\n137\n1\n0\n");
+}
+
 /// The scripts and cargo's configuration, beside a program that prints what cargo tells the build of RocksDB.
 struct FakeClone {
     home: TempDir,
@@ -120,7 +155,7 @@ impl FakeClone {
         for file in
             [".cargo/config.toml", "Cargo.lock", "cluster/scripts/prepare.sh", "cluster/scripts/rocksdb.sh"]
         {
-            write(&root.join(file), &fs::read_to_string(file).expect("the repository has the file"));
+            write(&root.join(file), &read(file));
         }
         write(&root.join("probe/Cargo.toml"), "[package]\nname = 'probe'\nedition = '2024'\n[workspace]");
         let program = r#"fn main() {
@@ -163,6 +198,10 @@ impl FakeClone {
         command.env_remove("ROCKSDB_LIB_DIR").env_remove("ROCKSDB_STATIC");
         command
     }
+}
+
+fn read(file: &str) -> String {
+    fs::read_to_string(file).expect("the repository has the file")
 }
 
 fn write(file: &Path, text: &str) {
