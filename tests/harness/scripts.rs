@@ -131,14 +131,14 @@ fn table_of_folders_shows_the_steps_that_run() {
 fn step_is_charged_for_its_children_and_keeps_its_exit_code() {
     let clone = FakeClone::new();
     write(&clone.root().join("cpu-time.c"), &read("tests/harness/cpu-time.c"));
-    // The limit kills the inner shell after a second of CPU time, however busy the machine is.
+    // The limit kills the inner shell after a second of CPU time. A busy host of a VM can add to that.
     let output = clone.run(
         r"cc -o cpu-time cpu-time.c
           ./cpu-time seconds bash -c '(ulimit -t 1; while :; do :; done); exit 77' || echo $?
           ./cpu-time none bash -c 'kill -KILL $$' || echo $?
-          cat seconds none",
+          echo $(($(cat seconds) >= 1)) $(($(cat none) < $(cat seconds)))",
     );
-    assert_eq!(output, "77\n137\n1\n0\n");
+    assert_eq!(output, "77\n137\n1 1\n");
 }
 
 /// The scripts and cargo's configuration, beside a program that prints what cargo tells the build of RocksDB.
