@@ -26,6 +26,9 @@ use crate::{
     server::{App, path::PathParameters},
 };
 
+/// How far ahead of the node's clock an erased range may start or end. A day allows "until midnight".
+const AHEAD_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
+
 /// A time range.
 #[derive(Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -48,7 +51,7 @@ struct Erasure {
 #[derive(Serialize, utoipa::ToSchema)]
 pub(crate) struct ErasureProgress {
     erasure: String,
-    /// Whether this replica and all configured or previously connected peers have confirmed. Never
+    /// Whether this replica and all configured peers and known members have confirmed. Never
     /// true while the cell is replacing or being replaced by another, which may hold a copy.
     complete: bool,
     replicas: Vec<ReplicaProgress>,
@@ -128,7 +131,8 @@ pub(crate) async fn erase_series(
     summary = "Erase a time range",
     description = "Permanently erases the viewer's activity in this time range, even if a device reports \
         it later. Requires `from_ms`, `to_ms` or both. If `from_ms` is absent or 0, this removes \
-        everything up to `to_ms`, including title ids, and ends any sessions opened by then.",
+        everything up to `to_ms`, including title ids, and ends any sessions opened by then. A \
+        time more than a day ahead of the node's clock gets 422.",
     params(ProfileParams, TimeRangeQuery, DurabilityQuery),
     responses((status = 202, description = "Erased on this node. Others will follow.",
         body = Erasure, headers(("Playmark-Dot"), ("Playmark-Durability"), ("Location")))),
@@ -144,6 +148,15 @@ pub(crate) async fn erase_history(
     if from_ms.is_none() && to_ms.is_none() {
         let fix = "is missing: send `from_ms`, `to_ms` or both, or erase the profile";
         return Err(Problem::invalid("from_ms", fix));
+    }
+    // A cutoff in microseconds, or with the wrong sign, would erase the whole history.
+    let latest_ms = app.node.now().wall.plus_ms(AHEAD_MS_MAX).as_ms();
+    for (field, time_ms) in [("from_ms", from_ms), ("to_ms", to_ms)] {
+        if time_ms.is_some_and(|time_ms| time_ms > latest_ms) {
+            let fix = "is more than a day ahead of this node's clock: send a past time in milliseconds since \
+                1970. To erase up to now, omit `to_ms` and send only `from_ms`";
+            return Err(Problem::invalid(field, fix));
+        }
     }
     let range_ms = check_time_range(from_ms, to_ms)?;
     scan_and_erase(&app, &auth, &profile, ErasureTarget::TimeRange(range_ms), durability).await

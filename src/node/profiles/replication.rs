@@ -15,7 +15,7 @@ pub struct ReplicationStatus {
     pub is_stored: bool,
     /// Whether the node has synced it.
     pub is_synced: bool,
-    /// Every peer that is configured, has a link, or had one, and whether it has confirmed a sync
+    /// Every peer that is configured or a known member, and whether it has confirmed a sync
     /// of the write over its current link.
     pub peers: Vec<(PeerStatus, bool)>,
 }

@@ -112,7 +112,8 @@ async fn erased_span_stays_erased_and_the_rest_remains() {
     assert!(!export.contains("nosferatu"), "{export}");
 
     node.store_position("caligari", 61_000).await;
-    let everything_before = node.delete(&format!("/v1/profiles/ada/history?to_ms={}", DAY_MS * 2)).await;
+    let in_an_hour_ms = Clock::wall().as_ms() + HOUR_MS;
+    let everything_before = node.delete(&format!("/v1/profiles/ada/history?to_ms={in_an_hour_ms}")).await;
     expect_erasure(&node, everything_before).await;
     assert_eq!(node.history_titles().await, Vec::<String>::new());
     let played_later = node.open_session("caligari").await;
@@ -133,6 +134,26 @@ async fn span_in_seconds_is_invalid_and_erases_nothing() {
     assert_eq!(node.history_titles().await, ["metropolis"]);
     expect_erasure(&node, node.delete("/v1/profiles/ada/history?from_ms=0").await).await;
     assert_eq!(node.history_titles().await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn span_far_in_the_future_is_invalid_and_erases_nothing() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    node.store_position("metropolis", 600_000).await;
+    let in_microseconds = DAY_MS * 1_000;
+    for time in [in_microseconds, Clock::wall().as_ms() + 25 * HOUR_MS] {
+        for (query, field) in [
+            (format!("to_ms={time}"), "to_ms"),
+            (format!("from_ms={DAY_MS}&to_ms={time}"), "to_ms"),
+            (format!("from_ms={time}"), "from_ms"),
+        ] {
+            let response = node.delete(&format!("/v1/profiles/ada/history?{query}")).await;
+            expect_invalid(response, field, &query).await;
+            // A read of such a range does no harm.
+            node.get_profile_path(&format!("plays?{query}")).await;
+        }
+    }
+    assert_eq!(node.history_titles().await, ["metropolis"]);
 }
 
 #[tokio::test]
