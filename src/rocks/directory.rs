@@ -15,18 +15,26 @@ use crate::error::store_error;
 const FORMAT: &str = "playmark store 7\n";
 const FORMAT_FILE: &str = "FORMAT";
 /// The first file that RocksDB creates. A directory with it contains a database.
-const CURRENT_FILE: &str = "CURRENT";
+pub(super) const CURRENT_FILE: &str = "CURRENT";
+
+const MISSING_FORMAT: &str = "the directory contains a database without the file FORMAT, so it is incomplete \
+    or not a playmark store: copy it again, or choose another directory";
+const MISSING_CURRENT: &str = "the store holds data, but the file CURRENT is missing: copy the store again, or \
+    create an empty CURRENT to let the node salvage it. See \"Damaged files\" in docs/operations/disks.md";
 
 /// Creates the directory if it does not exist, and checks that it contains a store of this format.
 pub(super) fn create_or_check(directory: &Path) -> Result<(), StoreError> {
     match read_or_write_format(directory) {
         Ok(Some(format)) => {
             check_format(directory, &format)?;
-            finish_creation(directory).map_err(|error| io_error(directory, &error))
+            let names = list_files(directory).map_err(|error| io_error(directory, &error))?;
+            // RocksDB would create a new database, and then delete the tables as obsolete.
+            if has_data(&names) && !names.contains(CURRENT_FILE) {
+                return Err(cannot_open(directory, &MISSING_CURRENT));
+            }
+            finish_creation(directory, &names).map_err(|error| io_error(directory, &error))
         }
-        Ok(None) => {
-            Err(cannot_open(directory, &"the directory contains a database that is not a playmark store"))
-        }
+        Ok(None) => Err(cannot_open(directory, &MISSING_FORMAT)),
         Err(error) if is_transient(&error) => Err(io_error(directory, &error)),
         Err(error) => Err(cannot_open(directory, &error)),
     }
@@ -40,7 +48,8 @@ fn read_or_write_format(directory: &Path) -> io::Result<Option<String>> {
     }
     let path = directory.join(FORMAT_FILE);
     if !fs::exists(&path)? {
-        if fs::exists(directory.join(CURRENT_FILE))? {
+        let names = list_files(directory)?;
+        if names.contains(CURRENT_FILE) || has_data(&names) {
             return Ok(None);
         }
         write_format(directory)?;
@@ -50,14 +59,18 @@ fn read_or_write_format(directory: &Path) -> io::Result<Option<String>> {
 
 /// Gives a database an empty write-ahead log if its creation was interrupted before the first one. RocksDB
 /// would take the missing log for damage.
-fn finish_creation(directory: &Path) -> io::Result<()> {
-    let names = list_files(directory)?;
+fn finish_creation(directory: &Path, names: &BTreeSet<String>) -> io::Result<()> {
     // RocksDB writes its options last, before the store can be used.
     let was_opened = names.iter().any(|name| name.starts_with("OPTIONS-"));
-    if names.contains(CURRENT_FILE) && !was_opened && !names.iter().any(|name| is_log(name)) {
+    if names.contains(CURRENT_FILE) && !was_opened && !has_data(names) {
         fs::write(directory.join("000001.log"), [])?;
     }
     Ok(())
+}
+
+/// Whether any of these files is a table or a write-ahead log.
+fn has_data(names: &BTreeSet<String>) -> bool {
+    names.iter().any(|name| Path::new(name).extension().is_some_and(|it| it == "sst") || is_log(name))
 }
 
 /// The names of the files in a directory.

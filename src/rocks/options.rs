@@ -165,6 +165,8 @@ pub(super) fn salvage_options(options: RocksOptions) -> Options {
     let mut database = database_options(options)
         .get_options_from_string("track_and_verify_wals=false")
         .expect("RocksDB knows the options");
+    // A new database would delete the tables of a store that has lost its file `CURRENT`.
+    database.create_if_missing(false);
     // With paranoid checks, one unreadable table keeps RocksDB from opening the others.
     database.set_paranoid_checks(false);
     database.set_wal_recovery_mode(DBRecoveryMode::SkipAnyCorruptedRecord);

@@ -9,7 +9,11 @@ use playmark_core::{
 use rocksdb::{DB, DBRawIterator, ErrorKind};
 
 use crate::{
-    RocksOptions, RocksReader, directory, error::store_error, family::Family, keys, options, values,
+    RocksOptions, RocksReader,
+    directory::{self, CURRENT_FILE},
+    error::store_error,
+    family::Family,
+    keys, options, values,
 };
 
 impl RocksReader {
@@ -27,7 +31,7 @@ impl RocksReader {
         let mut opened = DB::open_cf_descriptors(&database, directory, options::family_descriptors(options));
         let needs_repair = match &opened {
             Ok(db) => Family::ALL.iter().any(|family| has_unreadable_table(db, *family)),
-            Err(error) => error.kind() == ErrorKind::Corruption,
+            Err(error) => error.kind() == ErrorKind::Corruption || !fs::exists(directory.join(CURRENT_FILE))?,
         };
         if needs_repair {
             // The repair needs exclusive access.

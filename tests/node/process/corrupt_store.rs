@@ -7,7 +7,7 @@ use std::{
     process::Command,
 };
 
-use harness::{Node, ServeCommand, corrupt_log, corrupt_table, resume_point_path};
+use harness::{Node, ServeCommand, copy_directory, corrupt_log, corrupt_table, resume_point_path};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -72,6 +72,41 @@ async fn damaged_or_missing_log_with_a_closing_keeps_the_node_from_serving() {
         expect_refusal(&serve).await;
         accept_damage(&serve);
         assert_eq!(serve.start().await.position("film").await, Some(61_000));
+    }
+}
+
+/// RocksDB takes a directory without `CURRENT` for a new database, and deletes its tables.
+#[tokio::test]
+async fn store_with_missing_files_is_refused_and_keeps_its_data() {
+    let (home, node) = Node::start_in_temp_dir().await;
+    node.store_films(3).await;
+    node.run_command(&["purge"]).await.expect_success();
+    node.stop().await;
+    for (missing, named) in [
+        (&["CURRENT"][..], "CURRENT"),
+        (&["CURRENT", "MANIFEST", "OPTIONS", ".log"], "CURRENT"),
+        (&["CURRENT", "FORMAT"], "FORMAT"),
+        (&["MANIFEST"], "MANIFEST"),
+        (&["OPTIONS", ".log"], "DAMAGED"),
+    ] {
+        let copy = TempDir::new().unwrap();
+        copy_directory(&home.path().join("data"), copy.path()).await;
+        let serve = ServeCommand::new(copy.path());
+        for entry in fs::read_dir(serve.store()).unwrap().flatten() {
+            if missing.iter().any(|part| entry.file_name().to_string_lossy().contains(part)) {
+                fs::remove_file(entry.path()).unwrap();
+            }
+        }
+        let error = serve.try_start().await.err().expect("the node refuses the store");
+        assert!(error.contains(named), "{missing:?}: {error}");
+
+        fs::copy(home.path().join("data/store/FORMAT"), serve.store().join("FORMAT")).unwrap();
+        if named != "DAMAGED" {
+            fs::write(serve.store().join("CURRENT"), []).unwrap();
+        }
+        expect_refusal(&serve).await;
+        accept_damage(&serve);
+        serve.start().await.assert_has_films(3).await;
     }
 }
 
