@@ -119,8 +119,16 @@ impl Eviction {
             }
         }
         let stored = self.read_latest_stamps().await?;
+        let stamps: Vec<_> = stored.values().copied().collect();
         let Some(tombstone) = room.erase_oldest(profile, stored) else { return Ok(()) };
         let is_kept = self.quota.check_kept(self.stamp, tombstone.stamp);
+        // Log first, because a write that times out can still take effect.
+        tracing::warn!(
+            limit = self.quota.0,
+            titles = stamps.len(),
+            erased = stamps.iter().filter(|&&stamp| stamp <= tombstone.stamp).count(),
+            "profile exceeds limits.titles_per_profile: erasing its oldest titles in every region"
+        );
         self.node.write(vec![tombstone], DurabilityLevel::Process).await?;
         Ok(is_kept?)
     }

@@ -1,10 +1,10 @@
 //! The quota of titles per profile.
 //!
-//! The configuration refuses quotas this small, so these servers run in the test's process.
+//! The configuration refuses quotas this small, so most of these servers run in the test's process.
 
-use std::fs;
+use std::{fs, ops::Range};
 
-use harness::{anonymous_heartbeat, expect_problem, session_heartbeat, wait_until};
+use harness::{Node, anonymous_heartbeat, expect_problem, session_heartbeat, wait_until};
 use playmark_http::server::{HttpOptions, RequestGuard};
 use playmark_util::clock::Clock;
 use serde_json::{Value, json};
@@ -52,6 +52,33 @@ async fn quota_that_is_counted_at_random_erases_the_oldest_titles() {
     node.expect_no_position("film-0").await;
     assert_eq!(node.position("film-194").await, Some(610_000));
     fixture.stop().await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn node_with_a_lower_quota_logs_what_it_erases() {
+    let import = async |node: &Node, numbers: Range<u64>| {
+        let row = |number| json!({"profile": "ada", "content": format!("film-{number}"), "time_ms": 1_400_000_000_000_u64 + number, "position_ms": 1});
+        let lines: Vec<_> = numbers.map(|number| row(number).to_string()).collect();
+        for lines in lines.chunks(500) {
+            node.post("/v1/import", "application/x-ndjson", lines.join("\n"))
+                .await
+                .error_for_status()
+                .unwrap();
+        }
+    };
+    let (home, node) = Node::start_with_config("limits.titles_per_profile = 50000").await;
+    let mut titles = 10_500;
+    import(&node, 0..titles).await;
+    node.stop().await;
+
+    let node = Node::start_in(home.path()).await;
+    while node.position("film-0").await.is_some() {
+        import(&node, titles..titles + 200).await;
+        titles += 200;
+        assert!(titles < 20_000, "the node counts for one new title in 400");
+    }
+    node.wait_until_logged(&["WARN", "titles_per_profile", "limit=10000", "titles=1", "erased="]).await;
 }
 
 #[tokio::test]
