@@ -6,8 +6,8 @@ use playmark_core::{
     crdt::{Origin, ProfileId, Register, RegisterValue, Slot, Stamp, TitleId, WallTime},
     playback::{
         CLOCK_TOLERANCE_MS, CommandContext, ErasurePlan, ErasurePlanner, ErasureTarget, Margin,
-        PartialErasure, PartialErasures, PartialScope, Sample, Series, SessionId, Settings, TIME_MS_MAX,
-        TitleState, Tombstone, Write, close_profile,
+        PartialErasure, PartialErasures, PartialScope, ProfileState, Sample, Series, SessionId, Settings,
+        TIME_MS_MAX, TitleState, Tombstone, Write, close_profile,
         slot::{TOMBSTONE, WATCHED, session},
     },
 };
@@ -280,4 +280,52 @@ fn overlapping_spans_remove_a_register_with_one_write() {
     let key = title.key(session(SessionId::from_random(1)));
     stored.apply(&[Write { key, stamp: stamp(minute(1)), value: at(100_000).encode() }]);
     assert_eq!(PartialErasures::new(&entry.registers).remove_covered(&title, &stored.registers).len(), 1);
+}
+
+#[test]
+fn time_range_is_recovered_from_its_slot() {
+    let slot = |erasure: &PartialErasure| erasure.to_write(&title().profile).key.slot;
+    for (time_ms, golden) in
+        [(258, b"open\0\0\0\0\0\x01\0\0\0\0\x01\x02"), (259, b"past\0\0\0\0\0\x01\0\0\0\0\x01\x02")]
+    {
+        let tombstone = Tombstone::at(Stamp { time: WallTime::from_ms(time_ms), ..Stamp::default() });
+        let range = PartialErasure { scope: PartialScope::TimeRange(1, 258), tombstone };
+        assert_eq!(&slot(&range).id, golden);
+        assert_eq!(PartialErasure::from_slot(slot(&range)), Some(range));
+    }
+    let of_series = PartialErasure { scope: PartialScope::Series(series(0)), tombstone: Tombstone::CLOSED };
+    assert_eq!(PartialErasure::from_slot(slot(&of_series)), None);
+    assert_eq!(PartialErasure::from_slot(TOMBSTONE), None);
+}
+
+#[test]
+fn open_range_reaches_beyond_its_end_only_in_an_earlier_backup() {
+    let tombstone = Tombstone::at(stamp_ms(100, 9));
+    let untouched = ProfileState::default();
+    let erased = ProfileState { tombstone: Some(tombstone), ..ProfileState::default() };
+    let partly_erased = ProfileState {
+        partial_erasures: deletions(PartialScope::Series(series(0))),
+        ..ProfileState::default()
+    };
+    for (to_ms, backup, made_at_ms, end_ms) in [
+        (100, &untouched, 99, u64::MAX),
+        (20, &untouched, 99, 20),
+        // The backup of an isolated region.
+        (100, &untouched, 101, 100),
+        // The erasing node's clock was ahead.
+        (100, &erased, 99, 100),
+        (100, &partly_erased, 99, 100),
+    ] {
+        let erasure = PartialErasure { scope: PartialScope::TimeRange(10, to_ms), tombstone };
+        assert_eq!(
+            erasure.range_in_backup(backup.latest_erasure(), WallTime::from_ms(made_at_ms)),
+            Some(10..=end_ms)
+        );
+    }
+}
+
+#[test]
+fn restore_removes_a_late_report_that_the_backup_only_hides() {
+    let held = deletions(PartialScope::TimeRange(10, 20));
+    assert_eq!(held.remove_restored(&[], &title(), &[played(1, 15, &at(100_000))]).len(), 1);
 }

@@ -5,8 +5,11 @@
 //! accepts the request also removes what it has already stored: it writes a tombstone for each
 //! title in a series, and *blanks* each register in a time range. Data that arrives later stays on
 //! disk until a purge [removes it](PartialErasures::remove_covered).
+//!
+//! A profile *forgets* all but its [latest erasures](super::slot::PARTIAL_ERASURES_MAX). From then
+//! on, only those tombstones and blanks keep the data erased.
 
-use std::sync::Arc;
+use std::{ops::RangeInclusive, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -24,6 +27,11 @@ const FORMAT: u8 = 1;
 
 /// The value of a blanked register. It sorts above every real value, so it wins at the same stamp.
 const BLANK: &[u8] = &[0xFF];
+
+/// The first bytes of a time range's slot id, if it ends in the past or with its erasure. Its start
+/// and its end follow, in 48 bits each.
+const PAST_RANGE_TAG: &[u8; 4] = b"past";
+const OPEN_RANGE_TAG: &[u8; 4] = b"open";
 
 /// What a partial erasure covers, up to its stamp.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -54,11 +62,8 @@ impl PartialErasure {
     /// Returns the write that stores the erasure, replacing any earlier one with the same scope.
     pub fn to_write(&self, profile: &ProfileId) -> Write {
         let Tombstone { stamp, requested_at } = self.tombstone;
-        let digest: [u8; 32] = Sha256::digest(encode_named(FORMAT, &self.scope)).into();
-        let id = std::array::from_fn(|index| digest[index]);
-        let slot = Slot { kind: SlotKind::Tombstone.number(), id };
         Write {
-            key: profile.profile_entry().key(slot),
+            key: profile.profile_entry().key(self.slot()),
             stamp,
             value: encode_named(FORMAT, &(&self.scope, requested_at)).into(),
         }
@@ -71,6 +76,49 @@ impl PartialErasure {
         }
         let (scope, requested_at) = decode(FORMAT, &register.value).ok()?;
         Some(Self { scope, tombstone: Tombstone { stamp: register.stamp, requested_at } })
+    }
+
+    /// Recovers the erasure of a time range from its slot, which the change index still names after
+    /// the profile has forgotten it. It gets the earliest stamp that it can have had.
+    pub fn from_slot(slot: Slot) -> Option<Self> {
+        let (tag, times) = slot.id.split_first_chunk().filter(|_| slot.kind == TOMBSTONE.kind)?;
+        let decode_ms = |bytes: &[u8]| bytes.iter().fold(0, |ms, &byte| (ms << 8) | u64::from(byte));
+        let from_ms = decode_ms(&times[..6]);
+        let to_ms = decode_ms(&times[6..]);
+        let time = match tag {
+            OPEN_RANGE_TAG => WallTime::from_ms(to_ms),
+            PAST_RANGE_TAG => WallTime::from_ms(to_ms + 1),
+            _ => return None,
+        };
+        let tombstone = Tombstone::at(Stamp { time, ..Stamp::default() });
+        Some(Self { scope: PartialScope::TimeRange(from_ms, to_ms), tombstone })
+    }
+
+    /// Returns the event times to [blank](PartialErasures::remove_restored) in a backup that has
+    /// not seen this erasure, or `None` for a series. `latest` is the profile's latest erasure there.
+    pub fn range_in_backup(&self, latest: Option<Stamp>, made_at: WallTime) -> Option<RangeInclusive<u64>> {
+        let PartialScope::TimeRange(from_ms, to_ms) = self.scope else { return None };
+        // An open range also blanked whatever was dated ahead. Only an earlier backup is sure to hold
+        // no later activity. Clocks can be wrong, so its own erasures must confirm that it is earlier.
+        let erased_at = self.tombstone.stamp.time;
+        let is_earlier = made_at <= erased_at && latest.is_none_or(|stamp| stamp.time < erased_at);
+        Some(if self.is_open_range() && is_earlier { from_ms..=u64::MAX } else { from_ms..=to_ms })
+    }
+
+    fn slot(&self) -> Slot {
+        let bytes = match self.scope {
+            PartialScope::Series(_) => Sha256::digest(encode_named(FORMAT, &self.scope)).to_vec(),
+            PartialScope::TimeRange(from_ms, to_ms) => {
+                let tag = if self.is_open_range() { OPEN_RANGE_TAG } else { PAST_RANGE_TAG };
+                [tag, &from_ms.to_be_bytes()[2..], &to_ms.to_be_bytes()[2..]].concat()
+            }
+        };
+        Slot { kind: TOMBSTONE.kind, id: std::array::from_fn(|index| bytes[index]) }
+    }
+
+    /// Whether this is a time range that was erased "up to now", and so ends with its stamp.
+    fn is_open_range(&self) -> bool {
+        matches!(self.scope, PartialScope::TimeRange(_, to_ms) if to_ms == self.tombstone.stamp.time.as_ms())
     }
 
     fn is_time_range(&self) -> bool {
@@ -201,6 +249,25 @@ impl PartialErasures {
             writes.extend(erasures.series.map(|tombstone| tombstone.to_write(title)));
         }
         writes
+    }
+
+    /// Returns the writes that keep a restored title erased, however many erasures its profile then
+    /// forgets. `self` holds the backup's own erasures, and `ranges` the event times of those it missed.
+    pub fn remove_restored(
+        &self,
+        ranges: &[RangeInclusive<u64>],
+        title: &TitleId,
+        registers: &[(Slot, Register)],
+    ) -> Vec<Write> {
+        let mut writes =
+            blank(title, registers, |stamp| ranges.iter().any(|it| it.contains(&stamp.time.as_ms())));
+        writes.extend(self.remove_covered(title, registers));
+        writes
+    }
+
+    /// Whether the profile holds exactly this erasure.
+    pub fn contains(&self, erasure: &PartialErasure) -> bool {
+        self.0.as_ref().is_some_and(|erasures| erasures.contains(erasure))
     }
 
     /// Whether a write to a title with these `registers` would be hidden immediately.

@@ -27,7 +27,7 @@ pub const PARTIAL_ERASURES_MAX: usize = 128;
 /// 4 watched       zeros        Watched          the command's
 /// 5 dismissed     zeros        Dismissal        the command's
 /// 6 tombstone     zeros        Tombstone        the command's
-/// 6 tombstone     its hash     PartialErasure   the command's
+/// 6 tombstone     its scope    PartialErasure   the command's
 /// 7 settings      zeros        Settings         the command's
 /// 8 state         session      PlayerState      time, seq, session
 /// 9 next          zeros        a content id     time, seq, session, or the command's

@@ -31,8 +31,8 @@ use parking_lot::Mutex;
 use playmark_core::{
     cells::CellDescriptor,
     crdt::{
-        ContentId, Dot, IndexEntry, Key, Monotonic, Now, ProfileId, Register, Span, Stamp, TitleId, Version,
-        VersionVector, WallTime, decode, encode,
+        ContentId, Dot, IndexEntry, Key, Monotonic, Now, Origin, ProfileId, Register, Span, Stamp, TitleId,
+        Version, VersionVector, WallTime, decode, encode,
     },
     membership::ClusterId,
     playback::{PartialErasure, PartialScope, Tombstone, Write, slot::TOMBSTONE},
@@ -114,6 +114,8 @@ pub(super) enum LogLine {
         write: Write,
         /// When a node of the log's cluster accepted it.
         accepted_at: WallTime,
+        /// The dot of a time range's erasure.
+        dot: Option<Dot>,
     },
     Watermark(Watermark),
 }
@@ -151,6 +153,9 @@ struct LogRecord {
     writer: String,
     /// When a node accepted the erasure. A closed profile's stamp is not a real time.
     accepted_ms: WallTime,
+    /// The dot of a time range's erasure, which tells whether a backup already holds its blanks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    dot: Option<String>,
 }
 
 impl LogRecord {
@@ -173,6 +178,7 @@ impl LogRecord {
             profile: profile.clone(),
             content: if is_profile { None } else { Some(content.clone()) },
             requested_ms: Some(tombstone.requested_at).filter(|&requested_at| requested_at != time),
+            dot: matches!(scope, Some(PartialScope::TimeRange(..))).then(|| register.dot.to_string()),
             scope,
             time_ms: time,
             counter,
@@ -218,7 +224,8 @@ pub(super) fn visit_lines(
         let line = match serde_json::from_slice(&text) {
             Ok(JsonLine::Erasure(record)) => {
                 let accepted_at = record.accepted_ms;
-                record.into_write().map(|write| LogLine::Erasure { write, accepted_at })
+                let dot = record.dot.as_ref().and_then(|text| text.parse().ok());
+                record.into_write().map(|write| LogLine::Erasure { write, accepted_at, dot })
             }
             Ok(JsonLine::Watermark(watermark)) => Some(LogLine::Watermark(watermark)),
             Err(_) => None,
@@ -371,7 +378,9 @@ impl ErasureLog {
         for mut span in missing {
             loop {
                 let entries = self.read(store, |store| store.changes(span, ENTRIES_MAX))?;
-                log.write_all(self.read(store, |store| encode_erasures(store, &entries))?.as_bytes())?;
+                log.write_all(
+                    self.read(store, |store| encode_erasures(store, span.origin, &entries))?.as_bytes(),
+                )?;
                 match entries.last() {
                     Some((last, _)) if entries.len() == ENTRIES_MAX => span.after = *last,
                     Some(_) | None => break,
@@ -496,17 +505,30 @@ fn is_of_cluster(log: &Path, cluster: &str, cluster_id: ClusterId) -> bool {
 }
 
 /// Encodes the erasures among some index entries as lines.
-fn encode_erasures(store: &impl Read, entries: &[(Version, IndexEntry)]) -> Result<String, StoreError> {
+fn encode_erasures(
+    store: &impl Read,
+    origin: Origin,
+    entries: &[(Version, IndexEntry)],
+) -> Result<String, StoreError> {
     let mut lines = String::new();
-    for key in entries.iter().filter_map(|(_, entry)| entry.key.register()) {
-        if key.slot.kind == TOMBSTONE.kind
-            && let Some(tombstone) = store.register(&key)?
+    for &(version, ref entry) in entries {
+        if let Some(key) = entry.key.register()
+            && key.slot.kind == TOMBSTONE.kind
+            && let Some(tombstone) =
+                store.register(&key)?.or_else(|| recover_forgotten(&key, Dot { origin, version }))
             && let Some(erasure) = LogRecord::new(&key, &tombstone)
         {
             lines += &encode_line(&JsonLine::Erasure(erasure));
         }
     }
     Ok(lines)
+}
+
+/// Recovers a time range that its profile forgot before it was logged, from its index entry. Other
+/// erasures that are gone need no line, because logged tombstones cover their titles.
+fn recover_forgotten(key: &Key, dot: Dot) -> Option<Register> {
+    let Write { stamp, value, .. } = PartialErasure::from_slot(key.slot)?.to_write(&key.title.profile);
+    Some(Register::new(key, stamp, dot, value))
 }
 
 /// Opens a log for appending, and removes any incomplete last line left by a power cut.
@@ -533,7 +555,6 @@ mod tests {
     use std::sync::Arc;
 
     use playmark_core::{
-        crdt::Origin,
         playback::Series,
         store::{Batch, CommitMode, MemoryStore, Store},
     };
@@ -654,6 +675,7 @@ mod tests {
             (range(10, 20, 500), range(9, 20, 600), true),
             (range(10, 20, 500), range(11, 30, 600), false),
             (range(10, 20, 500), range(5, 19, 600), false),
+            (range(10, 20, 500), tombstone("ada", None, 600), true),
             (film.clone(), tombstone("ada", None, 500), true),
             // An erasure up to an earlier date.
             (film.clone(), tombstone("ada", None, 499), false),
@@ -670,6 +692,19 @@ mod tests {
             let kept = read(&log.file(&store).unwrap().0).unwrap();
             assert_eq!(kept, if is_dropped { vec![second] } else { vec![first, second] });
         }
+    }
+
+    #[test]
+    fn update_logs_more_erasures_than_it_reads_at_a_time() {
+        let directory = tempfile::TempDir::new().unwrap();
+        let log = ErasureLog::new(directory.path(), "eu-1", "demo", Clock::start());
+        let mut store = new_store();
+        for version in (1..).take(ENTRIES_MAX + 1) {
+            commit(&mut store, &tombstone(&format!("viewer {version}"), None, 5), version);
+        }
+        let reader = Arc::downgrade(&store);
+        log.update(&reader, &store.vector().unwrap(), Watermarking::Never).unwrap();
+        assert_eq!(read(&log.file(&reader).unwrap().0).unwrap().len(), ENTRIES_MAX + 1);
     }
 
     /// Commits a write with its index entry, and returns the new vector.

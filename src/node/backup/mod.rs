@@ -21,6 +21,7 @@
 
 mod erasure_log;
 mod log_task;
+mod replay;
 mod restore;
 mod retention;
 mod schedule;

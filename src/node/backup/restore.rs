@@ -8,12 +8,8 @@ use std::{
 };
 
 use playmark_core::{
-    cells::CellDescriptor,
-    crdt::{WallTime, WriteResult},
+    crdt::WallTime,
     membership::{ClusterIdentity, Standing},
-    playback::Write,
-    replica::{INDEX_MEMORY_BYTES, Linger, Replica, ReplicaOptions, StartMode},
-    store::{CommitMode, Store},
 };
 use playmark_rocks::{RocksOptions, RocksStore};
 use playmark_util::{clock::Clock, durable};
@@ -22,8 +18,9 @@ use super::{
     ERASURES_EXTENSION, Manifest, STORE, copy_synced,
     erasure_log::{LogLine, Watermark, visit_lines},
     file_error, hash_file, list_directory, read_manifest,
+    replay::{LogFile, replay},
 };
-use crate::{identity, options::RETAIN_RULE};
+use crate::identity;
 
 /// Age up to which a log counts as current. A running node appends a watermark every minute.
 const CURRENT_LOG_AGE_MAX: Duration = Duration::from_mins(5);
@@ -170,9 +167,10 @@ fn restore_into(
         TargetCluster::Own => Standing::Copy,
         TargetCluster::Any => Standing::New,
     };
+    // The manifest's ID counts, not the store's: a rollback edits it to start a new cluster.
     identity::save_cluster(&mut store, ClusterIdentity { id: manifest.cluster_id, standing })?;
     identity::replace_replica_id(&mut store, options.mode == RestoreMode::LastCopy)?;
-    let erasures = apply_erasures(store, logs)?;
+    let erasures = replay(store, WallTime::from_ms(manifest.made_at_ms), logs)?;
     let store = data.join(STORE);
     durable::rename(&copy, &store).map_err(file_error(&store))?;
     Ok(erasures)
@@ -188,13 +186,6 @@ struct ErasureLogs {
     own_end: Option<WallTime>,
     /// The time up to which all cells that now serve the backup's profiles have logs, or a cell that has none.
     complete_up_to: Result<WallTime, String>,
-}
-
-/// A log that a restore applies.
-struct LogFile {
-    path: PathBuf,
-    /// Erasures that were accepted before this time do not concern the backup.
-    applies_from: WallTime,
 }
 
 /// What the watermarks of all logs in a directory say about their clusters.
@@ -335,45 +326,6 @@ fn read_watermarks(log: &Path) -> io::Result<Vec<Watermark>> {
         Ok(())
     })?;
     Ok(watermarks)
-}
-
-/// Applies logged erasures. Returns the number of those that the backup lacked.
-fn apply_erasures(mut store: RocksStore, logs: &[LogFile]) -> anyhow::Result<usize> {
-    let now = Clock::start().now();
-    // An incarnation without peers. It does not change whether the store has caught up.
-    let options = ReplicaOptions {
-        id: identity::load_replica_id(&mut store)?,
-        region: "offline".parse().expect("it is a region's name"),
-        origin: identity::new_origin(),
-        boot_id: None,
-        retain_rule: RETAIN_RULE,
-        linger: Linger::NONE,
-        start_mode: StartMode::Join,
-        solo_timeout: Duration::MAX,
-        index_memory_bytes: INDEX_MEMORY_BYTES,
-    };
-    let CellDescriptor { shards, .. } = CellDescriptor::read(store.reader())?;
-    let mut replica = Replica::open(options, store, now)?;
-    let mut applied = 0;
-    for log in logs {
-        visit_lines(&log.path, |line, _| {
-            let LogLine::Erasure { write: Write { key, stamp, value }, accepted_at } = line else {
-                return Ok(());
-            };
-            if accepted_at < log.applies_from || !shards.has_profile(&key.title.profile) {
-                return Ok(());
-            }
-            let result = replica.write(&key, stamp, value, now).map_err(io::Error::other)?;
-            applied += usize::from(result == WriteResult::Stored);
-            while replica.is_stage_full() || replica.is_pruning() {
-                replica.commit(CommitMode::Buffered, now).map_err(io::Error::other)?;
-            }
-            Ok(())
-        })
-        .map_err(file_error(&log.path))?;
-    }
-    replica.commit(CommitMode::Synced, now)?;
-    Ok(applied)
 }
 
 #[cfg(test)]

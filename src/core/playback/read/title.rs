@@ -42,6 +42,11 @@ impl ProfileState {
         self.tombstone.map(|tombstone| tombstone.stamp)
     }
 
+    /// The stamp of the latest erasure of the profile, a series or a time range.
+    pub fn latest_erasure(&self) -> Option<Stamp> {
+        self.erased_up_to().max(self.partial_erasures.latest())
+    }
+
     /// Whether the service has closed the profile. That is final.
     pub fn is_closed(&self) -> bool {
         self.tombstone == Some(Tombstone::CLOSED)
@@ -131,8 +136,7 @@ impl TitleState {
     /// seen, through any node and with any clock.
     pub fn next_time(&self, now: WallTime) -> WallTime {
         let known = self.registers.iter().map(|(_, register)| register.stamp).max();
-        let erased = self.profile.erased_up_to().max(self.profile.partial_erasures.latest());
-        let latest = known.max(erased).max(self.latest_blanked);
+        let latest = known.max(self.profile.latest_erasure()).max(self.latest_blanked);
         latest.map_or(now, |latest| latest.time.plus_ms(1).max(now))
     }
 
