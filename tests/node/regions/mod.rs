@@ -17,5 +17,6 @@ mod origins;
 mod purges;
 mod rejected_peers;
 mod replication;
+mod restores;
 mod unreachable;
 mod verify;
