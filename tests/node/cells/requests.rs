@@ -47,6 +47,18 @@ async fn mixed_batch_is_stored_in_the_cell_of_each_profile() {
 }
 
 #[tokio::test]
+async fn mixed_batch_reports_the_lowest_durability_of_its_cells() {
+    let service = Service::start(TWO_CELLS).await;
+    for (position_ms, paused) in [(100_000, 0), (200_000, 1)] {
+        let mut batch = ["a", "b"].map(|cell| heartbeat(&service.cell(cell).profile(), position_ms));
+        // Only the cell with the pause syncs.
+        batch[paused]["event"] = json!("paused");
+        let response = service.cell("a").post_heartbeat(&json!(batch)).await;
+        assert_eq!(response.headers()["playmark-durability"], "process");
+    }
+}
+
+#[tokio::test]
 async fn viewer_over_the_write_limit_does_not_fail_a_mixed_batch() {
     let service = Service::start_with_config(TWO_CELLS, "limits.subject_requests_per_s = 1").await;
     let node = service.cell("a");

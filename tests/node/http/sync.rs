@@ -323,6 +323,8 @@ async fn response_has_the_durability_that_was_reached() {
         assert_eq!(response.status(), StatusCode::OK, "{query}");
         assert_eq!(response.headers()["playmark-durability"], durability, "{query}");
     }
+    let empty = node.post_json("/v1/sync?durability=replicated", &json!({"profile": "ada"})).await;
+    assert_eq!(empty.headers()["playmark-durability"], "synced");
     let response = node.post_json("/v1/sync?durability=forever", &body).await;
     expect_invalid(response, "durability", "no durability").await;
 }

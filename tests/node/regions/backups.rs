@@ -145,6 +145,8 @@ async fn restored_node_serves_only_after_it_has_caught_up_with_its_peers() {
     assert!(output.contains("already belongs to a cluster"), "other nodes may have newer data: {output}");
     let output = us.run_command(&["backup"]).await.expect_failure(1);
     assert!(output.contains("(unavailable)"), "the backup would be incomplete: {output}");
+    // A log with a watermark would claim that the node knows all erasures so far.
+    assert!(erasure_log(backups.path()).to_str().unwrap().contains("/eu-1."));
     eu.signal("CONT").await;
     us.wait_until_ready().await;
     assert_eq!(us.position("film").await, Some(75_000), "from its first response on");

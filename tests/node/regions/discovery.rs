@@ -119,6 +119,15 @@ async fn removed_node_disappears_at_all_nodes() {
 }
 
 #[tokio::test]
+async fn removal_is_not_confirmed_by_a_node_that_is_down() {
+    let cluster = DiscoveredCluster::start().await;
+    cluster.ap.stop().await;
+    cluster.eu.stop().await;
+    let output = cluster.us.run_command(&["remove", "ap-1", "--force"]).await.expect_success();
+    assert!(output.contains("confirmed by us-1.us\n") && output.contains("reconnect: eu-1.eu"), "{output}");
+}
+
+#[tokio::test]
 async fn removal_survives_a_kill_right_after_its_answer() {
     let cluster = DiscoveredCluster::start().await;
     cluster.ap.kill().await;

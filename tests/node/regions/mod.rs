@@ -19,4 +19,6 @@ mod rejected_peers;
 mod replication;
 mod restores;
 mod unreachable;
+#[cfg(target_os = "linux")]
+mod unsynced;
 mod verify;

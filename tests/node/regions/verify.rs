@@ -44,6 +44,17 @@ async fn verify_names_a_row_that_one_node_has_lost() {
     verify(&[&first]).await.expect_failure(2);
 }
 
+/// As during a partition, or between a restored node and one that it refuses.
+#[tokio::test]
+#[ignore = "slow"]
+async fn verify_fails_while_a_write_has_not_reached_every_node() {
+    let (_first_home, first) = Node::start_in_temp_dir().await;
+    let (_second_home, second) = Node::start_in_temp_dir().await;
+    first.store_position("film", 61_000).await;
+    let output = verify(&[&first, &second]).await.expect_failure(1);
+    assert!(output.contains("had writes in flight"), "{output}");
+}
+
 /// A shard with more registers than a page.
 #[tokio::test]
 #[ignore = "slow"]
