@@ -77,7 +77,6 @@ for profile, expected in before.items():
     backup = backups[profile]
     replacements = {
         "/backups/eu-1-1795623248758": str(backup),
-        "1795623248758": backup.name.rsplit("-", 1)[1],
         "PROFILE=ada": f"PROFILE={profile}",
         "127.0.0.1:7080": node.address,
         "127.0.0.1:7081": node.admin_address,
@@ -85,17 +84,25 @@ for profile, expected in before.items():
         # `kill` must reach the node, not the shell of a function. The port after the free one may be in use.
         "playmark serve": 'PLAYMARK_ADMIN__LISTEN=127.0.0.1:0 "$PLAYMARK_BIN" serve',
     }
-    # Ends the second node if a command fails.
     # A closed profile returns only under a new id, so the last way is not for it.
     is_closed = profile == "cy"
     commands = blocks("operations/undo.md")[: -1 if is_closed else None]
-    paste("".join(commands), replacements, "trap 'kill $(jobs -p) 2>/dev/null || true' EXIT")
+    paste("".join(commands), replacements)
     assert history(f"{profile}-2") == expected, [profile, history(f"{profile}-2"), expected]
     if is_closed:
         continue
     assert without_times(history(profile)) == without_times(expected), [profile, history(profile), expected]
     watch(profile, "metropolis", 3_000_000)
     assert history(profile)[0]["position_ms"] == 3_000_000
+
+# After a slip, the last block must erase nothing, even in a terminal, which carries on after errors.
+export, merge, _, replace = blocks("operations/undo.md")
+intact = {profile: history(profile) for profile in ("bo", "di")}
+for slip in "rm right.jsonl", "echo {} >now.jsonl", "PROFILE=bo":
+    output = paste(f"{export}{merge}set +eu\n{slip}\n{replace}true", replacements)
+    assert "is not a complete export" in output, output
+    assert {profile: history(profile) for profile in intact} == intact, slip
+
 for profile in "ada", "ada-2":
     assert node.get(f"/v1/profiles/{profile}/settings")["completed_percent"] == 90
 print("four profiles are as before their mistakes, with what their viewers have watched since")
