@@ -63,10 +63,6 @@ async fn check_history(seed: u64) {
     let mut backups = Vec::new();
     for round in 0..=BACKUPS {
         join_all(viewers.iter_mut().map(Viewer::act)).await;
-        // Filling a profile takes seconds, so only one history in ten does it.
-        if seed % 10 == 1 && round < 2 {
-            viewers.first_mut().unwrap().import_most_of_the_quota().await;
-        }
         if rng.random_bool(0.5) {
             node.run_command(&["purge"]).await.expect_success();
         }
@@ -83,6 +79,33 @@ async fn check_history(seed: u64) {
             viewer.check(&backup, &restored).await;
         }
     }
+}
+
+/// The profile also exceeds the batch sizes of erasures, commits and the restore.
+#[tokio::test]
+#[ignore = "slow"]
+async fn restore_applies_the_quota_and_a_large_erasure_to_a_full_profile() {
+    let home = TempDir::new().unwrap();
+    let node = with_backups(ServeCommand::new(home.path())).start().await;
+    let mut ada = Viewer::new(&node, "ada", 0);
+    let film = |ada: &Viewer, number| ada.row(&format!("film-{number}"), FIRST_DAY_MS + number);
+    let mut titles = 10_000;
+    ada.import((0..titles).map(|number| film(&ada, number)).collect()).await;
+    let backup = create_backup(&node).await;
+    ada.record(&backup).await;
+
+    while node.position("film-0").await.is_some() {
+        ada.import((titles..titles + 200).map(|number| film(&ada, number)).collect()).await;
+        titles += 200;
+        assert!(titles < 20_000, "the node counts for one new title in 400");
+    }
+    let left = ada.export(&node).await;
+    ada.expect_erased(|register| !left.contains(register));
+    ada.erase_range(FIRST_DAY_MS + 1_000..=FIRST_DAY_MS + 9_900).await;
+    ada.erase_many_days(1).await;
+    create_backup(&node).await;
+    let (_home, restored) = start_restored(&backup, "local").await;
+    ada.check(&backup, &restored).await;
 }
 
 /// The node with the log learns of the erasures only after the profile has forgotten the first ones.
@@ -300,21 +323,6 @@ impl<'a> Viewer<'a> {
             row["watched"] = json!(true);
         }
         self.import(rows).await;
-    }
-
-    /// Also exceeds the batch sizes of erasures, commits, the log and the restore.
-    async fn import_most_of_the_quota(&mut self) {
-        let mut rows = Vec::new();
-        for _ in 0..9_000 {
-            let time_ms = self.rng.random_range(day_ms(0)..day_ms(DAYS));
-            rows.push(self.row(&format!("extra-{time_ms}"), time_ms));
-        }
-        self.import(rows).await;
-        let export = self.node.get_text(&format!("/v1/profiles/{}/export", self.profile)).await;
-        let profile: Value = serde_json::from_str(export.lines().next().unwrap()).unwrap();
-        if let Some(erased_ms) = profile["erased"]["time_ms"].as_u64() {
-            self.expect_erased(|it| it.time_ms <= erased_ms);
-        }
     }
 
     async fn import(&self, rows: Vec<Value>) {
