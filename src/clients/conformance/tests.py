@@ -29,6 +29,8 @@ DRAG_STEP_S = 0.05
 DRAG_SEEKS = 60
 # After playing this long, a film must not be moved.
 LATE_MAX_S = 60
+# The app's timers stop for this long. At double speed, the film then moves by over a minute.
+BACKGROUND_S = 33
 # With a second for a busy machine. That is still less than the 4 s of a request.
 WAIT_MAX_S = WAIT_S + 1
 # What a viewer notices of a client that sends too much.
@@ -207,6 +209,58 @@ def killed_after_waking(stage, tv):
     stage.wait_for_queue()
     noticed = "What the viewer watched before the TV slept is lost."
     stage.expect_position(noticed, slept_at_ms - KILL_LOSS_MS, up_to_ms=slept_at_ms + 1_000)
+
+
+@test("sleep")
+def background_playback(stage, tv):
+    """The film plays on at double speed while the app's timers are stopped. Early on, the phone plays it briefly."""
+    continue_film(stage, tv)
+    stage.pass_time(LATER_S)
+    stage.phone_stops_at(1_010)
+    stage.pass_time(BACKGROUND_S - LATER_S)
+    reached_ms = tv.position_ms + 2 * BACKGROUND_S * 1_000
+    tv.report("playing", reached_ms)
+    tv.play(2)
+    tv.stop()
+    stage.expect_position("What the viewer heard with the screen off is lost.", reached_ms + 2_000)
+
+
+@test("sleep")
+def sleep_after_background_playback(stage, tv):
+    """The film plays on while the app's timers are stopped. Then the TV sleeps while the phone plays."""
+    continue_film(stage, tv)
+    stage.pass_time(BACKGROUND_S)
+    with tv.asleep():
+        stage.phone_stops_at(2_400)
+    tv.report("paused", tv.position_ms + BACKGROUND_S * 1_000)
+    tv.stop()
+    stage.wait_for_queue()
+    stage.expect_position("The film jumps back to where the TV fell asleep.", 2_400_000)
+
+
+def kill_after_background_playback(stage, tv, rate):
+    continue_film(stage, tv)
+    stage.go_offline()
+    stage.pass_time(BACKGROUND_S)
+    reached_ms = tv.position_ms + round(rate * BACKGROUND_S * 1_000)
+    tv.report("paused", reached_ms)
+    stage.pass_time(2)
+    tv.kill()
+    stage.go_online()
+    stage.wait_for_queue()
+    stage.expect_position("What the viewer heard with the screen off is lost.", reached_ms)
+
+
+@test("offline-use")
+def killed_after_background_playback(stage, tv):
+    """Offline, the film plays on at double speed while the app's timers are stopped. The app pauses and is killed."""
+    kill_after_background_playback(stage, tv, rate=2)
+
+
+@test("offline-use")
+def killed_after_slow_background_playback(stage, tv):
+    """Like `killed-after-background-playback`, but at half speed, so that the rest of the gap looks like sleep."""
+    kill_after_background_playback(stage, tv, rate=0.5)
 
 
 @test("retries")

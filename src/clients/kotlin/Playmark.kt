@@ -48,7 +48,8 @@ private const val BACKOFF_MIN_MS = 1_000L
 private const val BACKOFF_MAX_MS = 60_000L
 private const val DRAG_GAP_MS = 400L // closer seeks are a drag of the slider. Its last position waits this long
 private const val SAVE_INTERVAL_MS = 5_000 // between two writes while a title plays, to spare the flash memory
-private const val STEP_MAX_MS = 60_000 // a longer step between two samples is a jump, not playing time
+private const val STEP_MAX_MS = 60_000L // a longer step between two samples is a jump, unless there was time to play it
+private const val RATE_MAX = 4 // the fastest playback that can explain such a step
 private const val DRIFT_MAX_MS = 1_000 // the position of a player that stands still can change by this much
 private const val PLAYED_MIN_MS = 3_000 // a shorter viewing leaves no position, as at the nodes
 private const val COUNTS_FROM_MS = 90_000 // an earlier position replaces another only if deliberate, as at the nodes
@@ -239,6 +240,7 @@ class Playmark(
         /** Marks the title as watched while it is loaded. Call it if the viewer skips to the next episode. */
         fun markWatched(): Unit = synchronized(lock) {
             keepPosition()
+            noteAwake()
             // With the position, the player can run on for a moment without undoing the mark.
             val mark = JSONObject().put("watched", true).put("position_ms", lastPositionMs)
             enqueueCommand(currentTimeline(), ++seq, mark.put("series", series).put("next", next))
@@ -263,10 +265,11 @@ class Playmark(
         }
 
         /** Asks again, without waiting, after a gap in the reports that playback does not explain. See "Sleep". */
-        private fun askAfterSleep(playedStepMs: Long) {
-            val gapMs = maxOf(monotonicMs() - awakeMs, wallMs() - awakeWallMs)
-            if (gapMs - playedStepMs > SLEEP_MIN_MS) openQuestion(lastPositionMs)
-            noteAwake()
+        private fun askAfterSleep(positionMs: Long, playedStepMs: Long) {
+            // What played in the background keeps the time from before the gap. It then cannot overwrite what another
+            // device has played since, and need not wait for the answer.
+            if (playedStepMs > 0) addSample(Event.PLAYING, positionMs, isActivity = true)
+            openQuestion(lastPositionMs)
         }
 
         private fun noteAwake() {
@@ -350,7 +353,6 @@ class Playmark(
         private fun keepPosition() {
             question?.close()
             moveMs = null
-            noteAwake()
         }
 
         /** Returns the length to report. It does not shrink if a stream breaks off. */
@@ -373,24 +375,34 @@ class Playmark(
                 isChoice -> deliberate = true
                 stepMs < -DRIFT_MAX_MS -> deliberate = false // the player has fallen back, for example to 0
             }
-            val playedStepMs = if (stepMs in 1..STEP_MAX_MS && !isChoice) stepMs else 0
+            // With the screen off, a title may play for hours without a report.
+            val gapMs = maxOf(monotonicMs() - awakeMs, wallMs() - awakeWallMs)
+            val playedStepMs = if (stepMs in 1..maxOf(STEP_MAX_MS, RATE_MAX * gapMs) && !isChoice) stepMs else 0
             playedMs += playedStepMs
             question?.takeIf { playedMs - it.playedMs >= QUESTION_MS }?.close()
 
             // Only activity gets a new time. Otherwise a paused television would win over the phone.
             val isActivity = isChoice || stepMs != 0L || seq == 0
-            if (isActivity || event == Event.PLAYING) askAfterSleep(playedStepMs)
+            if (isActivity || event == Event.PLAYING) {
+                val hasSlept = gapMs - playedStepMs > SLEEP_MIN_MS
+                if (hasSlept && !isChoice && event != Event.ENDED) askAfterSleep(currentMs, playedStepMs)
+                noteAwake()
+            }
             if (isActivity) {
                 timeline = currentTimeline()
                 elapsedMs = checkNotNull(timeline.elapsedMs(monotonicMs()))
             } else if (event == Event.PLAYING) {
                 return // the player is stalled
             }
-            lastPositionMs = currentMs
+            addSample(event, currentMs, isActivity)
+        }
+
+        private fun addSample(event: Event, positionMs: Long, isActivity: Boolean) {
+            lastPositionMs = positionMs
             lastEvent = event
 
             val sample = Sample(
-                ++seq, elapsedMs, event, currentMs, lengthMs, isLive, playedMs, deliberate, series, next, creditsMs,
+                ++seq, elapsedMs, event, positionMs, lengthMs, isLive, playedMs, deliberate, series, next, creditsMs,
             )
             timeline.question = question
             timeline.state = ownState

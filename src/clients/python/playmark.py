@@ -43,7 +43,8 @@ BACKOFF_MIN_MS = 1_000
 BACKOFF_MAX_MS = 60_000
 DRAG_GAP_MS = 400  # seeks that are closer together are a drag of the slider. Its last position waits this long
 SAVE_INTERVAL_MS = 5_000  # between two writes while a title plays, because the file may be in flash memory
-STEP_MAX_MS = 60_000  # a longer step between two samples is a jump, not playing time
+STEP_MAX_MS = 60_000  # a longer step between two samples is a jump, unless there was time to play it
+RATE_MAX = 4  # the fastest playback that can explain such a step
 DRIFT_MAX_MS = 1_000  # the position of a player that stands still can change by this much
 PLAYED_MIN_MS = 3_000  # a shorter viewing leaves no position, as at the nodes
 COUNTS_FROM_MS = 90_000  # an earlier position replaces no other unless the viewer chose it, as at the nodes
@@ -465,6 +466,7 @@ class Session:
         """Marks the title as watched while it is loaded. Call it if the viewer skips to the next episode."""
         with self._playmark._lock:
             self._keep_position()
+            self._note_awake()
             self._seq += 1
             # With the position, the player can run on for a moment without undoing the mark.
             mark = {"watched": True, "position_ms": self._position_ms}
@@ -489,12 +491,13 @@ class Session:
         self._note_awake()
         self._playmark._send_soon()
 
-    def _ask_after_sleep(self, played_ms: int) -> None:
+    def _ask_after_sleep(self, position_ms: int, played_ms: int) -> None:
         """Asks again, without waiting, after a gap in the reports that playback does not explain. See "Sleep"."""
-        gap_ms = self._playmark._age_ms(self._awake_ms, self._awake_wall_ms)
-        if gap_ms - played_ms > SLEEP_MIN_MS:
-            self._open_question(self._position_ms)
-        self._note_awake()
+        # What played in the background keeps the time from before the gap. It then cannot overwrite what another
+        # device has played since, and need not wait for the answer.
+        if played_ms:
+            self._add_sample("playing", position_ms, is_activity=True)
+        self._open_question(self._position_ms)
 
     def _note_awake(self) -> None:
         self._awake_ms = monotonic_ms()
@@ -549,7 +552,6 @@ class Session:
         if self._question:
             self._question.close()
         self._move_ms = None
-        self._note_awake()
 
     def _full_length(self, position_ms: int, duration_ms: int | None) -> int | None:
         """Returns the length to report. It does not shrink if a stream breaks off."""
@@ -568,7 +570,9 @@ class Session:
             position_ms = self._position_ms
             step_ms = 0
         is_choice = event in ("seeked", "restarted")
-        played_ms = step_ms if 0 < step_ms <= STEP_MAX_MS and not is_choice else 0
+        # With the screen off, a title may play for hours without a report.
+        gap_ms = self._playmark._age_ms(self._awake_ms, self._awake_wall_ms)
+        played_ms = step_ms if 0 < step_ms <= max(STEP_MAX_MS, RATE_MAX * gap_ms) and not is_choice else 0
         self._played_ms += played_ms
         if is_choice:
             self._deliberate = True
@@ -578,12 +582,17 @@ class Session:
         # Only activity gets a new time. Otherwise a paused television would win over the phone.
         is_activity = is_choice or step_ms != 0 or self._seq == 0
         if is_activity or event == "playing":
-            self._ask_after_sleep(played_ms)
+            if gap_ms - played_ms > SLEEP_MIN_MS and not is_choice and event != "ended":
+                self._ask_after_sleep(position_ms, played_ms)
+            self._note_awake()
         if is_activity:
             self._timeline = self._current_timeline()
             self._elapsed_ms = self._timeline.elapsed_ms
         elif event == "playing":
             return  # the player is stalled
+        self._add_sample(event, position_ms, is_activity)
+
+    def _add_sample(self, event: Event, position_ms: int, is_activity: bool) -> None:
         self._position_ms = position_ms
         self._event = event
         self._seq += 1

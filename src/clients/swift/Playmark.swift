@@ -228,6 +228,7 @@ public final class Playmark {
         /// Marks the title as watched while it is loaded. Call it if the viewer skips to the next episode.
         public func markWatched() {
             keepPosition()
+            awake = .now
             sample.seq += 1
             // With the position, the player can run on for a moment without undoing the mark.
             let mark = Command(watched: true, series: sample.series, next: sample.next, positionMs: sample.positionMs)
@@ -253,9 +254,11 @@ public final class Playmark {
         }
 
         /// Asks again, without waiting, after a gap in the reports that playback does not explain. See "Sleep".
-        private func askAfterSleep(playedMs: Int64) {
-            if awake.millisecondsAgo - playedMs > Limit.sleepMs { openQuestion(homeMs: sample.positionMs) }
-            awake = .now
+        private func askAfterSleep(positionMs: Int64, playedMs: Int64) {
+            // What played in the background keeps the time from before the gap. It then cannot overwrite what another
+            // device has played since, and need not wait for the answer.
+            if playedMs > 0 { addSample(.playing, positionMs: positionMs, isActivity: true) }
+            openQuestion(homeMs: sample.positionMs)
         }
 
         /// Requests a session, for its resume point and its token. See "Asking for the resume point".
@@ -337,7 +340,6 @@ public final class Playmark {
         private func keepPosition() {
             question?.close()
             moveMs = nil
-            awake = .now
         }
 
         /// Returns the length to report. It does not shrink if a stream breaks off.
@@ -354,29 +356,40 @@ public final class Playmark {
         private func takeSample(_ event: Event, positionMs: Int64) {
             let staysStill = sample.event != .playing && [.paused, .stopped, .failed].contains(event)
             let isDrift = staysStill && abs(positionMs - sample.positionMs) <= Limit.driftMs
-            let stepMs = isDrift ? 0 : positionMs - sample.positionMs
+            let positionMs = isDrift ? sample.positionMs : positionMs
+            let stepMs = positionMs - sample.positionMs
             let isChoice = event == .seeked || event == .restarted
             if isChoice {
                 sample.deliberate = true
             } else if stepMs < -Limit.driftMs {
                 sample.deliberate = false  // the player has fallen back, for example to 0 after an error
             }
-            let playedMs = (1...Limit.stepMs).contains(stepMs) && !isChoice ? stepMs : 0
+            // With the screen off, a title may play for hours without a report.
+            let gapMs = awake.millisecondsAgo
+            let playedMs = (1...max(Limit.stepMs, Limit.rate * gapMs)).contains(stepMs) && !isChoice ? stepMs : 0
             sample.playedMs += playedMs
             if let question, sample.playedMs - question.playedMs >= Limit.questionMs { question.close() }
 
             // Only activity gets a new time. Otherwise a paused television would win over the phone.
             let isActivity = isChoice || stepMs != 0 || sample.seq == 0
-            if isActivity || event == .playing { askAfterSleep(playedMs: playedMs) }
+            if isActivity || event == .playing {
+                let hasSlept = gapMs - playedMs > Limit.sleepMs
+                if hasSlept, !isChoice, event != .ended { askAfterSleep(positionMs: positionMs, playedMs: playedMs) }
+                awake = .now
+            }
             if isActivity {
                 timeline = timeline.successor ?? timeline
                 sample.elapsedMs = timeline.elapsedMs ?? 0
             } else if event == .playing {
                 return  // the player is stalled
             }
+            addSample(event, positionMs: positionMs, isActivity: isActivity)
+        }
+
+        private func addSample(_ event: Event, positionMs: Int64, isActivity: Bool) {
             sample.seq += 1
             sample.event = event
-            sample.positionMs += stepMs
+            sample.positionMs = positionMs
 
             timeline.question = question
             timeline.state = ownState
@@ -573,7 +586,8 @@ private enum Limit {
     static let backoff = Duration.seconds(1)...Duration.seconds(60)
     static let dragGap = Duration.milliseconds(400)  // closer seeks are a drag. Its last position waits this long
     static let saveInterval = Duration.seconds(5)  // between two writes while a title plays, to spare the flash
-    static let stepMs: Int64 = 60_000  // a longer step between two samples is a jump, not playing time
+    static let stepMs: Int64 = 60_000  // a longer step between two samples is a jump, unless there was time to play it
+    static let rate: Int64 = 4  // the fastest playback that can explain such a step
     static let driftMs: Int64 = 1_000  // the position of a player that stands still can change by this much
     static let playedMs: Int64 = 3_000  // a shorter viewing leaves no position, as at the nodes
     static let countsFromMs: Int64 = 90_000  // an earlier position replaces another only if deliberate
