@@ -14,9 +14,9 @@
 #![expect(missing_debug_implementations, reason = "a failed test prints the logs of its nodes instead")]
 
 mod authority;
-mod certificate;
 #[cfg(feature = "browser")]
-mod chromium;
+mod browser;
+mod certificate;
 mod command;
 mod corruption;
 mod event_stream;
@@ -33,12 +33,14 @@ mod small_machine;
 mod three_regions;
 mod tokens;
 mod wait;
+#[cfg(feature = "browser")]
+mod web_driver;
 mod wrong_cell;
 
 pub use authority::Authority;
-pub use certificate::{Certificate, trust};
 #[cfg(feature = "browser")]
-pub use chromium::{Browser, Network};
+pub use browser::{Browser, Network};
+pub use certificate::{Certificate, trust};
 pub use command::{CommandOutput, binary, copy_directory, playmark, playmark_in, playmark_with};
 pub use corruption::{corrupt_log, corrupt_table};
 pub use event_stream::{EventStream, ReceivedEvent};
@@ -58,3 +60,5 @@ pub use small_machine::{Cgroup, copy_cold_store, evict_from_page_cache};
 pub use three_regions::{ThreeRegions, established_links, resume_point_after};
 pub use tokens::{TokenSigner, claims, days_ms};
 pub use wait::{TEST_TIMEOUT, wait_for, wait_until, with_timeout};
+#[cfg(feature = "browser")]
+pub use web_driver::Engine;

@@ -1,27 +1,18 @@
-//! Controls a headless Chromium over `WebDriver`.
+//! Controls a browser over `WebDriver`.
 
-use std::{
-    process::{Command as Program, Stdio},
-    time::Duration,
-};
+use std::time::Duration;
 
-use crate::direct_client;
-use fantoccini::{Client, ClientBuilder, wd::Capabilities};
+use fantoccini::{Client, ClientBuilder};
 use hyper_util::client::legacy::connect::HttpConnector;
 use serde_json::{Value, json};
-use tempfile::TempDir;
-use tokio::{
-    io::{AsyncBufReadExt, BufReader},
-    process::{Child, ChildStdout, Command},
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
+
+use crate::{Engine, direct_client, web_driver::WebDriver, with_timeout};
 
 /// Only failing tests wait this long. Two loaded cores need seconds to start a browser.
 const BROWSER_TIMEOUT: Duration = Duration::from_mins(1);
 /// Each poll passes through three processes, and takes milliseconds of CPU time.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// Attempts to start a driver on a free port.
-const DRIVER_STARTS_MAX: usize = 5;
 
 /// The network state of a browser.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,25 +26,17 @@ pub enum Network {
 /// A browser with an empty profile. Dropping it kills the browser.
 pub struct Browser {
     client: Client,
-    /// Address of the driver.
-    address: String,
-    process: Option<u64>,
-    driver: Child,
-    _profile: TempDir,
+    driver: WebDriver,
 }
 
 impl Browser {
-    /// Starts a driver and a browser.
+    /// Starts a browser of the [selected](Engine::selected) engine.
     pub async fn start() -> Self {
-        let profile = TempDir::new().expect("a directory can be made");
-        let (driver, port) = start_driver().await;
-        let address = format!("http://127.0.0.1:{port}");
+        let driver = WebDriver::start(Engine::selected()).await;
         let mut client = ClientBuilder::new(HttpConnector::new());
-        client.capabilities(capabilities(&profile));
-        let client = client.connect(&address).await.expect("Chromium starts");
-        let payload = client.capabilities();
-        let process = payload.and_then(|payload| payload.get("goog:processID").and_then(Value::as_u64));
-        Self { client, address, process, driver, _profile: profile }
+        client.capabilities(driver.capabilities.clone());
+        let client = client.connect(&driver.url).await.expect("the browser starts");
+        Self { client, driver }
     }
 
     /// Opens a page, and waits until it has loaded.
@@ -61,7 +44,7 @@ impl Browser {
         self.client.goto(url).await.expect("the page loads");
     }
 
-    /// Sets the size of the page, without the browser's own bars.
+    /// Sets the size of the page, without the browser's own bars. Only in Chromium.
     pub async fn set_viewport(&self, width: u32, height: u32) {
         let metrics = json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
         self.send_devtools_command("Emulation.setDeviceMetricsOverride", metrics).await;
@@ -75,7 +58,9 @@ impl Browser {
     /// Evaluates an expression in the page.
     pub async fn evaluate(&self, expression: &str) -> Value {
         let script = format!("return {expression}");
-        self.client.execute(&script, Vec::new()).await.unwrap_or_else(|error| panic!("{expression}: {error}"))
+        // WebKit's driver would wait forever for a page that hangs.
+        let result = with_timeout(self.client.execute(&script, Vec::new())).await;
+        result.unwrap_or_else(|error| panic!("{expression}: {error}"))
     }
 
     /// Waits until an expression is true.
@@ -178,7 +163,7 @@ impl Browser {
         self.run(&script).await
     }
 
-    /// Switches the browser's network on or off, and waits until the page notices.
+    /// Switches the browser's network on or off, and waits until the page notices. Only in Chromium.
     pub async fn set_network(&self, network: Network) {
         let offline = network == Network::Offline;
         let conditions =
@@ -191,7 +176,7 @@ impl Browser {
     /// Sends a command of the Chrome `DevTools` protocol, and returns its result.
     pub async fn send_devtools_command(&self, cmd: &str, params: Value) -> Value {
         let session = self.client.session_id().await.expect("the driver responds").expect("a session");
-        let url = format!("{}/session/{session}/goog/cdp/execute", self.address);
+        let url = format!("{}/session/{session}/goog/cdp/execute", self.driver.url);
         let payload = json!({"cmd": cmd, "params": params}).to_string();
         let response = direct_client().post(url).body(payload).send().await.expect("it answers");
         assert!(response.status().is_success(), "{cmd}: {response:?}");
@@ -205,10 +190,8 @@ impl Browser {
 
     /// Runs an asynchronous script. Returns what the script passes to its last argument.
     pub async fn run(&self, script: &str) -> Value {
-        self.client
-            .execute_async(script, Vec::new())
-            .await
-            .unwrap_or_else(|error| panic!("{script}: {error}"))
+        let result = with_timeout(self.client.execute_async(script, Vec::new())).await;
+        result.unwrap_or_else(|error| panic!("{script}: {error}"))
     }
 
     /// Resizes the window.
@@ -221,10 +204,10 @@ impl Browser {
         self.client.screenshot().await.expect("it can be drawn")
     }
 
-    /// Warnings and errors on the console since the last call.
+    /// Warnings and errors on the console since the last call. Only in Chromium.
     pub async fn console_errors(&self) -> Vec<String> {
         let session = self.client.session_id().await.expect("the driver responds").expect("a session");
-        let url = format!("{}/session/{session}/se/log", self.address);
+        let url = format!("{}/session/{session}/se/log", self.driver.url);
         let response = direct_client().post(url).body(json!({"type": "browser"}).to_string()).send().await;
         let payload: Value = response.expect("it answers").json().await.expect("it is JSON");
         let entries = payload["value"].as_array().cloned().unwrap_or_else(|| panic!("{payload}"));
@@ -240,78 +223,4 @@ impl Browser {
         self.client.close_window().await.expect("it can be closed");
         self.client.switch_to_window(empty).await.expect("it was opened");
     }
-}
-
-impl Drop for Browser {
-    fn drop(&mut self) {
-        // Kill the browser first, because killing the driver leaves it running.
-        if let Some(process) = self.process {
-            let _ =
-                Program::new("sh").args(["-c", "kill -s KILL \"$1\"", "sh", &process.to_string()]).status();
-        }
-        let _ = self.driver.start_kill();
-    }
-}
-
-/// Starts a driver on a port of its choice. The driver listens on both loopback addresses, and
-/// exits if the port is in use on the second.
-async fn start_driver() -> (Child, u16) {
-    for _ in 0..DRIVER_STARTS_MAX {
-        let mut driver = Command::new("chromedriver");
-        driver
-            .arg("--port=0")
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .kill_on_drop(true);
-        let mut driver =
-            driver.spawn().expect("chromedriver is installed (Debian's package chromium-driver)");
-        let output = BufReader::new(driver.stdout.take().expect("it is piped"));
-        let port = tokio::time::timeout(BROWSER_TIMEOUT, read_port(output))
-            .await
-            .expect("chromedriver starts in time");
-        if let Some(port) = port {
-            return (driver, port);
-        }
-    }
-    panic!("chromedriver does not print its port")
-}
-
-/// The port in the driver's output, or `None` if the driver exits first.
-async fn read_port(output: BufReader<ChildStdout>) -> Option<u16> {
-    let mut lines = output.lines();
-    while let Some(line) = lines.next_line().await.expect("it is text") {
-        if let Some((_, port)) = line.split_once("successfully on port ") {
-            return Some(port.trim_end_matches('.').parse().expect("a port"));
-        }
-    }
-    None
-}
-
-fn capabilities(profile: &TempDir) -> Capabilities {
-    let profile = format!("--user-data-dir={}", profile.path().display());
-    let flags = [
-        "--headless",
-        "--no-sandbox",
-        "--disable-gpu",
-        "--disable-quic",
-        "--no-first-run",
-        "--disable-background-networking",
-        "--disable-component-update",
-        "--disable-sync",
-        "--disable-dev-shm-usage",
-        // The suggestions of the address bar are pages, whose loading is half the CPU time of a start.
-        "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup",
-        "--autoplay-policy=no-user-gesture-required",
-        "--auto-accept-this-tab-capture",
-        "--hide-scrollbars",
-        &profile,
-    ];
-    let logs = json!({ "browser": "ALL" });
-    let Value::Object(capabilities) =
-        json!({ "goog:chromeOptions": { "args": flags }, "goog:loggingPrefs": logs })
-    else {
-        unreachable!("the macro creates an object")
-    };
-    capabilities
 }
