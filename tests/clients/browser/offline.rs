@@ -1,10 +1,10 @@
 //! Pages that play offline, and synchronise later.
 
-use harness::{Network, claims, session_heartbeat, title_path, wait_until};
+use harness::{Engine, Network, claims, session_heartbeat, title_path, wait_until};
 use playmark_util::clock::Clock;
 use serde_json::{Value, json};
 
-use super::{TestPlayer, test_site::ProxyMode};
+use super::{TestPlayer, test_player::is_engaged, test_site::ProxyMode};
 
 const MINUTE_MS: u64 = 60_000;
 
@@ -114,6 +114,86 @@ async fn film_resumes_from_samples_that_no_node_has() {
         let distance = format!("Math.abs(video.currentTime * 1000 - {position_ms})");
         browser.wait_until(&format!("window.session && !video.seeking && {distance} < 100")).await;
     }
+}
+
+/// Leaves for another page of the site. WebKit keeps the old page's transactions open in its cache.
+async fn leave_for_another_page(player: &TestPlayer) {
+    let browser = &player.browser;
+    let note = "(event) => (sessionStorage.wasCached = event.persisted)";
+    browser.evaluate(&format!("void addEventListener('pagehide', {note})")).await;
+    browser.open(&format!("{}&page=2", player.page())).await;
+    if Engine::selected() == Engine::WebKit {
+        browser.wait_until("sessionStorage.wasCached === 'true'").await;
+    }
+}
+
+#[tokio::test]
+async fn queue_survives_a_navigation_while_offline() {
+    let player = TestPlayer::start_engaged().await;
+    let TestPlayer { browser, site, .. } = &player;
+    site.set_mode(ProxyMode::DropRequests);
+    browser.pause().await;
+    browser.seek(60).await;
+    browser.wait_for_stored_sample(|sample| sample["position_ms"] == 60_000).await;
+
+    leave_for_another_page(&player).await;
+    browser.wait_until("window.playmark?.pending >= 2 && !video.seeking && video.currentTime > 59").await;
+    site.set_mode(ProxyMode::Forward);
+    player.wait_until_acknowledged().await;
+    assert_eq!(player.node.position("film").await, Some(60_000));
+}
+
+#[tokio::test]
+async fn page_that_is_left_while_it_loads_its_queue_blocks_no_other() {
+    let player = TestPlayer::start().await;
+    let TestPlayer { browser, site, .. } = &player;
+    browser.open(&player.idle_page()).await;
+    browser.wait_until("window.playmark").await;
+    // This instance learns that its database is open just as the page is left.
+    let script = "const [done] = arguments;
+        const open = indexedDB.open.bind(indexedDB);
+        indexedDB.open = (...parameters) => {
+          const opening = open(...parameters);
+          opening.addEventListener('success', (event) => {
+            event.stopImmediatePropagation();
+            addEventListener('pagehide', () => opening.onsuccess());
+            done();
+          });
+          return opening;
+        };
+        new playmark.constructor({ profile: 'ada' });";
+    browser.run(script).await;
+
+    site.set_mode(ProxyMode::DropRequests);
+    leave_for_another_page(&player).await;
+    browser.wait_until("window.session?.id && video.readyState >= 2").await;
+    browser.play_until(1_000).await;
+    browser.seek(60).await;
+    browser.wait_for_stored_sample(|sample| sample["position_ms"].as_u64() >= Some(60_000)).await;
+}
+
+#[tokio::test]
+async fn playback_of_a_suspended_page_is_kept_but_overwrites_nothing() {
+    let player = TestPlayer::start_offline(60 * MINUTE_MS, 3_500).await;
+    let TestPlayer { browser, site, node, .. } = &player;
+    browser.wait_for_stored_sample(is_engaged).await;
+    play_on_other_device(&player, 20, 30_000).await;
+    // The film plays on while no script can run. Then the device sleeps.
+    let script = "const [done] = arguments;
+        const before_ms = video.currentTime * 1000;
+        for (const end_ms = performance.now() + 4_000; performance.now() < end_ms; );
+        sleep(60 * 60_000);
+        done(Math.round(before_ms));";
+    let before_ms = browser.run(script).await.as_u64().unwrap();
+    browser.wait_for_stored_sample(|sample| sample["position_ms"].as_u64() > Some(before_ms + 1_000)).await;
+
+    browser.open(&player.idle_page()).await;
+    browser.wait_until("window.playmark?.pending").await;
+    site.set_mode(ProxyMode::Forward);
+    player.wait_until_acknowledged().await;
+    let point = node.resume_point("film").await;
+    assert_eq!(point["position_ms"], 30_000, "{point}");
+    assert!(point["alternatives"][0]["position_ms"].as_u64() > Some(before_ms + 1_000), "{point}");
 }
 
 #[tokio::test]

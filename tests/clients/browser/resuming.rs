@@ -1,6 +1,6 @@
 //! Pages that resume after a long pause, an outage, or from the browser's back/forward cache.
 
-use harness::{Browser, Network, claims, session_heartbeat, wait_until};
+use harness::{Browser, Engine, Network, claims, session_heartbeat, wait_until};
 use playmark_util::clock::Clock;
 use serde_json::{Value, json};
 
@@ -35,6 +35,21 @@ async fn playing_after_a_pause_seeks_to_the_latest_position() {
     play_on_other_device(&player).await;
     browser.evaluate("void sleep(4_000)").await; // too short for the SDK to think that the device slept
     browser.evaluate("void video.play()").await;
+    browser.wait_until("!video.seeking && video.currentTime > 90").await;
+    assert_eq!(resume_causes(&player).await, json!(["unpaused"]));
+}
+
+#[tokio::test]
+async fn film_that_plays_before_its_play_event_seeks_to_the_latest_position() {
+    let player = TestPlayer::start_engaged().await;
+    let TestPlayer { browser, .. } = &player;
+    browser.pause().await;
+    player.wait_until_acknowledged().await;
+    play_on_other_device(&player).await;
+    // On a busy page, the SDK's timer can run before the event. Here the event never arrives.
+    browser.evaluate("void addEventListener('play', (event) => event.stopPropagation(), true)").await;
+    browser.evaluate("void (sleep(4_000), video.play())").await;
+    browser.wait_until("received.some(([name]) => name === 'resume')").await;
     browser.wait_until("!video.seeking && video.currentTime > 90").await;
     assert_eq!(resume_causes(&player).await, json!(["unpaused"]));
 }
@@ -103,7 +118,11 @@ async fn page_restored_from_the_back_forward_cache_seeks_to_the_latest_position(
     play_on_other_device(&player).await;
     browser.back().await;
     browser.wait_until("window.received?.some(([name, persisted]) => name === 'shown' && persisted)").await;
-    browser.wait_until("!video.seeking && video.currentTime === 90").await;
+    browser.wait_until("received.some(([name]) => name === 'resume')").await;
+    // In WebKit, hls.js loads a new source. That could be an ad, so the SDK seeks only once it plays.
+    if Engine::selected() != Engine::WebKit {
+        browser.wait_until("!video.seeking && video.currentTime === 90").await;
+    }
     assert_eq!(resume_causes(&player).await, json!(["wake"]));
     browser.evaluate("void video.play()").await;
     let point = player.wait_for_resume_point(|point| point["position_ms"].as_u64() > Some(90_500)).await;
@@ -201,6 +220,27 @@ async fn next_title_is_offered_from_the_credits_on() {
         titles.iter().any(|title| title["content"] == "faust")
     })
     .await;
+}
+
+#[tokio::test]
+async fn next_episode_resumes_in_the_same_element() {
+    let player = TestPlayer::start().await;
+    let TestPlayer { browser, node, .. } = &player;
+    node.store_in_new_session("sequel", 30_000, "paused").await;
+    player.play(1_000).await;
+    browser.evaluate("session.update({ next: 'sequel' })").await;
+    browser.seek(118).await;
+    browser.wait_until("video.ended").await;
+    player.wait_for_resume_point(|point| point["completed"] == true).await;
+    assert_eq!(node.get_profile_path("continue-watching").await["titles"][0]["follows"], "film");
+
+    browser.evaluate("void (playmark.attach(video, 'sequel'), load('?episode=2'))").await;
+    browser.wait_until("video.readyState >= 2 && !video.ended && video.currentTime < 100").await;
+    browser.evaluate("void video.play()").await;
+    let point = node.wait_for_resume_point("sequel", |point| point["device"] == "tv").await;
+    assert!(point["position_ms"].as_u64() > Some(30_000), "{point}");
+    assert_eq!(browser.evaluate("video.played.start(video.played.length - 1) >= 29").await, true);
+    assert_eq!(node.resume_point("film").await["completed"], true);
 }
 
 async fn set_visibility(browser: &Browser, state: &str) {

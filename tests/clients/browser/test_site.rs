@@ -18,7 +18,7 @@ use axum::{
     response::{Html, IntoResponse, Response},
     routing::{any, get},
 };
-use harness::{direct_client, wait_for, wait_until};
+use harness::{Engine, direct_client, wait_for, wait_until};
 use serde_json::{Value, json};
 use tokio::{
     net::TcpListener,
@@ -39,7 +39,8 @@ const SLOW_RESPONSE: Duration = Duration::from_millis(1_500);
 /// The page's query parameters: `server` is a node, `eu` the address of that region, `attach` the
 /// title to play, and `wall` the error of the wall clock in milliseconds.
 const PAGE: &str = r#"<!doctype html><title>Cinema</title>
-<video id="video" src="/film.webm" muted></video>
+<video id="video" muted></video>
+PLAYER
 <script type="module">
   const params = new URLSearchParams(location.search);
   const servers = params.getAll("server");
@@ -84,6 +85,21 @@ const PAGE: &str = r#"<!doctype html><title>Cinema</title>
   }
 </script>
 "#;
+
+/// Defines `load`, which loads the film with a query string.
+const FILE_PLAYER: &str = r#"<script>
+  window.load = (query) => (video.src = `/film.webm${query}`);
+  load("");
+</script>"#;
+
+/// The same through hls.js. For a plain file, WebKit's GTK port often reports a length of a few milliseconds.
+const STREAM_PLAYER: &str = r#"<script src="/players/hls.js"></script>
+<script>
+  const hls = new Hls();
+  hls.attachMedia(video);
+  window.load = (query) => hls.loadSource(`/stream/film.m3u8${query}`);
+  load("");
+</script>"#;
 
 /// The state of the network between pages and the node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -182,12 +198,13 @@ impl TestSite {
         });
         let live_streams = Arc::default();
         let router = Router::new()
-            .route("/", get(async || Html(PAGE)))
+            .route("/", get(serve_page))
             .route("/elsewhere", get(async || Html("<!doctype html><title>Elsewhere</title>")))
             .route("/example/{node}", get(async |Path(node): Path<String>| Html(example(&node))))
             .route("/example/film.webm", get(serve_film))
             .route("/example/playmark.js", get(forward_module))
             .route("/film.webm", get(serve_film))
+            .route("/stream/{file}", get(serve_stream))
             .route("/shows/episode.webm", get(serve_film))
             .route("/first-frame", get(async || Html(include_str!("first_frame.html"))))
             .route("/faults", get(async || Html(faults::PAGE)))
@@ -259,6 +276,14 @@ impl TestSite {
     }
 }
 
+async fn serve_page() -> Html<String> {
+    if Engine::selected() != Engine::WebKit {
+        return Html(PAGE.replace("PLAYER", FILE_PLAYER));
+    }
+    stream().await; // the player does not wait for the encoder
+    Html(PAGE.replace("PLAYER", STREAM_PLAYER))
+}
+
 /// The example page in the documentation, with the node's address replaced.
 fn example(node: &str) -> String {
     let page = pages::first_block(include_str!("../../../docs/guides/sdk.md"), "html");
@@ -268,6 +293,15 @@ fn example(node: &str) -> String {
 
 async fn serve_film(State(state): State<Arc<ProxyState>>, headers: HeaderMap) -> Response {
     serve_range(&headers, "video/webm", &state.film)
+}
+
+async fn serve_stream(Path(file): Path<String>, headers: HeaderMap) -> Response {
+    let Stream { playlist, segments } = stream().await;
+    if file == "film.m3u8" {
+        playlist.clone().into_response()
+    } else {
+        serve_range(&headers, "video/mp4", segments)
+    }
 }
 
 /// Serves a file or a byte range of it, because browsers need ranges to seek.
@@ -418,4 +452,25 @@ async fn encode_film() -> Bytes {
     let codec = "-c:v libvpx -deadline realtime -cpu-used 8 -g 10 -b:v 60k";
     ffmpeg(home.path(), &[PATTERN, codec, "-t 120 -cues_to_front 1 -f webm film.webm"]).await;
     std::fs::read(home.path().join("film.webm")).expect("it was made").into()
+}
+
+/// The film for HLS, with all segments in one file.
+struct Stream {
+    playlist: Bytes,
+    segments: Bytes,
+}
+
+async fn stream() -> &'static Stream {
+    static STREAM: OnceCell<Stream> = OnceCell::const_new();
+    STREAM.get_or_init(encode_stream).await
+}
+
+/// Leaves out the sound, with which WebKit's GTK port sometimes never finishes a seek.
+async fn encode_stream() -> Stream {
+    let home = tempfile::TempDir::new().unwrap();
+    let codec = "-c:v libx264 -preset ultrafast -pix_fmt yuv420p -g 10";
+    let hls = "-f hls -hls_playlist_type vod -hls_segment_type fmp4 -hls_flags single_file film.m3u8";
+    ffmpeg(home.path(), &[PATTERN, codec, "-t 120", hls]).await;
+    let read = |name| std::fs::read(home.path().join(name)).unwrap().into();
+    Stream { playlist: read("film.m3u8"), segments: read("film.m4s") }
 }

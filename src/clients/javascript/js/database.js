@@ -29,6 +29,7 @@ export class Database {
     const valueReads = keys.map(async (key) => {
       values.set(key, await resultOf(transaction.objectStore("device").get(key)));
     });
+    commit(transaction);
     const [samples] = await Promise.all([resultOf(samplesRequest), ...valueReads]);
     return { samples, values };
   }
@@ -59,10 +60,19 @@ export class Database {
     try {
       const transaction = this.#connection.transaction(storeName, "readwrite");
       change(transaction.objectStore(storeName));
+      commit(transaction);
     } catch {
       this.#connection = null; // closed by the browser: continue in memory
     }
   }
+}
+
+/**
+ * Lets a transaction end without any further event of this page. Otherwise, WebKit keeps it open while the page is
+ * in the back/forward cache, which blocks the database for the next page.
+ */
+function commit(transaction) {
+  transaction.commit?.(); // Chromium has it from version 76
 }
 
 function resultOf(request) {

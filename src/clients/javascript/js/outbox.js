@@ -92,6 +92,7 @@ export class Outbox {
     this.#queue.restore(samples);
   }
 
+  /** Must not wait until the page is left, because WebKit discards the writes that start then. */
   #save() {
     this.#queue.save();
     this.#positions.save();
@@ -227,7 +228,7 @@ export class Outbox {
     } else if (sample.event === "seeked" && now_ms - this.#seeked_ms < DRAG_GAP_MS) {
       loop.reschedule(DRAG_GAP_MS);
     } else {
-      this.#queue.save();
+      this.#save();
       this.send();
     }
     if (sample.event === "seeked") this.#seeked_ms = now_ms;
@@ -469,7 +470,7 @@ export class Outbox {
 
   /** Emits a temporary failure, and schedules a retry. */
   #handleUnreachable(loop, { status, body, wait_ms, isUnsent }) {
-    this.#queue.save(); // no further sample may follow, for example after a drag
+    this.#save(); // no further sample may follow, for example after a drag
     this.#context.emit("problem", { kind: "unreachable", status, detail: body?.detail });
     // Each seek during a `Retry-After` ends here. As failures, a few would raise the delay to a minute.
     if (isUnsent) loop.backoff.reset();

@@ -345,6 +345,8 @@ export class Playhead {
   count() {
     const { currentTime: position, duration, readyState, seeking, paused, ended, playbackRate } = this.#media;
     if (readyState === HAVE_NOTHING) return;
+    // The event `play` can come after the next sample, which would overwrite what another device has played.
+    if (!paused && this.#pause_start_ms !== null) this.#endPause();
     const time_ms = monotonicNow();
     if (Number.isFinite(duration)) this.#length ??= { duration, time_ms };
     if (!this.#hasStarted) this.#start();

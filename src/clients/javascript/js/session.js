@@ -279,9 +279,13 @@ export class Session extends Emitter {
     this.#checked_ms = now_ms;
     this.#checked_played_ms = this.#playhead.played_ms;
     const hasSlept = this.#sleepDetector.hasSlept();
+    if (!hasSlept && !wasSuspended) return;
+    // What played while no script could run keeps the time of the last sample. It then cannot overwrite what
+    // another device has played since, and need not wait for the answer.
+    if (played_ms > 0 && this.#hasMoved()) this.#repeat("playing", this.#playhead.sample);
     // The old timeline has missed the sleep, and would timestamp the next samples too early.
     if (hasSlept && this.#timeline) this.#continueOffline(this.#outbox.createTimeline());
-    if (hasSlept || wasSuspended) this.#ask("wake");
+    this.#ask("wake");
   }
 
   /** Asks for the resume point, because another device may have played. */
@@ -444,8 +448,8 @@ export class Session extends Emitter {
    * Queues the last sample again, with another event. It keeps its time: closing a tab that was paused
    * yesterday must not override what the viewer has watched on another device since.
    */
-  #repeat(event) {
-    if (this.#lastSample) this.#add({ ...this.#lastSample, event });
+  #repeat(event, changes) {
+    if (this.#lastSample) this.#add({ ...this.#lastSample, ...changes, event });
   }
 
   #add(sample) {
