@@ -71,7 +71,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [browser, clients]
+        steps: [browser, engines, clients]
     runs-on: ubuntu-24.04
     # These steps install Debian's packages, such as Chromium.
     container:
@@ -92,7 +92,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      # The step `browser` needs at least Node 20.19, and Debian 12 has 18.
+      # The browser tests need at least Node 20.19, and Debian 12 has 18.
       - uses: actions/setup-node@v7
         with:
           node-version: 22

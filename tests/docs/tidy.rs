@@ -431,7 +431,7 @@ fn steps_in<'a>(script: &'a str, list: &str) -> Vec<&'a str> {
 fn pull_requests_and_releases_run_what_guards_data_and_the_api() {
     let ci = read(".github/workflows/ci.yml");
     assert!(ci.contains("\n  pull_request:"));
-    for step in ["slow", "browser", "clients"] {
+    for step in ["slow", "browser", "engines", "clients"] {
         assert!(runs_step(&ci, step), "{step}");
     }
     let (_, job) = ci.split_once("\n  compatibility:").expect("a job checks the API");

@@ -1,9 +1,9 @@
 //! The JavaScript module in a real browser that plays a real film.
 //!
-//! A [`harness::Browser`] is a headless Chromium, controlled over `WebDriver`. A [`TestSite`] serves the page
+//! A [`harness::Browser`] is Chromium, Firefox or WebKit, controlled over `WebDriver`. A [`TestSite`] serves the page
 //! and the film, and can inject faults between the page and a node.
 //!
-//! `tests/run browser` installs what they need. A plain `cargo test` does not build this target.
+//! `tests/run browser engines` installs what they need. A plain `cargo test` does not build this target.
 
 #![cfg(test)]
 
