@@ -64,9 +64,8 @@ pub(crate) async fn send_heartbeats(
     let bytes = body::read_bytes(app, auth, request.into_body()).await?;
     let texts = ingest::split_heartbeats(media_type, &bytes)?;
     let parsing = app.guard.limits.locks.parse_list(auth, texts.count()).await?;
-    // Check for queue capacity without keeping it, so that an overloaded node rejects a list before
-    // parsing its items.
-    drop(app.ingest().reserve(texts.count())?);
+    // An overloaded node rejects a list before parsing its items.
+    app.ingest().check_capacity(texts.count())?;
     let Heartbeats { mut items, form } = ingest::parse_heartbeats(texts, seqs).await;
     let ignored: Vec<_> = items.iter().flatten().flat_map(|item| item.ignored.clone()).collect();
     let has_token = items.iter().flatten().any(|item| item.token.is_some());

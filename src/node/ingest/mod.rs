@@ -66,6 +66,14 @@ impl<'a> Ingest<'a> {
         Self { meter: Some(meter), ..self }
     }
 
+    /// Checks that the driver's queue has capacity for this many writes, without keeping any.
+    ///
+    /// # Errors
+    /// [`WriteError::Full`].
+    pub fn check_capacity(&self, writes: usize) -> Result<(), WriteError> {
+        self.node.reserve(writes).map(drop)
+    }
+
     /// Reserves capacity in the driver's queue for an estimated number of writes.
     ///
     /// Call it before reading any title, so that an overloaded node rejects a request cheaply.
