@@ -77,8 +77,8 @@ impl Slice {
         Self { began_at: (items <= SHORT_LIST_ITEMS_MAX).then(Instant::now) }
     }
 
-    /// Waits for the next slice if this one is over. Call it before each item.
-    pub async fn renew_if_over(&mut self) {
+    /// Yields to other requests if this slice is over. Call it before each item.
+    pub async fn yield_if_over(&mut self) {
         if self.began_at.is_none_or(|began_at| began_at.elapsed() >= SLICE_DURATION) {
             next_slice().await;
             self.began_at = Some(Instant::now());
@@ -137,19 +137,19 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn short_list_waits_only_when_its_slice_is_over() {
         let mut slice = Slice::for_list(SHORT_LIST_ITEMS_MAX);
-        assert!(slice.renew_if_over().now_or_never().is_some());
+        assert!(slice.yield_if_over().now_or_never().is_some());
         tokio::time::advance(SLICE_DURATION).await;
-        assert!(slice.renew_if_over().now_or_never().is_none());
-        slice.renew_if_over().await;
-        assert!(slice.renew_if_over().now_or_never().is_some(), "it has a new one");
+        assert!(slice.yield_if_over().now_or_never().is_none());
+        slice.yield_if_over().await;
+        assert!(slice.yield_if_over().now_or_never().is_some(), "it has a new one");
     }
 
     #[tokio::test(start_paused = true)]
     async fn long_list_waits_before_its_first_item() {
         let mut slice = Slice::for_list(SHORT_LIST_ITEMS_MAX + 1);
-        assert!(slice.renew_if_over().now_or_never().is_none());
-        slice.renew_if_over().await;
-        assert!(slice.renew_if_over().now_or_never().is_some(), "it has a slice now");
+        assert!(slice.yield_if_over().now_or_never().is_none());
+        slice.yield_if_over().await;
+        assert!(slice.yield_if_over().now_or_never().is_some(), "it has a slice now");
     }
 
     #[tokio::test]

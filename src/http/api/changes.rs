@@ -167,7 +167,7 @@ impl ChangePage {
                 let entries = app.node.changes().within(span, TAIL_ENTRIES_MAX)?;
                 let is_last = entries.len() < TAIL_ENTRIES_MAX;
                 for (version, IndexEntry { key, .. }) in entries {
-                    slice.renew_if_over().await;
+                    slice.yield_if_over().await;
                     if self.is_full() {
                         return Ok(());
                     }

@@ -76,7 +76,7 @@ pub(crate) async fn send_heartbeats(
     let Submitted { results, durability: achieved } = ingest::submit(app, identified, durability).await?;
 
     // Encoding hundreds of results takes a time slice of its own.
-    Slice::for_list(results.len()).renew_if_over().await;
+    Slice::for_list(results.len()).yield_if_over().await;
     let mut dot = None;
     let mut has_body = true;
     if form == Form::Object

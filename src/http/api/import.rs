@@ -48,7 +48,7 @@ pub(crate) async fn import_rows(
     let mut rows = Vec::new();
     let mut slice = Slice::for_list(lines.len());
     for (number, json) in lines {
-        slice.renew_if_over().await;
+        slice.yield_if_over().await;
         match parse_row(json, &auth, &ignored) {
             Ok(row) => rows.push(ImportLine { number, item: row }),
             Err(problem) => result.reject(number, &problem),

@@ -142,7 +142,7 @@ pub(crate) async fn batch_get_resume_points(
             continue;
         }
         meter.wait_if_large().await;
-        slice.renew_if_over().await;
+        slice.yield_if_over().await;
         let title = TitleId { profile: profile.clone(), content };
         let state = app.node.profiles().title_with_profile(&title, &scope)?;
         meter.add(&state);

@@ -68,7 +68,7 @@ pub(super) async fn route(delivery: &Delivery<'_>, request: Outgoing) -> Result<
     let parsing = app.guard.limits.locks.parse_list(auth, texts.len()).await?;
     let mut slice = Slice::for_list(texts.len());
     for (index, text) in texts.into_iter().enumerate() {
-        slice.renew_if_over().await;
+        slice.yield_if_over().await;
         let heartbeat = match Heartbeat::from_json(text) {
             Ok(heartbeat) => heartbeat,
             Err(error) => {

@@ -35,7 +35,7 @@ pub(super) async fn route(delivery: &Delivery<'_>, request: Outgoing) -> Result<
     let parsing = app.guard.limits.locks.parse_list(auth, rows.len()).await?;
     let mut slice = Slice::for_list(rows.len());
     for (line, text) in rows {
-        slice.renew_if_over().await;
+        slice.yield_if_over().await;
         match ImportRow::from_json(text) {
             Ok(row) => delivery.assign(&mut parts, &row.title.profile, (line, text))?,
             Err(error) => total.reject(line, &error.into()),

@@ -59,7 +59,7 @@ pub(super) async fn identify<'a>(
     let mut identified = Vec::with_capacity(heartbeats.len());
     let mut slice = Slice::for_list(heartbeats.len());
     for parsed in &*heartbeats {
-        slice.renew_if_over().await;
+        slice.yield_if_over().await;
         identified.push(match parsed {
             Ok(heartbeat) => senders.identify(heartbeat).map(|identity| Identified { heartbeat, identity }),
             Err(problem) => Err(problem.clone()),
@@ -116,7 +116,7 @@ pub(super) async fn submit(
     let mut slice = Slice::for_list(heartbeats.len());
     for identified in heartbeats {
         // Players that send one heartbeat share the thread with gateways that send hundreds.
-        slice.renew_if_over().await;
+        slice.yield_if_over().await;
         let Identified { heartbeat, identity } = match identified {
             Ok(identified) => identified,
             Err(problem) => {
@@ -151,7 +151,7 @@ async fn build_results(
     let mut slice = Slice::for_list(items.len());
     let mut later = items;
     while let Some(item) = later.split_off_first() {
-        slice.renew_if_over().await;
+        slice.yield_if_over().await;
         let Item { heartbeat, identity, pending } = match item {
             Ok(item) => item,
             Err(refusal) => {

@@ -81,7 +81,7 @@ pub(in crate::api) async fn parse_heartbeats(
     let mut items = Vec::with_capacity(texts.len());
     let mut slice = Slice::for_list(texts.len());
     for text in texts {
-        slice.renew_if_over().await;
+        slice.yield_if_over().await;
         let mut parsed = Heartbeat::from_json(text).map_err(Problem::from);
         if let Ok(heartbeat) = &mut parsed {
             // Consume an index even if the heartbeat sets its own `seq`, because the header lists

@@ -126,7 +126,7 @@ async fn find_changes(
     let mut slice = Slice::for_list(titles.len());
     for title in &titles {
         meter.wait_if_large().await;
-        slice.renew_if_over().await;
+        slice.yield_if_over().await;
         let title = TitleSnapshot::read(app, title)?;
         meter.add(&title.title);
         let new = title.title.registers.iter().filter(|(_, register)| !received.covers(register.dot));

@@ -109,7 +109,7 @@ impl Uploader<'_> {
         let mut results = Vec::with_capacity(commands.len());
         let mut slice = Slice::for_list(commands.len());
         for (index, command) in (0..).zip(commands) {
-            slice.renew_if_over().await;
+            slice.yield_if_over().await;
             results.push(match command {
                 Ok(SyncCommand::Register(command)) => self.execute(index, &command).await?,
                 Ok(SyncCommand::Position(heartbeat)) => self.set_position(*heartbeat).await?,

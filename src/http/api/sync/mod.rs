@@ -156,7 +156,7 @@ async fn derive_tokens(
     let mut results = Vec::with_capacity(sessions.len());
     let mut slice = Slice::for_list(sessions.len());
     for session in sessions {
-        slice.renew_if_over().await;
+        slice.yield_if_over().await;
         results.push(match session {
             Ok(session) => derive_token(app, profile, session, now)?,
             Err(problem) => DerivedToken { problem: Some(problem.document()), ..DerivedToken::default() },
