@@ -95,7 +95,7 @@ impl<'a> Ingest<'a> {
     /// Reads the title that an item writes, and charges its viewer if that title is large.
     fn read_title(&self, title: &TitleId) -> Result<TitleState, ReadError> {
         let state = self.node.profiles().title(title)?;
-        Work::new(self.meter, &title.profile).add(state.registers.len());
+        Work::new(self.meter, &title.profile).charge_viewer(state.registers.len());
         Ok(state)
     }
 }

@@ -100,7 +100,7 @@ impl<'a> TitleQuota<'a> {
         let Some(quota) = quota else { return Ok(RejectReason::ProfileErased) };
         let _lock = node.shared.context.quota_locks.lock(profile.clone()).await;
         let titles = count_titles(node, profile, quota.titles_max()).await?;
-        Work::new(meter, profile).add(titles);
+        Work::new(meter, profile).charge_viewer(titles);
         Ok(quota.explain_tombstone(titles))
     }
 }
@@ -112,7 +112,7 @@ impl Eviction {
         let TitleId { profile, content } = &self.title;
         if self.needs_count {
             let titles = count_titles(&self.node, profile, self.quota.titles_max()).await?;
-            Work::new(self.meter.as_ref(), profile).add(titles);
+            Work::new(self.meter.as_ref(), profile).charge_viewer(titles);
             room.set_count(titles);
             if room.add(content, self.stamp) == Fit::Fits {
                 return Ok(());
@@ -154,7 +154,7 @@ impl Eviction {
             let Some((last, _)) = titles.last() else { return Ok(stamps) };
             after = Some(last.content.clone());
             for (title, state) in titles {
-                work.add(state.registers.len());
+                work.charge_viewer(state.registers.len());
                 stamps.extend(state.resume().latest.map(|latest| (title.content, latest)));
             }
         }

@@ -39,7 +39,8 @@ impl<'a> Work<'a> {
         Self { meter, profile, uncharged_registers: 0 }
     }
 
-    pub(super) fn add(&mut self, registers: usize) {
+    /// Charges for reading this many registers.
+    pub(super) fn charge_viewer(&mut self, registers: usize) {
         self.uncharged_registers += registers;
         if let Some(meter) = self.meter
             && self.uncharged_registers >= REGISTERS_PER_ITEM
@@ -64,7 +65,7 @@ impl<'a> Growth<'a> {
     }
 
     /// Charges for a title with this state, if the writes add a register to it or erase it.
-    pub(super) fn add(&mut self, writes: &[Write], state: &TitleState) {
+    pub(super) fn charge_viewer(&mut self, writes: &[Write], state: &TitleState) {
         let Some(meter) = self.meter else { return };
         for Write { key, .. } in writes {
             // Repeating an erasure at another node leaves another index entry.
