@@ -60,7 +60,7 @@ pub(crate) async fn import_rows(
     let mut ingest = app.unmetered_ingest();
     if auth.viewer().is_some() {
         for row in &rows {
-            admitted.add(&row.item.title.profile, 1, Burst::Whole)?;
+            admitted.add(&row.item.title.profile, 1, Burst::Full)?;
         }
         ingest = app.ingest();
     }

@@ -86,7 +86,7 @@ pub(super) fn apply_limit<'a>(
         // An expired token can still deliver old samples, but it gets a smaller burst: a device
         // that was sold must not lock out the profile's owner.
         let has_expired = identity.claims().is_some_and(|claims| now > claims.authorised_until());
-        let burst = if has_expired { Burst::Most } else { Burst::Whole };
+        let burst = if has_expired { Burst::Reduced } else { Burst::Full };
         if let Err(problem) = admitted.add(&identity.sender().title().profile, 1, burst) {
             refusal.get_or_insert_with(|| problem.clone());
             *item = Err(problem);

@@ -59,9 +59,9 @@ pub(super) struct Key(u64);
 /// How much of its key's burst a request may use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Burst {
-    Whole,
+    Full,
     /// Three quarters, so that such requests cannot lock out the others.
-    Most,
+    Reduced,
 }
 
 /// The states of some keys. Aligned, so that two shards never share a cache line.
@@ -105,7 +105,7 @@ impl Limiter {
     /// Counts one unit, unless its key is over the limit.
     pub(super) fn admit(&self, of: &impl Hash) -> Result<(), Problem> {
         let key = self.key(of);
-        self.check(key, Burst::Whole)?;
+        self.check(key, Burst::Full)?;
         self.charge(key, 1);
         Ok(())
     }
@@ -117,8 +117,8 @@ impl Limiter {
             None => return Ok(()),
         };
         let burst = match burst {
-            Burst::Whole => self.periods.burst,
-            Burst::Most => self.periods.burst * 3 / 4,
+            Burst::Full => self.periods.burst,
+            Burst::Reduced => self.periods.burst * 3 / 4,
         };
         let wait = (repaid_at + self.cost(1)).saturating_duration_since(Instant::now() + burst);
         if !wait.is_zero() {
@@ -226,13 +226,13 @@ mod tests {
         let key = limiter.key(&"eve");
         limiter.charge(key, 512);
         assert_eq!(
-            limiter.check(key, Burst::Whole).expect_err("it is in debt").document()["retry_after_s"],
+            limiter.check(key, Burst::Full).expect_err("it is in debt").document()["retry_after_s"],
             46
         );
         advance(Duration::from_secs(45)).await;
-        assert!(limiter.check(key, Burst::Whole).is_err());
+        assert!(limiter.check(key, Burst::Full).is_err());
         advance(Duration::from_secs(1)).await;
-        assert!(limiter.check(key, Burst::Whole).is_ok());
+        assert!(limiter.check(key, Burst::Full).is_ok());
     }
 
     #[tokio::test(start_paused = true)]
@@ -242,19 +242,19 @@ mod tests {
         limiter.begin(key, IN_FLIGHT_MAX);
         advance(Duration::from_hours(1)).await;
         limiter.charge(key, 1);
-        assert!(limiter.check(key, Burst::Whole).is_err());
+        assert!(limiter.check(key, Burst::Full).is_err());
         limiter.end(key, 1);
-        assert!(limiter.check(key, Burst::Whole).is_ok());
+        assert!(limiter.check(key, Burst::Full).is_ok());
     }
 
     #[tokio::test(start_paused = true)]
     async fn requests_with_most_of_the_burst_leave_room_for_others() {
         let limiter = Limiter::new("test", 1_000, "items").expect("a rate");
         let key = limiter.key(&"ada");
-        while limiter.check(key, Burst::Most).is_ok() {
+        while limiter.check(key, Burst::Reduced).is_ok() {
             limiter.charge(key, 512);
         }
-        assert!(limiter.check(key, Burst::Whole).is_ok());
+        assert!(limiter.check(key, Burst::Full).is_ok());
     }
 
     #[test]

@@ -54,7 +54,7 @@ impl WriteLimit {
         items: usize,
     ) -> Result<AdmittedItems<'a>, Problem> {
         let mut admitted = self.begin(auth);
-        admitted.add(profile, items, Burst::Whole)?;
+        admitted.add(profile, items, Burst::Full)?;
         Ok(admitted)
     }
 }
