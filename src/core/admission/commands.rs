@@ -2,7 +2,7 @@
 //!
 //! A node syncs every command, because no later request would repair its loss.
 
-use super::check_not_deleted;
+use super::check_not_erased;
 use crate::{
     crdt::{ContentId, WallTime},
     playback::{
@@ -64,6 +64,6 @@ pub fn decide_offline_command(
     now: WallTime,
 ) -> Result<Vec<Write>, RejectReason> {
     let writes = command.to_writes(index, claims, state, now)?;
-    check_not_deleted(&writes, state)?;
+    check_not_erased(&writes, state)?;
     Ok(writes)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::check_not_deleted;
+use super::check_not_erased;
 use crate::{
     crdt::{TitleId, WallTime},
     deferral::Window,
@@ -82,7 +82,7 @@ impl<'a> HeartbeatAdmission<'a> {
         let uncommitted = self.uncommitted.get(sender.title());
         let state = uncommitted.unwrap_or(committed);
         let accepted = accept(heartbeat, sender, state, self.now, self.policy)?;
-        check_not_deleted(&accepted.writes, state)?;
+        check_not_erased(&accepted.writes, state)?;
 
         let handling = if heartbeat.event.requires_sync() && accepted.is_recorded {
             Handling::Sync

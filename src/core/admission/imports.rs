@@ -42,9 +42,8 @@ pub fn decide_row(
     if is_below_tombstone(row, &state.profile) {
         return Ok(Vec::new());
     }
-    let is_deleted =
-        writes.iter().any(|write| state.profile.partial_erasures.covers(&state.registers, write));
-    if Some(row.stamp()) <= state.tombstone() || is_deleted {
+    let is_erased = writes.iter().any(|write| state.profile.partial_erasures.covers(&state.registers, write));
+    if Some(row.stamp()) <= state.tombstone() || is_erased {
         return Err(RejectReason::TitleErased);
     }
     Ok(writes)
