@@ -6,8 +6,9 @@ use playmark_core::{
     deferral::Window,
     driver::DurabilityLevel,
     playback::{
-        Accepted, CLOCK_TOLERANCE_MS, Claims, Completion, EndReport, Heartbeat, HeartbeatReply, Policy,
-        ProfileState, RejectReason, Rights, Sender, Settings, SlotKind, TitleState, Tombstone, accept, reply,
+        Accepted, CLOCK_TOLERANCE_MS, Claims, Completion, EndReport, Heartbeat, HeartbeatReply,
+        HeartbeatSummary, Policy, ProfileState, RejectReason, Rights, Sender, Settings, SlotKind, TitleState,
+        Tombstone, accept, reply,
     },
 };
 
@@ -88,7 +89,7 @@ fn position_playing_time_and_event_select_the_registers() {
     ] {
         let accepted = accept_signed(fields, &claims(), &TitleState::default(), NOW).expect("accepted");
         assert_eq!(kinds(&accepted), expected, "{fields}");
-        assert!(accepted.writes.iter().all(|write| write.stamp.time == NOW && accepted.is_recorded));
+        assert!(accepted.writes.iter().all(|write| write.stamp.time == NOW && accepted.summary.is_recorded));
     }
 }
 
@@ -131,7 +132,7 @@ fn session_that_is_not_recorded_is_validated_and_stores_nothing() {
     let paused = TitleState { profile, ..TitleState::default() };
     for (claims, state) in [(&incognito, &TitleState::default()), (&claims(), &paused)] {
         let accepted = accept_signed(r#""event":"ended""#, claims, state, NOW).expect("accepted");
-        assert!(accepted.writes.is_empty() && !accepted.is_recorded);
+        assert!(accepted.writes.is_empty() && !accepted.summary.is_recorded);
         let rejected = accept_signed(r#""elapsed_ms":5001"#, claims, state, NOW);
         assert_eq!(rejected, Err(RejectReason::ClientClockAhead { excess_ms: 5_001 }));
     }
@@ -187,7 +188,7 @@ fn heartbeat_without_a_time_has_that_of_its_arrival_above_what_is_stored() {
         (title_state(&[played(2, ahead.as_ms(), &at(5_000))]), ahead.plus_ms(1)),
         (TitleState { profile, ..TitleState::default() }, ahead.plus_ms(1)),
     ] {
-        assert_eq!(accept_unsigned("", &state, NOW).stamp.time, expected);
+        assert_eq!(accept_unsigned("", &state, NOW).summary.stamp.time, expected);
         assert_eq!(claims_opened_at(NOW, &state).anchor, expected, "so have new sessions");
     }
     // A token without a time gives the session, and what its player has seen.
@@ -197,7 +198,7 @@ fn heartbeat_without_a_time_has_that_of_its_arrival_above_what_is_stored() {
     let [early, last, late] = [NOW.plus_ms(5), end, end.plus_ms(1)].map(|now| {
         accept(&heartbeat, Sender::Signed(&claims), &TitleState::default(), now, &Policy::default())
     });
-    assert_eq!(early.expect("accepted").stamp.time, NOW.plus_ms(2_000));
+    assert_eq!(early.expect("accepted").summary.stamp.time, NOW.plus_ms(2_000));
     assert!(last.is_ok());
     assert_eq!(late, Err(RejectReason::Expired));
 }
@@ -331,8 +332,8 @@ fn end_has_no_counter_because_a_stop_may_follow_at_the_same_time() {
     let fields = r#""seq":7,"position_ms":960000,"duration_ms":1000000"#;
     let accepted = accept_signed(fields, &claims(), &TitleState::default(), NOW).expect("accepted");
     let stamps: Vec<_> = accepted.writes.iter().map(|write| write.stamp).collect();
-    assert_eq!(stamps, [Stamp { counter: 0, ..accepted.stamp }, accepted.stamp]);
-    assert_eq!(accepted.stamp.counter, 7);
+    assert_eq!(stamps, [Stamp { counter: 0, ..accepted.summary.stamp }, accepted.summary.stamp]);
+    assert_eq!(accepted.summary.stamp.counter, 7);
 }
 
 #[test]
@@ -344,7 +345,7 @@ fn heartbeats_without_a_token_are_ordered_as_in_their_request() {
     let [first, rewound] = [r#""position_ms":900000"#, r#""position_ms":300000"#].map(|fields| {
         let accepted = admission.decide(&heartbeat(fields), sender, &state).unwrap().accepted;
         admission.record(&heartbeat(fields), sender, &state, &accepted.writes);
-        accepted.stamp
+        accepted.summary.stamp
     });
     assert!(first < rewound);
 }
@@ -358,7 +359,7 @@ fn player_is_told_of_deliberate_only_if_its_absence_costs_a_position() {
         (r#""position_ms":90000"#, &midway, false),
         (r#""position_ms":30000"#, &TitleState::default(), false),
     ] {
-        assert_eq!(accept_unsigned(fields, state, NOW).lacks_deliberate, expected, "{fields}");
+        assert_eq!(accept_unsigned(fields, state, NOW).summary.lacks_deliberate, expected, "{fields}");
     }
 }
 
@@ -401,10 +402,9 @@ fn reply_to(claims: &Claims, is_recorded: bool, other_ms: u64) -> HeartbeatReply
     let title = claims.title.clone();
     let session = claims.session;
     let stamp = own.1.stamp;
-    let accepted =
-        Accepted { title, session, stamp, writes: Vec::new(), is_recorded, lacks_deliberate: false };
+    let summary = HeartbeatSummary { title, session, stamp, is_recorded, lacks_deliberate: false };
     let state = title_state(&[own, played(9, NOW.as_ms() + other_ms, &at(100_000))]);
-    reply(&accepted, Some(claims), 10_000, &state, now)
+    reply(&summary, Some(claims), 10_000, &state, now)
 }
 
 fn renew(claims: &Claims, sent_ms: u64, now: WallTime) -> Option<Claims> {

@@ -113,9 +113,10 @@ impl Node {
     fn reply(&self, claims: &Claims, heartbeat: &Heartbeat, accepted: &Accepted) -> HeartbeatReply {
         let sent_elapsed_ms = heartbeat.sent_elapsed_ms.expect("filled in where it was left out");
         let title = self.title_state();
-        let reply = reply(accepted, Some(claims), sent_elapsed_ms, &title, self.wall);
-        let expected = Some(title.resume()).filter(|point| point.supersedes(claims.session, accepted.stamp));
-        let winner = title.superseded_by(claims.session, accepted.stamp);
+        let reply = reply(&accepted.summary, Some(claims), sent_elapsed_ms, &title, self.wall);
+        let expected =
+            Some(title.resume()).filter(|point| point.supersedes(claims.session, accepted.summary.stamp));
+        let winner = title.superseded_by(claims.session, accepted.summary.stamp);
         assert_eq!(winner, expected, "the shortcut must not change the result");
         if let Some(renewed) = &reply.renewed {
             let is_above = title.registers.iter().all(|(_, register)| renewed.anchor > register.stamp.time);

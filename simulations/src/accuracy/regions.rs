@@ -280,7 +280,7 @@ impl Regions {
         self.write(index, time, &accepted.writes);
         let state = self.title_state(index, title);
         let sent_ms = heartbeat.sent_elapsed_ms.expect("simulated players send it");
-        let reply = reply(&accepted, claims, sent_ms, &state, wall);
+        let reply = reply(&accepted.summary, claims, sent_ms, &state, wall);
         Reply::Accepted(reply.renewed.map(Box::new))
     }
 

@@ -84,7 +84,7 @@ impl<'a> HeartbeatAdmission<'a> {
         let accepted = accept(heartbeat, sender, state, self.now, self.policy)?;
         check_not_erased(&accepted.writes, state)?;
 
-        let handling = if heartbeat.event.requires_sync() && accepted.is_recorded {
+        let handling = if heartbeat.event.requires_sync() && accepted.summary.is_recorded {
             Handling::Sync
         } else if uncommitted.is_none() && self.may_wait(heartbeat, sender, committed) {
             Handling::Defer

@@ -39,9 +39,9 @@ pub use dismissal::Dismissal;
 pub use event::Event;
 pub use ingest::{
     Accepted, Bookmark, CommandContext, CommandKind, ErasurePlan, ErasurePlanner, ErasureTarget,
-    HEARTBEATS_MAX, Heartbeat, HeartbeatReply, ImportRow, Imported, MARGIN_MS, Margin, OfflineCommand,
-    OfflineSession, POSITION_MIN_MS, Progress, RawHeartbeat, RawRow, Sender, accept, coalesce, fill_defaults,
-    reply,
+    HEARTBEATS_MAX, Heartbeat, HeartbeatReply, HeartbeatSummary, ImportRow, Imported, MARGIN_MS, Margin,
+    OfflineCommand, OfflineSession, POSITION_MIN_MS, Progress, RawHeartbeat, RawRow, Sender, accept,
+    coalesce, fill_defaults, reply,
 };
 pub use json::{InvalidRequest, Request};
 pub use limits::{POSITION_MS_MAX, SPAN_MS_MAX, TIME_MS_MAX};

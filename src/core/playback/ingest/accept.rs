@@ -81,14 +81,21 @@ impl Heartbeat {
 /// An accepted heartbeat.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Accepted {
+    /// Registers to write in one batch, the position last. Empty if nothing has changed.
+    pub writes: Vec<Write>,
+    /// What the response needs once the writes are stored.
+    pub summary: HeartbeatSummary,
+}
+
+/// What a node keeps of an accepted heartbeat until it responds.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HeartbeatSummary {
     /// Profile and content.
     pub title: TitleId,
     /// Id of the session.
     pub session: SessionId,
     /// When the viewer acted.
     pub stamp: Stamp,
-    /// Registers to write in one batch, the position last. Empty if nothing has changed.
-    pub writes: Vec<Write>,
     /// Whether the node stores the session. It does not if the session is incognito, or if the viewer
     /// has paused recording.
     pub is_recorded: bool,
@@ -123,7 +130,9 @@ pub fn accept(
     let lacks_deliberate = heartbeat.deliberate.is_none()
         && writes.iter().any(|write| write.key.slot == slot::start(session))
         && state.resume().position.is_some_and(|position| position.counts);
-    Ok(Accepted { title: sender.title().clone(), session, stamp, writes, is_recorded, lacks_deliberate })
+    let summary =
+        HeartbeatSummary { title: sender.title().clone(), session, stamp, is_recorded, lacks_deliberate };
+    Ok(Accepted { writes, summary })
 }
 
 /// Returns the registers that a heartbeat of a recorded session writes, the position last.

@@ -13,7 +13,7 @@ mod offline_command;
 mod reply;
 mod unsigned_end;
 
-pub use accept::{Accepted, POSITION_MIN_MS, Sender, accept};
+pub use accept::{Accepted, HeartbeatSummary, POSITION_MIN_MS, Sender, accept};
 pub use batch::fill_defaults;
 pub use coalesce::coalesce;
 pub use command::{Bookmark, CommandContext};

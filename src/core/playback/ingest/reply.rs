@@ -2,7 +2,7 @@
 
 use crate::{
     crdt::WallTime,
-    playback::{Accepted, Claims, ResumePoint, TitleState},
+    playback::{Claims, HeartbeatSummary, ResumePoint, TitleState},
 };
 
 /// What a response contains besides the acknowledgement.
@@ -22,15 +22,14 @@ pub struct HeartbeatReply {
 /// if it needs no new one. `sent_elapsed_ms` is the player's clock when it sent the request. A player
 /// that [may not read](Claims::may_read) learns that it lost, but not the winning position.
 pub fn reply(
-    accepted: &Accepted,
+    summary: &HeartbeatSummary,
     claims: Option<&Claims>,
     sent_elapsed_ms: u64,
     title: &TitleState,
     now: WallTime,
 ) -> HeartbeatReply {
     // Sessions that store nothing cannot lose.
-    let winner =
-        if accepted.is_recorded { title.superseded_by(accepted.session, accepted.stamp) } else { None };
+    let winner = if summary.is_recorded { title.superseded_by(summary.session, summary.stamp) } else { None };
     let is_superseded = winner.is_some();
     let renewed = claims.and_then(|claims| claims.renew_if_needed(sent_elapsed_ms, title, now));
     let mut resume_point = None;

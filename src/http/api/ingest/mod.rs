@@ -167,10 +167,10 @@ async fn build_results(
             }
             Err(failure) => return Err(failure.into()),
         };
-        let mut result = ItemResult::of_heartbeat(heartbeat, &pending.accepted, &receipt);
+        let mut result = ItemResult::of_heartbeat(heartbeat, &pending.summary, &receipt);
         // Only the last result of a session carries the renewed token and the resume point.
         if receipt.has_news() && !later.iter().flatten().any(|other| other.pending.is_same_session(pending)) {
-            result.add_news(app, &pending.accepted.title, receipt);
+            result.add_news(app, &pending.summary.title, receipt);
         }
         results.push(Ok(result));
     }

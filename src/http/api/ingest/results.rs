@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use playmark_core::{
     crdt::{Dot, TitleId},
-    playback::{Accepted, Claims, Heartbeat, RejectReason},
+    playback::{Claims, Heartbeat, HeartbeatSummary, RejectReason},
 };
 use playmark_node::{HeartbeatReceipt, HeartbeatStatus};
 use serde::Serialize;
@@ -130,7 +130,7 @@ impl ItemResult {
 
     pub(super) fn of_heartbeat(
         heartbeat: &Heartbeat,
-        accepted: &Accepted,
+        summary: &HeartbeatSummary,
         receipt: &HeartbeatReceipt,
     ) -> Self {
         let status = match receipt.status {
@@ -142,7 +142,7 @@ impl ItemResult {
         for field in &heartbeat.ignored {
             result.ignored.get_or_insert_default().insert(field.name.clone(), field.reason.clone());
         }
-        if accepted.lacks_deliberate {
+        if summary.lacks_deliberate {
             result.ignored.get_or_insert_default().insert("position_ms".into(), LACKS_DELIBERATE.into());
         }
         result
