@@ -30,7 +30,7 @@ struct Show {
     played_at: WallTime,
     /// When the viewer completed a title that no other title of the series follows.
     finished_at: Option<WallTime>,
-    dismissed: Option<Stamp>,
+    dismissed_until: Option<Stamp>,
 }
 
 impl Cards {
@@ -42,12 +42,12 @@ impl Cards {
             let show = shows.entry(series.clone()).or_default();
             let reported_at = entry.position.as_ref().map(|position| position.stamp.time);
             show.played_at = show.played_at.max(reported_at.max(entry.played_at).unwrap_or_default());
-            show.dismissed = show.dismissed.max(entry.dismissed);
+            show.dismissed_until = show.dismissed_until.max(entry.dismissed_until);
             // After the last episode, `next` may recommend another show.
             let is_last = entry.next.is_none()
                 || entry.next_index.is_some_and(|next| entries[next].series != entry.series);
             if is_last {
-                show.finished_at = show.finished_at.max(entry.finished.map(|stamp| stamp.time));
+                show.finished_at = show.finished_at.max(entry.completed_by.map(|stamp| stamp.time));
             }
         }
         Self(shows)
@@ -76,7 +76,7 @@ impl Show {
     /// Whether the viewer has neither dismissed nor finished the series after an item.
     fn allows(&self, item: &ContinueWatchingItem) -> bool {
         let stamp = item.stamp;
-        self.dismissed < Some(stamp)
+        self.dismissed_until < Some(stamp)
             && self.finished_at.is_none_or(|finished_at| self.rank(finished_at) <= self.rank(stamp.time))
     }
 

@@ -68,9 +68,9 @@ pub fn continue_watching(
 /// Returns one item for each title that is begun or offered. The entries must be [linked](link).
 pub(super) fn linked_items(entries: Vec<RowEntry>, filter: &TitleFilter) -> Vec<ContinueWatchingItem> {
     let mut offered = BTreeMap::<ContentId, ContinueWatchingItem>::new();
-    for finished in &entries {
-        let own = finished.next_index.map(|index| &entries[index]);
-        let Some(item) = offer_next(finished, own) else { continue };
+    for entry in &entries {
+        let next = entry.next_index.map(|index| &entries[index]);
+        let Some(item) = offer_next(entry, next) else { continue };
         if offered.get(&item.content).is_none_or(|other| other.key() < item.key()) {
             offered.insert(item.content.clone(), item);
         }
@@ -100,32 +100,33 @@ pub(super) fn linked_items(entries: Vec<RowEntry>, filter: &TitleFilter) -> Vec<
     items
 }
 
-/// Offers the title that follows a finished one. `own` is the entry of that title, if it has one.
-fn offer_next(finished: &RowEntry, own: Option<&RowEntry>) -> Option<ContinueWatchingItem> {
-    let next = finished.next.as_ref()?;
-    let end = finished.finished?;
-    if finished.dismissed >= Some(end) || own.is_some_and(|own| is_unwanted(own, finished, end)) {
+/// Offers the title that follows `previous`, if that is completed. `next` is the offered
+/// title's entry, if it has one.
+fn offer_next(previous: &RowEntry, next: Option<&RowEntry>) -> Option<ContinueWatchingItem> {
+    let content = previous.next.as_ref()?;
+    let end = previous.completed_by?;
+    if previous.dismissed_until >= Some(end) || next.is_some_and(|next| is_unwanted(next, previous, end)) {
         return None;
     }
     let mut item = ContinueWatchingItem {
-        content: next.clone(),
+        content: content.clone(),
         stamp: end,
         position: None,
         status: TitleStatus { latest: Some(end.time), ..TitleStatus::default() },
         next: None,
-        series: finished.series.clone(),
-        inherited_state: finished.state.clone(),
-        inherited_device: finished.position.as_ref().and_then(|position| position.sample.device.clone()),
-        follows: Some(finished.content.clone()),
+        series: previous.series.clone(),
+        inherited_state: previous.state.clone(),
+        inherited_device: previous.position.as_ref().and_then(|position| position.sample.device.clone()),
+        follows: Some(previous.content.clone()),
     };
-    let Some(own) = own else { return Some(item) };
-    item.status = TitleStatus { latest: own.status.latest.max(item.status.latest), ..own.status };
-    item.next.clone_from(&own.next);
-    item.series = own.series.clone().or(item.series);
-    item.inherited_state = own.state.clone().filter(|_| own.inherits_state);
+    let Some(next) = next else { return Some(item) };
+    item.status = TitleStatus { latest: next.status.latest.max(item.status.latest), ..next.status };
+    item.next.clone_from(&next.next);
+    item.series = next.series.clone().or(item.series);
+    item.inherited_state = next.state.clone().filter(|_| next.inherits_state);
     // A title that starts over has a position too, but the viewer does not resume there.
-    if let Some(position) = &own.position
-        && position.sample.position_ms == own.status.resume_position_ms
+    if let Some(position) = &next.position
+        && position.sample.position_ms == next.status.resume_position_ms
     {
         item.position = Some(position.clone());
         item.inherited_device = None;
@@ -138,11 +139,11 @@ fn offer_next(finished: &RowEntry, own: Option<&RowEntry>) -> Option<ContinueWat
     Some(item)
 }
 
-/// Whether the viewer does not want the title that follows one which was finished at `end`.
+/// Whether the viewer does not want `next` after completing `previous` at `end`.
 ///
 /// The viewer wants a watched title only when watching the show again. A mark does not say that.
-fn is_unwanted(next: &RowEntry, finished: &RowEntry, end: Stamp) -> bool {
-    next.finished.is_some_and(|seen| Some(seen.time) >= finished.played_at)
-        || next.dismissed > Some(end)
+fn is_unwanted(next: &RowEntry, previous: &RowEntry, end: Stamp) -> bool {
+    next.completed_by.is_some_and(|seen| Some(seen.time) >= previous.played_at)
+        || next.dismissed_until > Some(end)
         || next.row == RowStatus::Hidden
 }

@@ -66,11 +66,11 @@ pub struct RowEntry {
     /// Whether `state` comes from a title before this one.
     pub(super) inherits_state: bool,
     /// The end or mark that completed the title, if it is completed.
-    pub(super) finished: Option<Stamp>,
+    pub(super) completed_by: Option<Stamp>,
     /// When the viewer last played the title: the event time of its latest end, or position that counts.
     pub(super) played_at: Option<WallTime>,
     /// The last stamp that the dismissal covers.
-    pub(super) dismissed: Option<Stamp>,
+    pub(super) dismissed_until: Option<Stamp>,
     pub(super) next: Option<ContentId>,
     /// The index of the entry of `next`, once the entries are [linked](link).
     pub(super) next_index: Option<usize>,
@@ -92,9 +92,9 @@ impl RowEntry {
             series: point.series().cloned(),
             state,
             inherits_state: false,
-            finished: point.end_or_mark.filter(|_| point.completed).map(|milestone| milestone.stamp),
+            completed_by: point.end_or_mark.filter(|_| point.completed).map(|milestone| milestone.stamp),
             played_at: position.map(|position| position.stamp.time).max(ended_at),
-            dismissed: point.dismissed_until,
+            dismissed_until: point.dismissed_until,
             next: point.next,
             next_index: None,
             position: point.position.map(Box::new),

@@ -36,7 +36,7 @@ pub fn series_progress(mut entries: Vec<RowEntry>, series: &Series) -> SeriesPro
     let mut titles = Vec::new();
     for entry in &mut entries {
         // The viewer has opened the show's page. A dismissal from the home screen does not matter here.
-        entry.dismissed = None;
+        entry.dismissed_until = None;
         if matches!(entry.row, RowStatus::Dismissed | RowStatus::Hidden) {
             entry.row = RowStatus::Shown;
         }
