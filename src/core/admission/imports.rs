@@ -43,7 +43,7 @@ pub fn decide_row(
         return Ok(Vec::new());
     }
     let is_erased = writes.iter().any(|write| state.profile.partial_erasures.covers(&state.registers, write));
-    if Some(row.stamp()) <= state.tombstone() || is_erased {
+    if row.stamp().is_covered_by(state.tombstone()) || is_erased {
         return Err(RejectReason::TitleErased);
     }
     Ok(writes)
@@ -51,5 +51,5 @@ pub fn decide_row(
 
 /// Whether a row is covered by its profile's tombstone.
 pub fn is_below_tombstone(row: &ImportRow, profile: &ProfileState) -> bool {
-    !row.title.is_profile_entry() && Some(row.stamp()) <= profile.erased_up_to()
+    !row.title.is_profile_entry() && row.stamp().is_covered_by(profile.erased_up_to())
 }

@@ -131,7 +131,7 @@ impl MemoryStore {
         }
         let mut journal = Vec::new();
         while let Some(first) = self.journal.first_entry()
-            && Some(*first.key()) < edit.remove_before
+            && edit.remove_before.is_some_and(|before| *first.key() < before)
         {
             let (number, bytes) = first.remove_entry();
             journal.push((number, Some(bytes)));

@@ -342,7 +342,7 @@ impl ExportedTitle {
         let tombstone = state.tombstone();
         let mut live = Vec::new();
         for (slot, register) in &**registers {
-            if *slot == TOMBSTONE || Some(register.stamp) > tombstone {
+            if *slot == TOMBSTONE || !register.stamp.is_covered_by(tombstone) {
                 live.push(RegisterView::new(*slot, register));
             }
         }

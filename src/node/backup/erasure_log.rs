@@ -348,7 +348,7 @@ impl ErasureLog {
             Watermarking::Always(now) => Some(now),
         };
         // Skip the watermark if a later one was written while this call waited for the lock.
-        if let Some(now) = watermark.filter(|now| Some(now.mono) >= writer.watermarked_at) {
+        if let Some(now) = watermark.filter(|now| writer.watermarked_at.is_none_or(|at| now.mono >= at)) {
             let CellDescriptor { predecessors, successors, .. } =
                 self.read(store, |store| CellDescriptor::read(store))?;
             let watermark = Watermark {

@@ -26,7 +26,8 @@ const LAST_RESERVE_BYTES: u64 = RESERVE_BYTES / 4;
 impl HealthFlags {
     /// Whether the node cannot store what its peers send, and so must not confirm it.
     pub fn drops_peer_data(&self) -> bool {
-        let uses_reserve = self.is_being_replaced && self.disk_free_bytes >= Some(LAST_RESERVE_BYTES);
+        let uses_reserve =
+            self.is_being_replaced && self.disk_free_bytes.is_some_and(|free| free >= LAST_RESERVE_BYTES);
         self.has_files_fault || self.is_disk_full && !uses_reserve
     }
 }

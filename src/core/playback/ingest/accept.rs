@@ -250,7 +250,9 @@ pub(super) fn check_claims(
         // A node without the tombstone can open a session during its clock-skew margin. What follows that counts.
         let is_covered =
             elapsed_ms.is_some_and(|elapsed_ms| claims.anchor.plus_ms(elapsed_ms) <= tombstone.time);
-        if is_covered || Some(claims.base) <= state.erasure_requested_at() {
+        let is_opened_before =
+            state.erasure_requested_at().is_some_and(|requested_at| claims.base <= requested_at);
+        if is_covered || is_opened_before {
             return Err(RejectReason::Erased);
         }
     }

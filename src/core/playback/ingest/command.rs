@@ -88,7 +88,7 @@ impl CommandContext<'_> {
         policy: &Policy,
     ) -> Option<Vec<Write>> {
         let existing = self.state.session_register(session)?;
-        let is_erased = Some(existing.stamp) <= self.state.tombstone();
+        let is_erased = existing.stamp.is_covered_by(self.state.tombstone());
         if is_erased || existing.value != bookmark.to_sample().encode() {
             return None;
         }

@@ -76,7 +76,7 @@ impl Show {
     /// Whether the viewer has neither dismissed nor finished the series after an item.
     fn allows(&self, item: &ContinueWatchingItem) -> bool {
         let stamp = item.stamp;
-        self.dismissed_until < Some(stamp)
+        !stamp.is_covered_by(self.dismissed_until)
             && self.finished_at.is_none_or(|finished_at| self.rank(finished_at) <= self.rank(stamp.time))
     }
 

@@ -105,7 +105,9 @@ pub(super) fn linked_items(entries: Vec<RowEntry>, filter: &TitleFilter) -> Vec<
 fn offer_next(previous: &RowEntry, next: Option<&RowEntry>) -> Option<ContinueWatchingItem> {
     let content = previous.next.as_ref()?;
     let end = previous.completed_by?;
-    if previous.dismissed_until >= Some(end) || next.is_some_and(|next| is_unwanted(next, previous, end)) {
+    if end.is_covered_by(previous.dismissed_until)
+        || next.is_some_and(|next| is_unwanted(next, previous, end))
+    {
         return None;
     }
     let mut item = ContinueWatchingItem {
@@ -143,7 +145,9 @@ fn offer_next(previous: &RowEntry, next: Option<&RowEntry>) -> Option<ContinueWa
 ///
 /// The viewer wants a watched title only when watching the show again. A mark does not say that.
 fn is_unwanted(next: &RowEntry, previous: &RowEntry, end: Stamp) -> bool {
-    next.completed_by.is_some_and(|seen| Some(seen.time) >= previous.played_at)
-        || next.dismissed_until > Some(end)
-        || next.row == RowStatus::Hidden
+    let is_watched_since = next
+        .completed_by
+        .is_some_and(|seen| previous.played_at.is_none_or(|played_at| seen.time >= played_at));
+    let is_dismissed_since = next.dismissed_until.is_some_and(|until| until > end);
+    is_watched_since || is_dismissed_since || next.row == RowStatus::Hidden
 }

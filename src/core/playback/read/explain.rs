@@ -79,7 +79,7 @@ pub fn explain(title: &TitleState) -> Vec<SessionExplanation> {
 
 /// Says why the resume point lacks a position. `None` if its session has simply played on.
 fn explain_ignored(title: &TitleState, point: &ResumePoint, register: &Register) -> Option<Verdict> {
-    if Some(register.stamp) <= title.tombstone() {
+    if register.stamp.is_covered_by(title.tombstone()) {
         return Some(Verdict::Erased);
     }
     let Ok(sample) = Sample::decode(&register.value) else { return Some(Verdict::Unreadable) };

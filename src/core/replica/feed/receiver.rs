@@ -142,7 +142,8 @@ pub(in crate::replica) fn merge_delta(
     }
     let covered = core.version(delta.origin);
     for item in &delta.items {
-        let is_logged = |dot: Dot| dot.origin == delta.origin && Some(dot.version) <= span_end;
+        let is_logged =
+            |dot: Dot| dot.origin == delta.origin && span_end.is_some_and(|end| dot.version <= end);
         let stored = core.merge_item(item, None, is_logged)?;
         // Log the entry even if nothing changed, so that this replica can answer it for its own
         // peers. Skip covered entries: they were logged before, and may have been replaced or

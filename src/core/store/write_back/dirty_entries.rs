@@ -53,12 +53,14 @@ impl DirtyEntries {
 
     /// Whether the table may have an entry.
     pub(super) fn table_may_have(&self, dot: Dot) -> bool {
-        self.origins.get(&dot.origin).is_none_or(|known| Some(dot.version) <= known.last_in_table)
+        let Some(known) = self.origins.get(&dot.origin) else { return true };
+        known.last_in_table.is_some_and(|last| dot.version <= last)
     }
 
     /// Whether the table may have entries of an origin after a version.
     pub(super) fn table_may_have_after(&self, origin: Origin, after: Version) -> bool {
-        self.origins.get(&origin).is_none_or(|known| Some(after) < known.last_in_table)
+        let Some(known) = self.origins.get(&origin) else { return true };
+        known.last_in_table.is_some_and(|last| after < last)
     }
 
     /// Records that the table is about to get an entry. Call it before the write, so that no reader misses it.
