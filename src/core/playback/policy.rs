@@ -30,13 +30,19 @@ const CLIP_MS_MAX: u64 = 600_000;
 /// after the end, and some play on for a moment until the next title has loaded.
 pub(super) const REWOUND_MS: u64 = 10_000;
 
-/// Time and distance within which a player that still runs does not undo a mark or a dismissal. It covers the
+/// Time within which a player that still runs does not undo a mark or a dismissal. It covers the
 /// interval of heartbeats, by which the node's position is behind, and the viewer's way out of the player.
-pub(super) const MARK_GRACE_MS: u64 = 30_000;
+pub(super) const GRACE_PERIOD_MS: u64 = 30_000;
 
-/// Time within which a viewer notices a jump to the end, and the minimum distance of the way back.
-/// A shorter way back only repeats the last scene.
-pub(super) const SLIP_MS: u64 = 60_000;
+/// Distance that such a player moves in the title during the grace period.
+pub(super) const GRACE_DISTANCE_MS: u64 = GRACE_PERIOD_MS;
+
+/// Time within which a viewer notices an accidental jump to the end.
+pub(super) const SLIP_PERIOD_MS: u64 = 60_000;
+
+/// Distance that a viewer must go back to undo a jump to the end. A shorter way back only
+/// repeats the last scene.
+pub(super) const SLIP_DISTANCE_MS: u64 = 60_000;
 
 /// Maximum change of a position that counts as no movement.
 pub const UNMOVED_TOLERANCE_MS: u64 = 1_000;

@@ -5,7 +5,7 @@
 use super::accept::write_end;
 use crate::{
     crdt::{Stamp, TitleId, WallTime},
-    playback::{Completion, EndReport, Sample, SessionId, TitleState, Write, policy::SLIP_MS, slot},
+    playback::{Completion, EndReport, Sample, SessionId, TitleState, Write, policy::SLIP_PERIOD_MS, slot},
 };
 
 /// Returns the register of an end that a heartbeat without a token has reached.
@@ -32,10 +32,12 @@ pub(super) fn write_unsigned_end(
     Write { key: title.key(slot), ..write_end(title, stamp, sample, end) }
 }
 
-/// Whether a session has been silent for at least [`SLIP_MS`], the time allowed for undoing an
+/// Whether a session has been silent for at least [`SLIP_PERIOD_MS`], the time allowed for undoing an
 /// accidental seek.
 pub(super) fn is_after_break(session: SessionId, time: WallTime, state: &TitleState) -> bool {
-    state.session_register(session).is_some_and(|register| time.ms_since(register.stamp.time) >= SLIP_MS)
+    state
+        .session_register(session)
+        .is_some_and(|register| time.ms_since(register.stamp.time) >= SLIP_PERIOD_MS)
 }
 
 /// Records that the viewer has left a session without tokens right after a jump to an end.

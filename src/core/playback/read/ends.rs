@@ -10,7 +10,9 @@ use super::resume::has_played_since;
 use crate::{
     crdt::{Register, Slot, WallTime},
     playback::{
-        Completion, EndReport, Milestone, SessionId, SessionPosition, policy::SLIP_MS, sample::VERY_END_MS,
+        Completion, EndReport, Milestone, SessionId, SessionPosition,
+        policy::{SLIP_DISTANCE_MS, SLIP_PERIOD_MS},
+        sample::VERY_END_MS,
         slot,
     },
 };
@@ -57,7 +59,7 @@ impl End {
 
     /// Returns the target of an earlier seek, if the same session made it in the minute up to this end.
     fn reached_by(&self, seek: &Self) -> Option<u64> {
-        let is_recent = self.milestone.stamp.time.ms_since(seek.milestone.stamp.time) < SLIP_MS;
+        let is_recent = self.milestone.stamp.time.ms_since(seek.milestone.stamp.time) < SLIP_PERIOD_MS;
         seek.seek_ms().filter(|_| is_recent && seek.session() == self.session())
     }
 
@@ -89,7 +91,7 @@ impl End {
             return report != EndReport::Ended;
         };
         has_played_since(Some(position), self.milestone.stamp)
-            && seek_ms.saturating_sub(position.sample.position_ms) > SLIP_MS
+            && seek_ms.saturating_sub(position.sample.position_ms) > SLIP_DISTANCE_MS
     }
 }
 

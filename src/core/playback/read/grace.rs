@@ -3,7 +3,10 @@
 use super::ends::End;
 use crate::{
     crdt::Stamp,
-    playback::{EndReport, Event, SessionPosition, policy::MARK_GRACE_MS},
+    playback::{
+        EndReport, Event, SessionPosition,
+        policy::{GRACE_DISTANCE_MS, GRACE_PERIOD_MS},
+    },
 };
 
 /// The grace period of a command. It covers reports that are close in both time and position.
@@ -31,6 +34,6 @@ impl Grace {
 
     fn is_close(self, stamp: Stamp, position_ms: Option<u64>) -> bool {
         let moved_ms = self.position_ms.zip(position_ms).map_or(0, |(from, to)| from.abs_diff(to));
-        stamp.time.ms_since(self.stamp.time) < MARK_GRACE_MS && moved_ms < MARK_GRACE_MS
+        stamp.time.ms_since(self.stamp.time) < GRACE_PERIOD_MS && moved_ms < GRACE_DISTANCE_MS
     }
 }
