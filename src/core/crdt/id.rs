@@ -65,6 +65,11 @@ impl Origin {
     pub const fn as_bytes(&self) -> &[u8; 16] {
         &self.0
     }
+
+    /// The least origin above this one. After the greatest comes the least.
+    pub(crate) const fn wrapping_successor(self) -> Self {
+        Self(u128::from_be_bytes(self.0).wrapping_add(1).to_be_bytes())
+    }
 }
 
 impl From<serde_bytes::ByteArray<16>> for Origin {
@@ -105,7 +110,8 @@ impl FromStr for Origin {
         if text.len() != 32 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return Err(IdError::InvalidOrigin);
         }
-        u128::from_str_radix(text, 16).map(Self::from_random).map_err(|_| IdError::InvalidOrigin)
+        let bits = u128::from_str_radix(text, 16).map_err(|_| IdError::InvalidOrigin)?;
+        Ok(Self(bits.to_be_bytes()))
     }
 }
 

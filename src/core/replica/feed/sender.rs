@@ -37,7 +37,7 @@ pub(super) struct FeedSender {
     window: u64,
     cursors: BTreeMap<Origin, IndexCursor>,
     answers: Answers,
-    /// The next origin to read, so that a busy one does not starve the others.
+    /// Where the round-robin search for an origin to read starts, so that a busy one does not starve the others.
     next: Origin,
     /// When the linger ends, which batches small commits into one part.
     due: Option<Monotonic>,
@@ -128,8 +128,7 @@ impl FeedSender {
         }
         // The next origin comes after a whole span, or after a window of parts if the span is long.
         if delta.up_to.is_some() || (self.sent + 1).is_multiple_of(WINDOW_PARTS) {
-            // The least id above this one, so that the search goes round.
-            self.next = Origin::from_random(u128::from_be_bytes(*origin.as_bytes()).wrapping_add(1));
+            self.next = origin.wrapping_successor();
         }
         let part = Part { subscription: self.subscription, number: self.sent, delta };
         self.sent += 1;
