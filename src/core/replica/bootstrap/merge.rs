@@ -4,8 +4,8 @@ use std::ops::{ControlFlow, Range};
 
 use super::Bootstrap;
 use crate::{
-    crdt::{Dot, ProfileId, TitleId},
-    replica::{Chunk, ChunkRange, Item, core::Core, stage::VacantRange},
+    crdt::{Dot, TitleId},
+    replica::{Chunk, ChunkRange, Item, core::Core, stage::Presence},
     store::StoreError,
 };
 
@@ -49,7 +49,7 @@ impl Bootstrap {
             && first.key.title.is_profile_entry()
             && Some(&first.key.title.profile) == partial_profile
         {
-            self.merge_title(core, first, None, false)?;
+            self.merge_title(core, first, Presence::MaybeStored)?;
             titles = rest;
         }
         let Some(last) = titles.last() else { return Ok(()) };
@@ -61,23 +61,20 @@ impl Bootstrap {
             ControlFlow::Break(())
         })?;
         for item in titles {
-            self.merge_title(core, item, partial_profile, is_vacant)?;
+            // A profile's tombstone deletes titles that may lie outside of the vacant range.
+            let presence = if is_vacant && !item.key.title.is_profile_entry() {
+                Presence::Vacant { partial_profile }
+            } else {
+                Presence::MaybeStored
+            };
+            self.merge_title(core, item, presence)?;
         }
         Ok(())
     }
 
     /// Merges a title into the stored one, if there is one.
-    fn merge_title(
-        &self,
-        core: &mut Core,
-        item: &Item,
-        partial_profile: Option<&ProfileId>,
-        is_vacant: bool,
-    ) -> Result<(), StoreError> {
-        // A profile's tombstone deletes titles that may lie outside of the vacant range.
-        let is_vacant = is_vacant && !item.key.title.is_profile_entry();
-        let vacant = is_vacant.then_some(VacantRange { partial_profile });
-        core.merge_item(item, vacant, |dot| dot.version <= self.copied_up_to(dot.origin))?;
+    fn merge_title(&self, core: &mut Core, item: &Item, presence: Presence<'_>) -> Result<(), StoreError> {
+        core.merge_item(item, presence, |dot| dot.version <= self.copied_up_to(dot.origin))?;
         Ok(())
     }
 }

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     crdt::{Dot, Now, Origin, Version, VersionVector},
-    replica::{Ack, Delta, InvalidMessage, Part, Subscribe, bootstrap::Bootstrap, core::Core},
+    replica::{
+        Ack, Delta, InvalidMessage, Part, Subscribe, bootstrap::Bootstrap, core::Core, stage::Presence,
+    },
     store::StoreError,
 };
 
@@ -144,7 +146,7 @@ pub(in crate::replica) fn merge_delta(
     for item in &delta.items {
         let is_logged =
             |dot: Dot| dot.origin == delta.origin && span_end.is_some_and(|end| dot.version <= end);
-        let stored = core.merge_item(item, None, is_logged)?;
+        let stored = core.merge_item(item, Presence::MaybeStored, is_logged)?;
         // Log the entry even if nothing changed, so that this replica can answer it for its own
         // peers. Skip covered entries: they were logged before, and may have been replaced or
         // purged since.
