@@ -24,7 +24,7 @@ pub enum Bug {
     TiesByArrival,
     /// A replica sends staged changes before it commits them.
     SentBeforeCommit,
-    /// A feed answers a title entry only with registers of the entry's origin.
+    /// A feed answers a filtered entry only with registers of the entry's origin.
     OverwrittenSkipped,
     /// A feed skips an entry if its register was pruned.
     PrunedSkipped,
@@ -52,7 +52,7 @@ pub enum Bug {
     DisplacedEntryForgotten,
     /// A tombstone that precedes a pruned title in a part counts as the key of that index entry.
     TombstoneTakenForEntry,
-    /// A purge removes a title entry whose own write was pruned or overwritten.
+    /// A purge removes a filtered entry whose own write was pruned or overwritten.
     PrunedEntriesPurged,
     /// An index entry gets the day of its version, not that of its write's stamp.
     DayFromVersion,

@@ -35,10 +35,10 @@ fn batch() -> Batch {
     let earlier = |number| Dot { origin: ORIGIN, version: Version::from_u64(number) };
     let uuid = self::key("00112233-4455-6677-8899-aabbccddeeff").title;
     let changes = vec![
-        (register.dot, Some(IndexEntry::new(key.title.entry(EntryKind::Title), stamp))),
+        (register.dot, Some(IndexEntry::new(key.title.entry(EntryKind::FilteredTitle), stamp))),
         (earlier(1), Some(key.clone().into())),
         (earlier(2), Some(uuid.entry(EntryKind::WholeTitle).into())),
-        (earlier(4), Some(uuid.entry(EntryKind::Title).into())),
+        (earlier(4), Some(uuid.entry(EntryKind::FilteredTitle).into())),
     ];
     // This register repeats the writer and the origin of the first.
     let own = key.title.key(Slot { kind: 2, id: stamp.writer });

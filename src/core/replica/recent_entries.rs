@@ -55,7 +55,7 @@ impl EntryHash {
     pub(super) fn new(origin: Origin, key: &EntryKey) -> Self {
         let title = hash_title(&key.title);
         let seed = match key.kind {
-            EntryKind::Title => title,
+            EntryKind::FilteredTitle => title,
             EntryKind::WholeTitle => !title,
             EntryKind::Register(slot) => xxh3_64_with_seed(&slot.id, title ^ u64::from(slot.kind)),
         };
@@ -79,7 +79,7 @@ mod tests {
         let mut recent = RecentEntries::new(bytes_max);
         let hash = |origin, number| {
             let title = TitleId::parse("ada", &format!("film {number}")).expect("ids");
-            EntryHash::new(Origin::from_random(origin), &title.entry(EntryKind::Title))
+            EntryHash::new(Origin::from_random(origin), &title.entry(EntryKind::FilteredTitle))
         };
         for number in 1..=10_000 {
             recent.insert(hash(1, number), Version::from_u64(number));

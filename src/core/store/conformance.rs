@@ -80,8 +80,8 @@ fn batch(rng: &mut SmallRng, titles: &[TitleId]) -> Batch {
     }
     for _ in 0..rng.random_range(0..=CHANGES_MAX) {
         let Key { title, slot } = key(rng, titles);
-        let kind = pick(rng, &[EntryKind::Title, EntryKind::WholeTitle, EntryKind::Register(slot)]);
-        let day = (kind == EntryKind::Title && rng.random()).then(|| Day(rng.random()));
+        let kind = pick(rng, &[EntryKind::FilteredTitle, EntryKind::WholeTitle, EntryKind::Register(slot)]);
+        let day = (kind == EntryKind::FilteredTitle && rng.random()).then(|| Day(rng.random()));
         let entry = rng.random_ratio(2, 3).then(|| IndexEntry { key: title.entry(kind), day });
         let dot = Dot { origin: pick(rng, &origins()), version: pick(rng, &versions()) };
         batch.changes.push((dot, entry));

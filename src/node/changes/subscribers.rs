@@ -160,7 +160,7 @@ fn find_only_writer(
     key: &EntryKey,
     notified: &VersionVector,
 ) -> Result<Option<SessionId>, StoreError> {
-    if key.kind != EntryKind::Title {
+    if key.kind != EntryKind::FilteredTitle {
         return Ok(None);
     }
     let registers = store.shared_title(&key.title)?.unwrap_or_default();

@@ -97,7 +97,10 @@ fn one_purge_merges_the_entry_of_a_pruned_register_with_that_of_its_whole_title(
     }
     net.replicas[0].store().clone().commit(&repairs, CommitMode::Synced).expect("memory can be written");
     net.purge(0);
-    assert_eq!(net.index_keys(0), [EntryKind::WholeTitle, EntryKind::Title].map(|kind| title().entry(kind)));
+    assert_eq!(
+        net.index_keys(0),
+        [EntryKind::WholeTitle, EntryKind::FilteredTitle].map(|kind| title().entry(kind))
+    );
 }
 
 #[test]
@@ -109,7 +112,7 @@ fn one_entry_stands_for_all_sessions_and_a_lagging_replica_converges() {
     net.is_lost = |_, _, _| true;
     let sessions: Vec<_> = (1..=200).map(key).collect();
     net.play(&sessions, 1, sessions.len());
-    assert_eq!(net.index_keys(0), [title().entry(EntryKind::Title)]);
+    assert_eq!(net.index_keys(0), [title().entry(EntryKind::FilteredTitle)]);
 
     net.is_lost = |_, _, _| false;
     net.advance_time(STALL_TIMEOUT + 2 * STATUS_INTERVAL);
@@ -129,7 +132,7 @@ fn entry_that_stands_for_a_tombstone_outlives_a_new_write_of_its_old_key() {
     net.play(&[key(1)], 1, 1);
     assert_eq!(
         net.index_keys(0),
-        [tombstone.clone().into(), title().entry(EntryKind::Title), tombstone.into()]
+        [tombstone.clone().into(), title().entry(EntryKind::FilteredTitle), tombstone.into()]
     );
 }
 

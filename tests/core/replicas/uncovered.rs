@@ -90,7 +90,7 @@ fn replica_on_a_salvaged_store_recovers_and_loses_no_other_write() {
     let readable = memory.registers().filter(|(key, _)| **key != film(7) && **key != film(8));
     for (key, register) in readable {
         vector.advance(register.dot.origin, register.dot.version);
-        salvaged.changes.push((register.dot, Some(key.title.entry(EntryKind::Title).into())));
+        salvaged.changes.push((register.dot, Some(key.title.entry(EntryKind::FilteredTitle).into())));
         salvaged.registers.insert(key.clone(), Some(register.clone()));
     }
     let value = net.replicas[0].store().metadata("caught-up").expect("memory can be read");
@@ -123,11 +123,12 @@ fn writes_to_a_title_are_logged_under_the_greatest_dot_of_each_origin() {
     let writes =
         writes.map(|(slot, dot)| (slot, Register::new(&title().key(slot), written_at(dot), dot, [].into())));
     let entries: BTreeMap<_, _> = options(0, 1).retain_rule.entries(&title(), &writes).into_iter().collect();
-    let title_entry = |day| IndexEntry { key: title().entry(EntryKind::Title), day: Some(Day(day)) };
+    let filtered_entry =
+        |day| IndexEntry { key: title().entry(EntryKind::FilteredTitle), day: Some(Day(day)) };
     let expected = [
         (dot(1, 3), title().key(TOMBSTONE).into()),
-        (dot(1, 10), title_entry(10)),
-        (dot(2, 7), title_entry(7)),
+        (dot(1, 10), filtered_entry(10)),
+        (dot(2, 7), filtered_entry(7)),
     ];
     assert_eq!(entries, expected.into());
 }

@@ -98,12 +98,12 @@ fn reissue_origin(core: &mut Core, origin: Origin, limit: usize, now: Now) -> Re
     let entries = core.entries_after(Dot { origin, version: covered }, limit)?;
     for (version, IndexEntry { key, .. }) in &entries {
         let uncovered = Dot { origin, version: *version };
-        let is_needed =
-            core.merger().title(&key.title)?.iter().any(|(slot, Register { dot, .. })| match key.kind {
-                EntryKind::Register(named) => *slot == named && *dot == uncovered,
-                // The entry's own write may be overwritten, but it also stands for earlier ones.
-                EntryKind::Title | EntryKind::WholeTitle => dot.origin == origin && dot.version > covered,
-            });
+        let registers = core.merger().title(&key.title)?;
+        let is_needed = registers.iter().any(|(slot, Register { dot, .. })| match key.kind {
+            EntryKind::Register(named) => *slot == named && *dot == uncovered,
+            // The entry's own write may be overwritten, but it also stands for earlier ones.
+            EntryKind::FilteredTitle | EntryKind::WholeTitle => dot.origin == origin && dot.version > covered,
+        });
         if is_needed {
             core.reissue(key, now)?;
         }
