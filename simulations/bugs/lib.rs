@@ -24,12 +24,12 @@ pub enum Bug {
     TiesByArrival,
     /// A replica sends staged changes before it commits them.
     SentBeforeCommit,
-    /// A feed answers a filtered entry only with registers of the entry's origin.
+    /// A feed sends a filtered entry only with registers of the entry's origin.
     OverwrittenSkipped,
     /// A feed skips an entry if its register was pruned.
     PrunedSkipped,
-    /// A feed omits a title's registers below the last entry that it has answered.
-    FilteredByAnswered,
+    /// A feed omits a title's registers below the last entry that it has sent.
+    FilteredByProgress,
     /// A feed omits what a peer covered during an earlier link.
     VectorSurvivesLink,
     /// A title's uncovered registers get an entry only if they are of the span's origin.

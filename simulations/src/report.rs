@@ -22,10 +22,10 @@ pub(crate) fn describe_message(message: &Message, items_max: usize) -> String {
                 describe_vector(&status.synced())
             )
         }
-        Message::Subscribe(Subscribe { subscription, after, answered }) => {
-            let after = after.iter().map(|(origin, version)| match answered.get(origin) {
+        Message::Subscribe(Subscribe { subscription, after, received }) => {
+            let after = after.iter().map(|(origin, version)| match received.get(origin) {
                 None => format!("{origin:?}>{version}"),
-                Some(answered) => format!("{origin:?}>{version} (answered up to {answered})"),
+                Some(received) => format!("{origin:?}>{version} (received up to {received})"),
             });
             format!("subscribe {subscription}: {}", join_texts(after))
         }

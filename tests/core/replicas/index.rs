@@ -147,7 +147,7 @@ fn restart_recovers_the_entries_of_a_title_from_its_dots() {
 }
 
 #[test]
-fn title_entry_is_answered_only_with_the_registers_that_the_receiver_lacks() {
+fn filtered_entry_is_sent_only_with_the_registers_that_the_receiver_lacks() {
     let mut net = Net::new(3);
     net.play(&[key(1), key(2)], 2, 2);
     net.advance_time(2 * STATUS_INTERVAL);

@@ -1,6 +1,6 @@
 //! Bootstrap: fills an empty replica with bulk chunks from several peers.
 //!
-//! A feed answers index entries one by one, in write order, which is cheapest for a replica that is
+//! A feed sends index entries one by one, in write order, which is cheapest for a replica that is
 //! slightly behind. For an empty replica, both sides would look up every register separately, and
 //! only one peer could feed each origin. An empty replica therefore requests *chunks* in storage
 //! order from any number of stateless donors, as `docs/design/replication.md` describes.
@@ -175,7 +175,7 @@ impl Bootstrap {
         self.state.origins.get(&origin).map_or(Version::ZERO, |it| it.up_to)
     }
 
-    /// Version up to which an origin is copied completely, as if a feed had answered that much of a
+    /// Version up to which an origin is copied completely, as if a feed had sent that much of a
     /// span.
     pub(super) fn completed_up_to(&self, origin: Origin) -> Version {
         if self.is_active() { Version::ZERO } else { self.copied_up_to(origin) }

@@ -60,17 +60,17 @@ impl FeedReceiver {
         self.parts = 0;
         self.acked_parts = 0;
         let mut after = BTreeMap::new();
-        let mut answered = BTreeMap::new();
+        let mut received = BTreeMap::new();
         for &origin in &self.origins {
             let version = core.vector().get(origin);
             after.insert(origin, version);
-            let received = self.received_up_to.get(&origin).copied().unwrap_or_default();
-            let answered_up_to = received.max(bootstrap.completed_up_to(origin));
-            if answered_up_to > version {
-                answered.insert(origin, answered_up_to);
+            let in_parts = self.received_up_to.get(&origin).copied().unwrap_or_default();
+            let received_up_to = in_parts.max(bootstrap.completed_up_to(origin));
+            if received_up_to > version {
+                received.insert(origin, received_up_to);
             }
         }
-        Some(Subscribe { subscription: next, after, answered })
+        Some(Subscribe { subscription: next, after, received })
     }
 
     /// Returns whether a part is the next one. If an earlier one is missing, it subscribes again.
@@ -94,7 +94,7 @@ impl FeedReceiver {
         Ok(true)
     }
 
-    /// Records up to which version a delta answers its span.
+    /// Records how far into its span a delta reaches.
     pub(super) fn record_received(&mut self, delta: &Delta) {
         if delta.up_to.is_some() {
             self.received_up_to.remove(&delta.origin);
@@ -129,7 +129,7 @@ impl FeedReceiver {
     }
 }
 
-/// Merges the sender's registers, and logs every version that the delta answers.
+/// Merges the sender's registers, and logs the index entry of every item.
 pub(in crate::replica) fn merge_delta(
     core: &mut Core,
     bootstrap: &mut Bootstrap,
@@ -147,7 +147,7 @@ pub(in crate::replica) fn merge_delta(
         let is_logged =
             |dot: Dot| dot.origin == delta.origin && span_end.is_some_and(|end| dot.version <= end);
         let stored = core.merge_item(item, Presence::MaybeStored, is_logged)?;
-        // Log the entry even if nothing changed, so that this replica can answer it for its own
+        // Log the entry even if nothing changed, so that this replica can send it to its own
         // peers. Skip covered entries: they were logged before, and may have been replaced or
         // purged since.
         if item.version > covered {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{entry::Answers, index_cursor::IndexCursor};
+use super::{entry::ItemBuilder, index_cursor::IndexCursor};
 use crate::{
     crdt::{Monotonic, Origin, VersionVector},
     replica::{Ack, Part, Subscribe, core::Core},
@@ -36,8 +36,9 @@ pub(super) struct FeedSender {
     acked: u64,
     window: u64,
     cursors: BTreeMap<Origin, IndexCursor>,
-    answers: Answers,
-    /// Where the round-robin search for an origin to read starts, so that a busy one does not starve the others.
+    item_builder: ItemBuilder,
+    /// Where the round-robin search for an origin to read starts, so that a busy one does not
+    /// starve the others.
     next: Origin,
     /// When the linger ends, which batches small commits into one part.
     due: Option<Monotonic>,
@@ -45,11 +46,11 @@ pub(super) struct FeedSender {
 
 impl FeedSender {
     pub(super) fn open(subscribe: Subscribe, now: Monotonic) -> Self {
-        let Subscribe { subscription, after, answered } = subscribe;
+        let Subscribe { subscription, after, received } = subscribe;
         let mut cursors = BTreeMap::new();
         for (origin, after) in after {
-            let answered = answered.get(&origin).copied().unwrap_or_default();
-            cursors.insert(origin, IndexCursor::new(after, answered));
+            let received = received.get(&origin).copied().unwrap_or_default();
+            cursors.insert(origin, IndexCursor::new(after, received));
         }
         Self {
             subscription,
@@ -57,7 +58,7 @@ impl FeedSender {
             acked: 0,
             window: WINDOW_PARTS_INITIAL,
             cursors,
-            answers: Answers::default(),
+            item_builder: ItemBuilder::default(),
             next: Origin::default(),
             due: Some(now),
         }
@@ -121,7 +122,7 @@ impl FeedSender {
             return Ok(None);
         };
         let cursor = self.cursors.get_mut(&origin).expect("the next origin has a cursor");
-        let delta = cursor.read(core, &mut self.answers, origin, receiver)?;
+        let delta = cursor.read(core, &mut self.item_builder, origin, receiver)?;
         if delta.items.is_empty() && delta.up_to.is_none() {
             // The next turn continues.
             return Ok(None);

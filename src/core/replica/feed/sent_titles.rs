@@ -1,6 +1,6 @@
 //! Remembers which titles a feed has already sent.
 //!
-//! A title can have several entries: one of each origin, and more until a purge. One copy answers
+//! A title can have several entries: one of each origin, and more until a purge. One copy serves
 //! every entry that was committed before it was sent, because it contains either the entry's write
 //! or what replaced it. Later entries need a new copy.
 
@@ -23,7 +23,7 @@ pub(super) struct SentTitles {
 }
 
 impl SentTitles {
-    /// Records a title as sent. Returns whether it must be sent to answer an entry.
+    /// Records a title as sent. Returns whether it must be sent for this entry.
     pub(super) fn insert(&mut self, title: &TitleId, entry: Dot, vector: &VersionVector) -> bool {
         if !self.since.covers(entry) || self.titles.len() >= TITLES_MAX {
             self.since = vector.clone();

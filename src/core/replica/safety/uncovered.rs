@@ -1,6 +1,6 @@
 //! Uncovered writes: registers that the version vector does not cover yet.
 //!
-//! Each part of a span is merged when it arrives, and an entry of one origin may be answered with a
+//! Each part of a span is merged when it arrives, and an entry of one origin may be sent with a
 //! register of another. Both bring registers whose dots the vector does not cover yet. Usually the
 //! rest of the span follows. It never does if the writer lost power, and with it writes that it had
 //! sent but not synced. Then no vector ever covers those dots, no replica requests them, and the

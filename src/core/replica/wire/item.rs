@@ -1,14 +1,14 @@
-//! Items: answers to entries of the change index.
+//! Items: entries of the change index, with their current registers.
 
 use crate::crdt::{Day, EntryKey, IndexEntry, Key, Origin, Register, Slot, Version};
 
 /// Encoded size of a register without its value.
 const REGISTER_OVERHEAD_BYTES: usize = 104;
 
-/// The answer to one entry of the change index.
+/// One entry of the change index, as it is sent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Item {
-    /// The version in the delta's origin that it answers. The receiver always logs it.
+    /// The entry's version in the delta's origin. The receiver always logs it.
     pub version: Version,
     /// What was written at that version.
     pub key: EntryKey,
