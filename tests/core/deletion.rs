@@ -67,7 +67,7 @@ fn erasure(profile: &ProfileId, scope: PartialScope, now: WallTime) -> ErasurePl
         PartialScope::Series(series) => ErasureTarget::Series(series),
         PartialScope::TimeRange(from_ms, to_ms) => ErasureTarget::TimeRange(from_ms..=to_ms),
     };
-    planner.plan(profile, &[], target)
+    planner.plan(profile, &[], target, BTreeSet::new())
 }
 
 /// Executes a deletion at a node, as the API does.

@@ -1,5 +1,7 @@
 //! Every short order of closings, erasures and playback on both sides of a partition.
 
+use std::collections::BTreeSet;
+
 use playmark_core::{
     crdt::{Series, TitleId},
     playback::{
@@ -114,7 +116,7 @@ fn act(node: &Node, title: &TitleId, action: Action, index: usize) -> Vec<Write>
         Action::EraseTimeRange => ErasureTarget::TimeRange(1..=u64::MAX),
         Action::EraseProfile => ErasureTarget::Profile,
     };
-    let erasure = planner.plan(profile, &node.stored(&profile.profile_entry()), target);
+    let erasure = planner.plan(profile, &node.stored(&profile.profile_entry()), target, BTreeSet::new());
     let mut writes = erasure.title_writes(title, &state);
     writes.push(erasure.final_write());
     writes

@@ -3,6 +3,8 @@
 //! A commit reaches linked regions immediately. A relay may wait for timers, which run only when a link changes.
 //! Other kinds of run check how replicas converge.
 
+use std::collections::BTreeSet;
+
 use bugs::{Bug, planted};
 use playmark_core::{
     admission::{
@@ -350,7 +352,8 @@ impl Regions {
         let from_ms = RUN_START.plus_ms(from.as_ms()).as_ms();
         let registers = replica.store().title(&entry).expect("memory can be read");
         let planner = ErasurePlanner { origin, now, margin: Margin::ClockSkew };
-        let erasure = planner.plan(profile, &registers, ErasureTarget::TimeRange(from_ms..=u64::MAX));
+        let erasure =
+            planner.plan(profile, &registers, ErasureTarget::TimeRange(from_ms..=u64::MAX), BTreeSet::new());
         let mut writes = vec![erasure.final_write()];
         for title in &titles {
             writes.extend(erasure.title_writes(title, &self.title_state(index, title)));

@@ -1,5 +1,7 @@
 //! Admission: handles a player's request before and after the replica.
 
+use std::collections::BTreeSet;
+
 use playmark_core::{
     admission::{Decision, HeartbeatAdmission},
     crdt::{Origin, WallTime},
@@ -54,7 +56,7 @@ pub(super) fn erase(erasure: &Erasure, disk: &Disk, origin: Origin, wall: WallTi
         ErasureScope::Profile => ErasureTarget::Profile,
         ErasureScope::TimeRange => ErasureTarget::TimeRange(1..=u64::MAX),
     };
-    let plan = planner.plan(&title.profile, &registers, target);
+    let plan = planner.plan(&title.profile, &registers, target, BTreeSet::new());
     let mut writes = Vec::new();
     for title in image.store().titles(&title.profile, None, usize::MAX).expect("memory can be read") {
         // An empty profile state also exposes the registers that earlier erasures hide.
