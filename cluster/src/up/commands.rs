@@ -68,13 +68,22 @@ impl Controller {
             }
             Command::Chaos { seed, minutes } => self.chaos(*seed, *minutes, output).await,
             Command::Diagnostics => self.write_diagnostics(output).await,
-            Command::Kill { .. }
-            | Command::Start { .. }
-            | Command::Pause { .. }
-            | Command::Wipe { .. }
-            | Command::Skew { .. }
-            | Command::Add { .. }
-            | Command::Remove { .. } => self.dispatch_to_nodes(command, output).await,
+            Command::Kill { name } => {
+                let killed = self.cluster.kill(name).await?;
+                self.finish(output, format_list("killed", &killed, "already down")).await
+            }
+            Command::Pause { name } => {
+                let paused = self.cluster.pause(name).await?;
+                self.finish(output, format_list("paused", &paused, "not running")).await
+            }
+            Command::Remove { name } => {
+                let removed = self.cluster.remove(name).await?;
+                self.finish(output, format!("removed {removed}")).await
+            }
+            Command::Start { name } => self.start(name, output).await,
+            Command::Wipe { name } => self.wipe(name, output).await,
+            Command::Skew { name, offset_ms } => self.skew(name, *offset_ms, output).await,
+            Command::Add { region } => self.add(region, output).await,
         }
     }
 
@@ -95,6 +104,40 @@ impl Controller {
         self.finish_repair(&before, since, output).await
     }
 
+    async fn start(&self, name: &str, output: &OutputSender) -> Result<Outcome> {
+        let before = VersionVector::merge_all(&self.cluster).await;
+        let since = Instant::now();
+        let started = self.cluster.start_nodes(name).await?;
+        self.log(output, format_list(&format!("ready {}", after(since)), &started, "already running")).await;
+        self.finish_repair(&before, since, output).await
+    }
+
+    async fn wipe(&self, name: &str, output: &OutputSender) -> Result<Outcome> {
+        // Writes that only this disk had are lost.
+        let before = VersionVector::merge_others(&self.cluster, name).await;
+        let since = Instant::now();
+        let wiped = self.cluster.wipe(name).await?;
+        self.log(output, format!("ready with an empty disk {} {wiped}", after(since))).await;
+        self.finish_repair(&before, since, output).await
+    }
+
+    async fn skew(&self, name: &str, offset_ms: i64, output: &OutputSender) -> Result<Outcome> {
+        let before = VersionVector::merge_all(&self.cluster).await;
+        let since = Instant::now();
+        let skewed = self.cluster.skew(name, offset_ms).await?;
+        let text = format!("ready with a clock offset of {offset_ms} ms {} {skewed}", after(since));
+        self.log(output, text).await;
+        self.finish_repair(&before, since, output).await
+    }
+
+    async fn add(&self, region: &str, output: &OutputSender) -> Result<Outcome> {
+        let before = VersionVector::merge_all(&self.cluster).await;
+        let since = Instant::now();
+        let added = self.cluster.add(region).await?;
+        self.log(output, format!("ready {} {added}, {}", after(since), self.cluster.node_url(&added))).await;
+        self.finish_repair(&before, since, output).await
+    }
+
     /// Waits until the regions have converged. If no fault remains, also waits until reads no longer warn of one.
     async fn finish_repair(
         &self,
@@ -107,58 +150,6 @@ impl Controller {
             self.wait_until_all_reachable().await?;
         }
         Ok(outcome)
-    }
-
-    async fn dispatch_to_nodes(&self, command: &Command, output: &OutputSender) -> Result<Outcome> {
-        let before = if let Command::Wipe { name } = command {
-            // Writes that only this disk had are lost.
-            VersionVector::merge_others(&self.cluster, name).await
-        } else {
-            VersionVector::merge_all(&self.cluster).await
-        };
-        let since = Instant::now();
-
-        let changed = match command {
-            Command::Kill { name } => {
-                let killed = self.cluster.kill(name).await?;
-                return self.finish(output, format_list("killed", &killed, "already down")).await;
-            }
-            Command::Pause { name } => {
-                let paused = self.cluster.pause(name).await?;
-                return self.finish(output, format_list("paused", &paused, "not running")).await;
-            }
-            Command::Remove { name } => {
-                let removed = self.cluster.remove(name).await?;
-                return self.finish(output, format!("removed {removed}")).await;
-            }
-            Command::Start { name } => {
-                let started = self.cluster.start_nodes(name).await?;
-                format_list(&format!("ready {}", after(since)), &started, "already running")
-            }
-            Command::Wipe { name } => {
-                let wiped = self.cluster.wipe(name).await?;
-                format!("ready with an empty disk {} {wiped}", after(since))
-            }
-            Command::Skew { name, offset_ms } => {
-                let skewed = self.cluster.skew(name, *offset_ms).await?;
-                format!("ready with a clock offset of {offset_ms} ms {} {skewed}", after(since))
-            }
-            Command::Add { region } => {
-                let added = self.cluster.add(region).await?;
-                format!("ready {} {added}, {}", after(since), self.cluster.node_url(&added))
-            }
-            Command::Partition { .. }
-            | Command::Slow { .. }
-            | Command::Loss { .. }
-            | Command::Heal { .. }
-            | Command::Url { .. }
-            | Command::Status
-            | Command::Check
-            | Command::Chaos { .. }
-            | Command::Diagnostics => return Ok(Outcome::Failed),
-        };
-        self.log(output, changed).await;
-        self.finish_repair(&before, since, output).await
     }
 
     async fn finish(&self, output: &OutputSender, text: String) -> Result<Outcome> {
