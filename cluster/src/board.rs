@@ -3,6 +3,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use playmark_util::plural::counted;
 use tokio::time::Instant;
 
 use crate::{
@@ -64,7 +65,7 @@ impl Board {
         let mut lines = Vec::new();
         for (region, messages) in &self.error_messages {
             for (message, count) in messages {
-                lines.push(format!("{region}: {message} ({count} times)"));
+                lines.push(format!("{region}: {message} ({})", counted(count, "time", "times")));
             }
         }
         lines
@@ -137,15 +138,17 @@ fn summary(cluster: &LocalCluster, viewers: &Viewers) -> [String; 4] {
     let partitions = cluster.partition_names().join(" ");
     [
         format!(
-            "{} viewers; resume points after a device switch: {} right, {} stale, {} wrong",
-            cluster.topology().viewers.count,
+            "{}; resume points after a device switch: {} right, {} stale, {} wrong",
+            counted(cluster.topology().viewers.count, "viewer", "viewers"),
             changes.right,
             changes.stale,
             changes.wrong,
         ),
         format!(
-            "{} fallback reads: {} found the last position, {} could not reach a region",
-            stats.fallback_reads, stats.found_by_fallback_reads, stats.failed_fallback_reads,
+            "{}: {} found the last position, {} could not reach a region",
+            counted(stats.fallback_reads, "fallback read", "fallback reads"),
+            stats.found_by_fallback_reads,
+            stats.failed_fallback_reads,
         ),
         match stats.ack_ms {
             Some(AckMs { p50, p99, .. }) => {

@@ -6,6 +6,7 @@
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
+use playmark_util::plural::counted;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::{
@@ -290,21 +291,23 @@ impl fmt::Display for Convergence {
         match self {
             Self::Converged { elapsed, titles, nodes } => {
                 let names = nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+                let titles = counted(titles, "title", "titles");
                 write!(
                     f,
-                    "all regions converged after {} ms ({titles} titles compared at {names})",
+                    "all regions converged after {} ms ({titles} compared at {names})",
                     elapsed.as_millis()
                 )
             }
             Self::Lagging { waited, lagging } => {
                 write!(f, "not all regions converged after {} ms:", waited.as_millis())?;
                 for (node, origins) in lagging {
-                    write!(f, "\n  {node} is behind on {origins} origins")?;
+                    write!(f, "\n  {node} is behind on {}", counted(origins, "origin", "origins"))?;
                 }
                 Ok(())
             }
             Self::Diverged { titles, differences } => {
-                write!(f, "{} of {titles} titles have different answers:", differences.len())?;
+                let titles_have = counted(titles, "title has", "titles have");
+                write!(f, "{} of {titles_have} different answers:", differences.len())?;
                 for difference in differences.iter().take(DIFFERENCES_SHOWN_MAX) {
                     write!(f, "\n  {}:", difference.title)?;
                     for (node, response) in &difference.responses {
@@ -339,8 +342,8 @@ mod tests {
         let at = |position_ms: u64| Ok(json!({ "position_ms": position_ms }));
         let failed = || Err("no response".to_owned());
         check([at(1), at(1), at(1)], "all regions converged");
-        check([at(1), at(1), at(2)], "1 of 1 titles have different answers");
-        check([failed(), at(1), at(2)], "1 of 1 titles have different answers");
+        check([at(1), at(1), at(2)], "1 of 1 title has different answers");
+        check([failed(), at(1), at(2)], "1 of 1 title has different answers");
         check([failed(), at(1), at(1)], "not all titles were compared:\n  eu-1 did not respond");
         check([failed(), failed(), failed()], "not all titles were compared");
     }

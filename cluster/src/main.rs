@@ -12,6 +12,7 @@ use cluster::{
     soak::{self, Soak},
     up::{self, Up},
 };
+use playmark_util::plural::counted;
 
 /// A local multi-region Playmark cluster: real processes, a simulated WAN and simulated viewers.
 #[derive(Debug, Parser)]
@@ -55,6 +56,8 @@ fn check_history(file: &Path) -> anyhow::Result<ExitCode> {
     for violation in &verdict.violations {
         println!("{violation}");
     }
-    println!("{} positions compared, {} answers are wrong", verdict.compared, verdict.violations.len());
+    let positions = counted(verdict.compared, "position", "positions");
+    let answers_are = counted(verdict.violations.len(), "answer is", "answers are");
+    println!("{positions} compared, {answers_are} wrong");
     Ok(if verdict.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, fmt::Write};
 
 use playmark_core::cells::CellState;
 use playmark_http::admin::{CellView, MemberView, StatusView};
+use playmark_util::plural::counted;
 
 use super::{output::format_table, status::format_duration};
 
@@ -78,16 +79,12 @@ impl Verdict {
 }
 
 fn describe_size(members: &[MemberView], cells: &[CellView]) -> String {
-    let count = |number: usize, noun: &str| format!("{number} {noun}{}", if number == 1 { "" } else { "s" });
     if cells.len() > 1 {
-        return format!(
-            "{} in {} cells",
-            count(cells.iter().map(|cell| cell.nodes).sum(), "node"),
-            cells.len()
-        );
+        let nodes: usize = cells.iter().map(|cell| cell.nodes).sum();
+        return format!("{} in {} cells", counted(nodes, "node", "nodes"), cells.len());
     }
     let regions: BTreeSet<_> = members.iter().map(|member| &member.region).collect();
-    format!("{} in {}", count(members.len(), "node"), count(regions.len(), "region"))
+    format!("{} in {}", counted(members.len(), "node", "nodes"), counted(regions.len(), "region", "regions"))
 }
 
 /// Formats the table of members, and below it each alarm with its remedy.

@@ -8,6 +8,7 @@ use std::{
 use anyhow::{anyhow, bail};
 use playmark_core::crdt::{ProfileId, SHARDS};
 use playmark_http::admin::{SHARDS_PER_GROUP, ShardDigestsView, ShardRegisterView, ShardView, StatusView};
+use playmark_util::plural::counted;
 use serde::de::DeserializeOwned;
 
 use super::{
@@ -143,21 +144,22 @@ fn print_findings(findings: &Findings) -> anyhow::Result<()> {
         print_line(format_args!("… and {} more", differences.len() - DIFFERENCES_SHOWN_MAX))?;
     }
     if !differences.is_empty() {
-        let count = differences.len();
+        let registers_differ = counted(differences.len(), "register differs", "registers differ");
         bail!(
-            "{count} registers differ between {names}; nodes repair differences automatically, so run this \
+            "{registers_differ} between {names}; nodes repair differences automatically, so run this \
              again in a minute"
         );
     }
     if !in_flight.is_empty() {
-        let count = in_flight.len();
+        let shards = counted(in_flight.len(), "shard", "shards");
         let others = usize::from(SHARDS) - in_flight.len();
         bail!(
-            "{count} shards had writes in flight at every comparison; {names} have the same data in the \
+            "{shards} had writes in flight at every comparison; {names} have the same data in the \
              other {others}: check that all links are up, then retry"
         );
     }
-    print_line(format_args!("{names} have the same data: {registers} registers in {SHARDS} shards"))?;
+    let registers = counted(registers, "register", "registers");
+    print_line(format_args!("{names} have the same data: {registers} in {SHARDS} shards"))?;
     Ok(())
 }
 

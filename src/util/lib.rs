@@ -1,4 +1,4 @@
-//! Utilities shared by the node's crates: time, file handling and scheduling.
+//! Utilities shared by the node's crates: time, file handling, scheduling and wording.
 //!
 //! Start with [`Clock`](clock::Clock), the only reader of the system clock, and
 //! [`Reloaded`](file_watch::Reloaded), a value that is reloaded whenever its file changes.
@@ -15,6 +15,7 @@ pub mod keyed_mutex;
 pub mod pem;
 pub mod per_thread;
 pub mod platform;
+pub mod plural;
 pub mod progress;
 pub mod throttle;
 pub mod timeout;

@@ -27,6 +27,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use playmark_util::plural::counted;
 use tokio::time::{Instant, sleep};
 
 use self::{
@@ -165,7 +166,11 @@ impl Run {
         spec.check()?;
         let binary = options.binary.clone().map_or_else(local::binary, Ok)?;
         let state_dir = StateDir::open(options.dir.join("cluster"))?;
-        println!("starting {} nodes in {} …", topology.nodes().len(), options.dir.display());
+        println!(
+            "starting {} in {} …",
+            counted(topology.nodes().len(), "node", "nodes"),
+            options.dir.display()
+        );
         let faults = Faults::new(topology.seed, &totals.faults);
         let titles = viewers::all_titles(options.viewers).into_iter().collect();
         let cluster = LocalCluster::start(topology, &binary, state_dir).await?;
@@ -175,7 +180,7 @@ impl Run {
         }
         let spared_pid = spared_pid(&cluster).with_context(|| format!("{spared} has exited"))?;
         if options.old_titles > totals.old_titles {
-            println!("storing {} old titles …", options.old_titles);
+            println!("storing {} …", counted(options.old_titles, "old title", "old titles"));
             old_titles::write(cluster.api(), &cluster.node_url(spared), options.old_titles).await?;
             totals.old_titles = options.old_titles;
         }
@@ -360,9 +365,10 @@ impl Run {
             crate::files::replace(file, &report)?;
         }
         let Totals { phases, heartbeats, positions, different, .. } = &self.totals;
-        println!(
-            "{phases} checks, {heartbeats} heartbeats, {positions} positions compared, {different} different"
-        );
+        let checks = counted(phases, "check", "checks");
+        let heartbeats = counted(heartbeats, "heartbeat", "heartbeats");
+        let positions = counted(positions, "position", "positions");
+        println!("{checks}, {heartbeats}, {positions} compared, {different} different");
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use anyhow::{Result, ensure};
+use playmark_util::plural::counted;
 use rand::{RngExt, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 use tokio::time::{Instant, sleep_until};
@@ -75,8 +76,9 @@ impl Controller {
         let planned = plan(seed, minutes, &regions, &nodes);
         let mut skewed = BTreeSet::new();
         let started_at = Instant::now();
-        self.log(output, format!("chaos with seed {seed}: {} commands in {minutes} minutes", planned.len()))
-            .await;
+        let commands = counted(planned.len(), "command", "commands");
+        let duration = counted(minutes, "minute", "minutes");
+        self.log(output, format!("chaos with seed {seed}: {commands} in {duration}")).await;
         for Planned { after, command } in planned {
             sleep_until(started_at + after).await;
             self.log(output, format!("chaos: {}", command.command_line())).await;

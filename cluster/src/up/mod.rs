@@ -15,6 +15,7 @@ use std::{
 
 use anyhow::{Result, ensure};
 use clap::Args;
+use playmark_util::plural::counted;
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::Mutex,
@@ -151,7 +152,8 @@ async fn start(up: &Up, state_dir: StateDir) -> Result<Controller> {
     let binary = up.binary.clone().map_or_else(local::binary, Ok)?;
     let terminal = Terminal::stdout();
     let dir = state_dir.path().display();
-    terminal.print_message(&format!("starting {} nodes in {dir} …", topology.nodes().len()));
+    let nodes = counted(topology.nodes().len(), "node", "nodes");
+    terminal.print_message(&format!("starting {nodes} in {dir} …"));
     if !up.keep {
         state_dir.delete_earlier_cluster()?;
     }

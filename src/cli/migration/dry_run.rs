@@ -7,6 +7,7 @@ use playmark_core::{
     crdt::{TitleId, WallTime},
     playback::{Policy, RowStatus, TitleState},
 };
+use playmark_util::plural::counted;
 
 use super::{
     columns::{Field, Meaning},
@@ -60,7 +61,8 @@ pub(super) fn run(file: &Path, mut rows: Rows, options: &RowOptions) -> anyhow::
     rows.check_mappings()?;
     let Examples { count, first } = totals.invalid;
     if count > 0 {
-        bail!("{count} of {} rows are invalid, the first on {first}", count + totals.valid);
+        let rows_are = counted(count + totals.valid, "row is", "rows are");
+        bail!("{count} of {rows_are} invalid, the first on {first}");
     }
     if let Some(error) = rows.survey.column_error() {
         bail!("check the columns: {error}");
@@ -123,11 +125,11 @@ impl Totals {
         print_item("times", &self.times.format(format_time))?;
         print_item("positions", &self.positions.format(format_position))?;
         print_item("durations", &self.durations.format(format_position))?;
+        let offers = counted(with_next, "offers its next title", "offer their next title");
         print_item(
             "titles",
             &format!(
-                "{titles}: {watched} watched, {in_progress} in progress, {with_next} offer their next \
-                 title, {dismissed} dismissed"
+                "{titles}: {watched} watched, {in_progress} in progress, {offers}, {dismissed} dismissed"
             ),
         )
     }

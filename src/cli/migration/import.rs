@@ -13,6 +13,7 @@ use playmark_http::{
     api::{IMPORT_ROWS_MAX, ImportResult},
     listener::BODY_BYTES_MAX,
 };
+use playmark_util::plural::counted;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -101,14 +102,15 @@ pub(crate) fn run(flags: &ImportFlags) -> Result<(), Failure> {
     }
     let Checkpoint { rows, stored, unchanged, rejected, first_rejected, .. } = import.checkpoint;
     print_line(format_args!(
-        "{}: {rows} rows: {stored} stored, {unchanged} unchanged, {rejected} rejected",
-        file.display()
+        "{}: {}: {stored} stored, {unchanged} unchanged, {rejected} rejected",
+        file.display(),
+        counted(rows, "row", "rows")
     ))?;
     let Some(first_rejected) = first_rejected else { return Ok(()) };
     let list = import.rejected.path().map_or("the output above".into(), Path::to_string_lossy);
+    let rows_were = counted(rows, "row was", "rows were");
     Err(anyhow!(
-        "{rejected} of {rows} rows were rejected, the first on {first_rejected}; see {list} for \
-        the full list"
+        "{rejected} of {rows_were} rejected, the first on {first_rejected}; see {list} for the full list"
     )
     .into())
 }
@@ -213,9 +215,9 @@ impl Checkpoint {
             && let Ok(saved) = serde_json::from_slice::<Self>(&json)
             && saved.import == import
         {
-            let rows = saved.rows;
+            let rows = counted(saved.rows, "row", "rows");
             let path = path.display();
-            print_note(format_args!("playmark: resuming after {rows} rows; to start over, delete {path}"));
+            print_note(format_args!("playmark: resuming after {rows}; to start over, delete {path}"));
             return saved;
         }
         Self { import, ..Self::default() }
@@ -242,7 +244,8 @@ fn check_start(batches: &[Batch], rows: &Rows) -> anyhow::Result<()> {
             batches.iter().flat_map(|batch| &batch.rows).next()
     {
         let count: usize = batches.iter().map(|batch| batch.rows.len()).sum();
-        bail!("nothing was imported because the first {count} rows are invalid: line {line}: {reason}");
+        let rows_are = if count == 1 { "row is".to_owned() } else { format!("{count} rows are") };
+        bail!("nothing was imported because the first {rows_are} invalid: line {line}: {reason}");
     }
     if let Some(error) = rows.survey.column_error() {
         bail!("nothing was imported because {error}");

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use playmark_util::plural::counted;
+
 use super::{columns::Meaning, long_histories::LongHistories};
 use crate::output::print_note;
 
@@ -60,26 +62,40 @@ pub(super) struct Survey {
 }
 
 impl Doubt {
-    fn text(self) -> &'static str {
-        match self {
-            Self::Null => {
-                "values were read as null. If they are real values, set your null marker with `--null`"
-            }
-            Self::Placeholder => {
+    /// Says what is doubtful about this many rows.
+    fn describe(self, rows: usize) -> String {
+        let (singular, plural) = match self {
+            Self::Null => (
+                "value was read as null. If it is a real value, set your null marker with `--null`",
+                "values were read as null. If they are real values, set your null marker with `--null`",
+            ),
+            Self::Placeholder => (
+                "value looks like a placeholder but is stored as a series or next title. If it means \
+                 null, pass each null marker with `--null`",
                 "values look like placeholders but are stored as a series or next title. If they mean \
-                 null, pass each null marker with `--null`"
+                 null, pass each null marker with `--null`",
+            ),
+            Self::DamagedId => (
+                "id contains spaces, quotes or digits that the export may have mangled",
+                "ids contain spaces, quotes or digits that the export may have mangled",
+            ),
+            Self::NoLength => {
+                ("duration is not a number and was ignored", "durations are not numbers and were ignored")
             }
-            Self::DamagedId => "ids contain spaces, quotes or digits that the export may have mangled",
-            Self::NoLength => "durations are not numbers and were ignored",
-            Self::BeyondEnd => {
+            Self::BeyondEnd => (
+                "position is beyond the end, so its `duration` was ignored. If the units differ, \
+                 specify each, as in `--column duration_s=COLUMN`",
                 "positions are beyond the end, so their `duration` was ignored. If the units differ, \
-                 specify each, as in `--column duration_s=COLUMN`"
-            }
-            Self::WatchedWithoutLength => {
+                 specify each, as in `--column duration_s=COLUMN`",
+            ),
+            Self::WatchedWithoutLength => (
+                "watched title has a position but no `duration`, so it starts at 0. If the viewer is \
+                 rewatching it, add a `duration` or `completed` column",
                 "watched titles have a position but no `duration`, so they start at 0. If viewers are \
-                 rewatching them, add a `duration` or `completed` column"
-            }
-        }
+                 rewatching them, add a `duration` or `completed` column",
+            ),
+        };
+        counted(rows, singular, plural)
     }
 }
 
@@ -158,7 +174,7 @@ impl Survey {
             ));
         }
         for (doubt, Examples { count, first }) in &self.doubts {
-            print_note(format_args!("playmark: {count} {}. The first is on {first}", doubt.text()));
+            print_note(format_args!("playmark: {}. The first is on {first}", doubt.describe(*count)));
         }
         for doubt in [self.unit_doubt(), self.long_histories.warning()].into_iter().flatten() {
             print_note(format_args!("playmark: {doubt}"));

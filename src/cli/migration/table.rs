@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, anyhow, ensure};
+use playmark_util::plural::counted;
 use serde_json::Value;
 
 use super::{input::Input, values::Fields};
@@ -203,7 +204,10 @@ fn read_separated(
         Err(error) if matches!(error.kind(), csv::ErrorKind::Utf8 { .. }) => {
             Err(anyhow!("the line is not UTF-8: convert the file with `iconv`"))
         }
-        Err(_) => Err(anyhow!("the line has {} values, but the header has {}", record.len(), names.len())),
+        Err(_) => {
+            let values = counted(record.len(), "value", "values");
+            Err(anyhow!("the line has {values}, but the header has {}", names.len()))
+        }
     };
     // The reader skips line breaks before a record, so `start` may be too early. Count back from its end.
     let breaks = record.as_slice().matches('\n').count() as u64 + u64::from(ends == LineEnds::Lf);
@@ -263,7 +267,7 @@ mod tests {
         let records = read("Profile, time_ms\nada,5\n\"a\"\"\nb\",6\nada\nbo,7\n").expect("a header");
         assert_eq!(records[0], (2, json!({"profile": "ada", "time_ms": "5"})));
         assert_eq!(records[1], (3, json!({"profile": "a\"\nb", "time_ms": "6"})));
-        assert_eq!(records[2], (5, json!("the line has 1 values, but the header has 2")));
+        assert_eq!(records[2], (5, json!("the line has 1 value, but the header has 2")));
         assert_eq!(records[3], (6, json!({"profile": "bo", "time_ms": "7"})));
     }
 

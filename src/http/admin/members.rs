@@ -8,6 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use playmark_core::playback::to_ms;
 use playmark_node::{PeerState, PeerStatus, Readiness};
+use playmark_util::plural::counted;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -370,14 +371,18 @@ fn machine_warnings(status: &StatusView) -> Vec<Alarm> {
             "Run `playmark status` there for instructions.",
         ));
     }
-    for (count, description) in [
-        (status.corrupt_registers_total, "corrupt registers"),
-        (status.anti_entropy_mismatches_total, "registers that differed from a peer's"),
-        (status.scrub_errors_total, "externally modified shards"),
-        (status.protocol_violations_total, "protocol violations by peers"),
+    for (count, singular, plural) in [
+        (status.corrupt_registers_total, "corrupt register", "corrupt registers"),
+        (
+            status.anti_entropy_mismatches_total,
+            "register that differed from a peer's",
+            "registers that differed from a peer's",
+        ),
+        (status.scrub_errors_total, "externally modified shard", "externally modified shards"),
+        (status.protocol_violations_total, "protocol violation by a peer", "protocol violations by peers"),
     ] {
         if count > 0 {
-            let text = format!("has found {count} {description} since startup");
+            let text = format!("has found {} since startup", counted(count, singular, plural));
             alarms.push(Alarm::warning(&text, "Check its log and disk. A restart clears this warning."));
         }
     }

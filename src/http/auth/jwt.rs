@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header, errors::ErrorKind};
 use playmark_core::crdt::WallTime;
-use playmark_util::file_watch::Reloaded;
+use playmark_util::{file_watch::Reloaded, plural::counted};
 use serde_json::Value;
 
 use super::{
@@ -91,9 +91,9 @@ impl Secrets {
         for line in bytes.trim_ascii_end().split(|byte| *byte == b'\n') {
             let secret = line.trim_ascii_end();
             if secret.len() < JWT_SECRET_BYTES_MIN {
-                let length = secret.len();
+                let length = counted(secret.len(), "byte", "bytes");
                 return Err(format!(
-                    "one line is {length} bytes long, but a secret needs at least {JWT_SECRET_BYTES_MIN}"
+                    "one line is {length} long, but a secret needs at least {JWT_SECRET_BYTES_MIN}"
                 ));
             }
             keys.push(DecodingKey::from_secret(secret).expect("the secret is not empty"));

@@ -9,6 +9,7 @@ use axum::{
 };
 use futures_util::stream::unfold;
 use playmark_core::crdt::ProfileId;
+use playmark_util::plural::counted;
 use rand::RngExt;
 use tokio::time::{Instant, timeout_at};
 
@@ -57,10 +58,9 @@ impl Streams {
     ) -> Result<Permit, Problem> {
         self.open.acquire(Viewer::new(auth, profile), viewer_max, self.max).map_err(|full| match full {
             Full::Viewer => {
-                let detail = format!(
-                    "the viewer already has {viewer_max} event streams (limits.streams_per_viewer); close \
-                     one"
-                );
+                let streams = counted(viewer_max, "event stream", "event streams");
+                let detail =
+                    format!("the viewer already has {streams} (limits.streams_per_viewer); close one");
                 // By then, a keep-alive has been sent to each of them, which finds those that are closed.
                 Problem::too_many("streams", KEEP_ALIVE_INTERVAL, detail)
             }

@@ -74,7 +74,7 @@ async fn each_planted_difference_fails() {
         let file = write(&home, "compared.csv", &table(profile, compared));
         let [differences, summary] = node.run_command(&["compare", &file]).await.expect_code(1);
         assert!(differences.contains(expected), "{profile}: {differences}");
-        assert!(summary.contains("1 of 1 viewers would notice"), "{profile}: {summary}");
+        assert!(summary.contains("1 of 1 viewer would notice"), "{profile}: {summary}");
     }
 }
 
@@ -102,8 +102,8 @@ async fn intended_differences_are_counted_apart() {
     for expected in [
         "intended: 2 titles count as finished",
         "ada / a: at 1:55:00 (unwatched, listed) in the file, but at 0:00:00 (watched, not listed)",
-        "intended: 1 titles start at 0 because they are marked as watched",
-        "intended: 1 titles have a position under 90 s",
+        "intended: 1 title starts at 0 because it is marked as watched",
+        "intended: 1 title has a position under 90 s",
         "no difference beyond the intended ones",
     ] {
         assert!(output.contains(expected), "{expected}: {output}");
@@ -167,7 +167,7 @@ async fn rows_that_cannot_be_compared_fail() {
         (
             "ada",
             "a,900,,1400000000,,,,, b,far,,1400000000,,,,,",
-            "1 invalid rows cannot be compared, the first on line 3",
+            "1 invalid row cannot be compared, the first on line 3",
         ),
         ("bo", "", "has no rows"),
         // The import makes the same mistake, so the two agree.

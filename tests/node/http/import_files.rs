@@ -27,7 +27,7 @@ async fn streams_and_compressed_files_need_no_progress_file() {
         fs::write(folder.join("old.csv"), format!("{HEADER}ada,{number},900,1400000000\n"))
             .expect("it is ours");
         let [summary, warnings] = node.run_script(&folder, script).await.expect_code(0);
-        assert!(summary.contains("1 rows: 1 stored") && warnings.is_empty(), "{script}: {summary}{warnings}");
+        assert!(summary.contains("1 row: 1 stored") && warnings.is_empty(), "{script}: {summary}{warnings}");
     }
     assert_eq!(fs::read_dir(folder).expect("it is there").count(), 0);
 }
@@ -187,7 +187,7 @@ ada;begun;950;;2014-06-01 02:01:00;no;;
         "4 valid, 0 invalid",
         "2014-05-13T16:53:20Z to 2015-01-01T00:00:00Z",
         "0:15:00 to 0:30:00",
-        "3: 2 watched, 2 in progress, 1 offer their next title, 0 dismissed",
+        "3: 2 watched, 2 in progress, 1 offers its next title, 0 dismissed",
     ] {
         assert!(output.contains(expected), "{expected}: {output}");
     }

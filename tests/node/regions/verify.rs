@@ -81,7 +81,7 @@ async fn verify_compares_large_shards_in_pages() {
     let first = serve_first.start().await;
     let second = serve_second.start().await;
     let output = verify(&[&first, &second]).await.expect_failure(1);
-    assert!(output.contains("ada / film 9999, ") && output.contains("1 registers differ"), "{output}");
+    assert!(output.contains("ada / film 9999, ") && output.contains("1 register differs"), "{output}");
 }
 
 #[tokio::test]

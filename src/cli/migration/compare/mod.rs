@@ -14,7 +14,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 use anyhow::anyhow;
 use clap::Args;
 use playmark_core::crdt::WallTime;
-use playmark_util::clock::Clock;
+use playmark_util::{clock::Clock, plural::counted};
 
 use self::{
     answers::Answers,
@@ -85,10 +85,8 @@ pub(crate) fn run(flags: &CompareFlags) -> Result<(), Failure> {
     rows.check_mappings()?;
     let mut failures = Vec::new();
     if invalid.count > 0 {
-        failures.push(format!(
-            "{} invalid rows cannot be compared, the first on {}",
-            invalid.count, invalid.first
-        ));
+        let invalid_rows = counted(invalid.count, "invalid row", "invalid rows");
+        failures.push(format!("{invalid_rows} cannot be compared, the first on {}", invalid.first));
     } else if selection.profiles.is_empty() {
         failures.push(format!("{file} has no rows"));
     }
@@ -101,27 +99,28 @@ pub(crate) fn run(flags: &CompareFlags) -> Result<(), Failure> {
     drop(rows);
 
     let viewers = selection.profiles.len();
+    let compared = counted(viewers, "viewer", "viewers");
     let report = Report::collect(&node, &selection, scope)?;
     let mut interval = String::new();
     if selection.zero_bits > 0 {
         let share = 1_u64 << selection.zero_bits;
-        print_line(format_args!("{file}: compared a sample of {viewers} viewers, one in {share}"))?;
+        print_line(format_args!("{file}: compared a sample of {compared}, one in {share}"))?;
         interval = confidence_interval(report.different_viewers, viewers);
     }
     report.print()?;
     let Report { different_viewers, differences, .. } = report;
     if different_viewers > 0 {
+        let differences = counted(differences, "difference", "differences");
         failures.push(format!(
-            "{different_viewers} of {viewers} viewers would notice {differences} differences from {file}{interval}"
+            "{different_viewers} of {compared} would notice {differences} from {file}{interval}"
         ));
     }
     if !failures.is_empty() {
         return Err(anyhow!(failures.join("; ")).into());
     }
     let exception = if report.intended.is_empty() { "" } else { " beyond the intended ones" };
-    Ok(print_line(format_args!(
-        "{file}: all {viewers} viewers would notice no difference{exception}{interval}"
-    ))?)
+    let all = if viewers == 1 { "the only viewer".to_owned() } else { format!("all {compared}") };
+    Ok(print_line(format_args!("{file}: {all} would notice no difference{exception}{interval}"))?)
 }
 
 impl Report {
@@ -159,7 +158,7 @@ impl Report {
 
     fn print(&self) -> anyhow::Result<()> {
         for (kind, Examples { count, first }) in &self.intended {
-            print_line(format_args!("intended: {count} titles {}, such as {first}", kind.text()))?;
+            print_line(format_args!("intended: {}, such as {first}", kind.describe(*count)))?;
         }
         for example in &self.examples {
             print_line(example)?;

@@ -9,6 +9,7 @@ use playmark_core::{
         Series, SessionPosition, TitleFilter, TitleState, continue_watching,
     },
 };
+use playmark_util::plural::counted;
 
 use super::answers::{Answers, Point};
 use crate::migration::values::format_position;
@@ -76,18 +77,34 @@ struct Comparison<'a> {
 }
 
 impl Intended {
-    pub(super) fn text(self) -> &'static str {
-        match self {
-            Self::NearEnd => "count as finished because their position is at the end",
-            Self::Watched => "start at 0 because they are marked as watched",
-            Self::NearStart => "have a position under 90 s, which does not count",
-            Self::Grouped => {
-                "are not listed because a series gets one card, or none after a finished title without \
-                 `next`"
-            }
-            Self::OtherRows => "also depend on other rows in the file",
-            Self::PlayedSince => "were played after the export",
-        }
+    /// Says how this many titles differ.
+    pub(super) fn describe(self, titles: usize) -> String {
+        let (singular, plural) = match self {
+            Self::NearEnd => (
+                "title counts as finished because its position is at the end",
+                "titles count as finished because their position is at the end",
+            ),
+            Self::Watched => (
+                "title starts at 0 because it is marked as watched",
+                "titles start at 0 because they are marked as watched",
+            ),
+            Self::NearStart => (
+                "title has a position under 90 s, which does not count",
+                "titles have a position under 90 s, which does not count",
+            ),
+            Self::Grouped => (
+                "title is not listed because a series gets one card, or none after a finished title \
+                 without `next`",
+                "titles are not listed because a series gets one card, or none after a finished title \
+                 without `next`",
+            ),
+            Self::OtherRows => (
+                "title also depends on other rows in the file",
+                "titles also depend on other rows in the file",
+            ),
+            Self::PlayedSince => ("title was played after the export", "titles were played after the export"),
+        };
+        counted(titles, singular, plural)
     }
 }
 

@@ -267,7 +267,10 @@ pub enum TokenError {
 
 /// The cluster's secret is too short.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the cluster secret is {bytes} bytes, but the minimum is {SECRET_BYTES_MIN}")]
+#[error(
+    "the cluster secret is {bytes} {}, but the minimum is {SECRET_BYTES_MIN}",
+    if *bytes == 1 { "byte" } else { "bytes" }
+)]
 pub struct SecretTooShort {
     /// Length of the secret.
     pub bytes: usize,

@@ -2,7 +2,7 @@
 
 import { authHeaders } from "./live.js";
 import { Table } from "./tables.js";
-import { NO_VALUE, formatNumber } from "./text.js";
+import { NO_VALUE, formatCount, formatNumber } from "./text.js";
 
 const POLL_INTERVAL_MS = 2_000;
 // The node waits up to 3 s for a cell. That is why the list is no part of the overview.
@@ -81,7 +81,7 @@ export function cellProblems(cell, cells) {
     add("bad", `In cell ${name}, ${alarm.split(": ")[0]}`, "Open the console on one of its nodes for advice.", alarm);
   }
   if (nodes_up < nodes) {
-    const missing = `${nodes - nodes_up} of ${nodes} nodes`;
+    const missing = `${nodes - nodes_up} of ${formatCount(nodes, "node")}`;
     add("warn", `Cell ${name} is missing ${missing}`, "Open the console on one of its nodes to see which.", `${missing} down or catching up`);
   }
   if (others.length) {

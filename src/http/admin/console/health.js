@@ -1,7 +1,7 @@
 // Answers whether all is well: the worst problem, with its reason and remedy.
 
 import { cellProblems } from "./cells.js";
-import { formatNumber } from "./text.js";
+import { formatCount } from "./text.js";
 
 // Returns the level (`good`, `warn` or `bad`), a short answer, and details or the remedy.
 // `cells` is empty for a single cluster.
@@ -70,21 +70,20 @@ function viewerProblems({ viewers }) {
   const problems = [];
   const add = (level, answer, detail) => problems.push({ level, answer, detail });
   const { wrong_resumes, acknowledged_lost } = viewers ?? {};
-  if (wrong_resumes) add("bad", `${wrong_resumes} wrong resume points`, "Run cluster/ctl diagnostics and open an issue.");
-  if (acknowledged_lost) add("bad", `${acknowledged_lost} acknowledged heartbeats lost`, "Expected only after cluster/ctl wipe.");
+  if (wrong_resumes) add("bad", formatCount(wrong_resumes, "wrong resume point"), "Run cluster/ctl diagnostics and open an issue.");
+  if (acknowledged_lost) add("bad", `${formatCount(acknowledged_lost, "acknowledged heartbeat")} lost`, "Expected only after cluster/ctl wipe.");
   return problems;
 }
 
 function describe({ nodes, viewers }, cells) {
-  const count = (number, word) => `${formatNumber(number)} ${word}${number === 1 ? "" : "s"}`;
   if (cells.length > 1 && !viewers) {
     const total = (field) => cells.reduce((sum, cell) => sum + cell[field], 0);
-    return `${count(total("nodes"), "node")} in ${cells.length} cells, ${count(total("heartbeats_per_s"), "heartbeat")} per second`;
+    return `${formatCount(total("nodes"), "node")} in ${cells.length} cells, ${formatCount(total("heartbeats_per_s"), "heartbeat")} per second`;
   }
   if (nodes.length === 1 && nodes[0].is_empty) return "1 node, no data yet";
   const regions = new Set(nodes.map((node) => node.region)).size;
-  const size = `${count(nodes.length, "node")} in ${count(regions, "region")}`;
-  if (viewers) return `${size}, ${count(viewers.watching, "viewer")}, ${formatNumber(viewers.wrong_resumes)} wrong resume points`;
+  const size = `${formatCount(nodes.length, "node")} in ${formatCount(regions, "region")}`;
+  if (viewers) return `${size}, ${formatCount(viewers.watching, "viewer")}, ${formatCount(viewers.wrong_resumes, "wrong resume point")}`;
   const rate = nodes.reduce((sum, node) => sum + (node.health?.heartbeats_per_s ?? 0), 0);
-  return `${size}, ${count(Math.round(rate), "heartbeat")} per second`;
+  return `${size}, ${formatCount(Math.round(rate), "heartbeat")} per second`;
 }

@@ -40,6 +40,11 @@ export function formatNumber(value, digits = 0) {
   return value.toLocaleString("en", { maximumFractionDigits: digits, minimumFractionDigits: digits });
 }
 
+// Formats a count with its noun, such as "1 node" or "2 nodes".
+export function formatCount(count, noun) {
+  return `${formatNumber(count)} ${noun}${count === 1 ? "" : "s"}`;
+}
+
 // Formats milliseconds in a suitable unit.
 export function formatDuration(ms) {
   if (ms === null || ms === undefined) return NO_VALUE;

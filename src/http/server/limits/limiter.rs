@@ -13,6 +13,7 @@ use std::{
 
 use axum::http::{HeaderName, HeaderValue};
 use parking_lot::Mutex;
+use playmark_util::plural::counted;
 use tokio::time::Instant;
 
 use crate::problems::{Problem, whole_seconds};
@@ -43,8 +44,8 @@ pub(super) struct Periods {
 #[derive(Debug)]
 pub(super) struct Limiter {
     policy: &'static str,
-    /// The plural name of the counted unit, for error messages.
-    units: &'static str,
+    /// The singular name of the counted unit, for error messages.
+    unit: &'static str,
     quota: NonZeroU32,
     periods: Periods,
     hasher: RandomState,
@@ -84,13 +85,13 @@ struct State {
 
 impl Limiter {
     /// Creates a limit of `quota` units per second, or `None` if `quota` is 0.
-    pub(super) fn new(policy: &'static str, quota: u32, units: &'static str) -> Option<Self> {
+    pub(super) fn new(policy: &'static str, quota: u32, unit: &'static str) -> Option<Self> {
         let quota = NonZeroU32::new(quota)?;
         let mut shards = Vec::new();
         for _ in 0..SHARDS {
             shards.push(Shard(Mutex::new(States { by_key: HashMap::new(), shrunk_at: Instant::now() })));
         }
-        Some(Self { policy, units, quota, periods: PER_SECOND, hasher: RandomState::new(), shards })
+        Some(Self { policy, unit, quota, periods: PER_SECOND, hasher: RandomState::new(), shards })
     }
 
     /// Applies the quota to another window than a second, with another burst.
@@ -126,7 +127,7 @@ impl Limiter {
         }
         if in_flight >= IN_FLIGHT_MAX {
             let detail =
-                format!("{in_flight} {} from this viewer are in progress; send fewer at a time", self.units);
+                format!("{in_flight} {}s from this viewer are in progress; send fewer at a time", self.unit);
             return Err(Problem::too_many(self.policy, Duration::ZERO, detail));
         }
         Ok(())
@@ -175,16 +176,17 @@ impl Limiter {
 
     /// Creates the error, with the rate limit headers (draft-ietf-httpapi-ratelimit-headers).
     fn exceeded(&self, wait: Duration) -> Problem {
-        let Self { policy, units, quota, .. } = self;
+        let Self { policy, unit, quota, .. } = self;
         let window_s = self.periods.window.as_secs();
         let [limit, remaining] =
             [format!("q={quota};w={window_s}"), format!("r=0;t={}", whole_seconds(wait))].map(|text| {
                 HeaderValue::try_from(format!("\"{policy}\";{text}")).expect("all of it is ASCII")
             });
+        let units = counted(quota, unit, &format!("{unit}s"));
         Problem::too_many(
             policy,
             wait,
-            format!("more than {quota} {units} in {window_s}s (\"{policy}\"); wait {wait:?}"),
+            format!("more than {units} in {window_s}s (\"{policy}\"); wait {wait:?}"),
         )
         .with_header(HeaderName::from_static("ratelimit-policy"), limit)
         .with_header(HeaderName::from_static("ratelimit"), remaining)
@@ -203,7 +205,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn each_key_has_its_own_quota_that_refills() {
-        let limiter = Limiter::new("test", 10, "requests").expect("a rate");
+        let limiter = Limiter::new("test", 10, "request").expect("a rate");
         assert_eq!(count_allowed(&limiter, 1), 60, "the full burst");
         let shard = limiter.shard(limiter.key(&1_u16));
         let is_neighbour = |client: &u16| std::ptr::eq(limiter.shard(limiter.key(client)), shard);
@@ -222,7 +224,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn request_beyond_the_burst_is_repaid_by_the_time_to_retry() {
-        let limiter = Limiter::new("test", 10, "items").expect("a rate");
+        let limiter = Limiter::new("test", 10, "item").expect("a rate");
         let key = limiter.key(&"eve");
         limiter.charge(key, 512);
         assert_eq!(
@@ -237,7 +239,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn units_in_flight_count_until_they_end() {
-        let limiter = Limiter::new("test", 1_000, "items").expect("a rate");
+        let limiter = Limiter::new("test", 1_000, "item").expect("a rate");
         let key = limiter.key(&"eve");
         limiter.begin(key, IN_FLIGHT_MAX);
         advance(Duration::from_hours(1)).await;
@@ -249,7 +251,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn requests_with_most_of_the_burst_leave_room_for_others() {
-        let limiter = Limiter::new("test", 1_000, "items").expect("a rate");
+        let limiter = Limiter::new("test", 1_000, "item").expect("a rate");
         let key = limiter.key(&"ada");
         while limiter.check(key, Burst::Reduced).is_ok() {
             limiter.charge(key, 512);
@@ -259,6 +261,6 @@ mod tests {
 
     #[test]
     fn a_quota_of_zero_disables_the_limit() {
-        assert!(Limiter::new("test", 0, "requests").is_none());
+        assert!(Limiter::new("test", 0, "request").is_none());
     }
 }

@@ -73,9 +73,9 @@ pub(crate) struct Limits {
 impl Limits {
     pub(super) fn new(options: LimitOptions) -> Self {
         Self {
-            addresses: Limiter::new("address", options.address_requests_per_s, "requests"),
-            subjects: Limiter::new("subject", options.subject_requests_per_s, "requests"),
-            keys: Limiter::new("key", options.key_requests_per_s, "requests"),
+            addresses: Limiter::new("address", options.address_requests_per_s, "request"),
+            subjects: Limiter::new("subject", options.subject_requests_per_s, "request"),
+            keys: Limiter::new("key", options.key_requests_per_s, "request"),
             writes: Arc::new(WriteLimit::new(options.subject_requests_per_s)),
             locks: ClientLocks::default(),
             titles_per_profile: options.titles_per_profile,

@@ -37,7 +37,7 @@ pub(crate) struct AdmittedItems<'a> {
 
 impl WriteLimit {
     pub(super) fn new(requests_per_s: u32) -> Self {
-        let limiter = Limiter::new("writes", requests_per_s.saturating_mul(ITEMS_PER_REQUEST), "items");
+        let limiter = Limiter::new("writes", requests_per_s.saturating_mul(ITEMS_PER_REQUEST), "item");
         Self(limiter.map(|limiter| limiter.with_periods(PERIODS)))
     }
 
