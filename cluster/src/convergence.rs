@@ -349,7 +349,7 @@ mod tests {
     }
 
     fn check(responses: [Result<Value, String>; 3], expected: &str) {
-        let nodes = Topology::load("three-regions").expect("it is built in").nodes();
+        let nodes = Topology::load("three-regions").unwrap().nodes();
         let title = Title { profile: "ada".to_owned(), content: "metropolis".to_owned() };
         let answer = Difference { title, responses: nodes.iter().cloned().zip(responses).collect() };
         let verdict = judge(vec![answer], Duration::ZERO, nodes).to_string();

@@ -92,9 +92,9 @@ mod tests {
 
     #[tokio::test]
     async fn times_out_if_the_node_does_not_respond() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback has a free port");
-        let node = listener.local_addr().expect("a bound socket has an address");
-        let request = Request::get(format!("http://{node}/")).body(Full::default()).expect("a plain request");
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let node = listener.local_addr().unwrap();
+        let request = Request::get(format!("http://{node}/")).body(Full::default()).unwrap();
         let response = HttpClient::default().send(request).await;
         assert_eq!(response.expect_err("it does not accept the request"), "timed out");
     }

@@ -461,7 +461,7 @@ mod tests {
     #[test]
     fn built_in_topologies_are_valid_and_complete() {
         for (name, _) in BUILT_IN {
-            let topology = Topology::load(name).expect("the topology is built in");
+            let topology = Topology::load(name).unwrap();
             let regions = topology.regions.len();
             assert_eq!(topology.directions().len(), regions * (regions - 1), "{name}");
             assert!(
@@ -481,7 +481,7 @@ mod tests {
     fn links_can_be_partitioned_from_the_start() {
         for (name, partitioned) in [("three-regions", 0), ("one-region-dark", 4), ("asymmetric-partition", 1)]
         {
-            let topology = Topology::load(name).expect("the topology is built in");
+            let topology = Topology::load(name).unwrap();
             assert_eq!(
                 topology
                     .directions()
@@ -498,7 +498,7 @@ mod tests {
 
     #[test]
     fn a_link_applies_to_both_directions_unless_it_is_one_way() {
-        let topology = Topology::load("lossy-ocean").expect("the topology is built in");
+        let topology = Topology::load("lossy-ocean").unwrap();
         assert_eq!(
             (delay_ms(&topology, "eu", "us"), delay_ms(&topology, "us", "eu")),
             (Some(60.0), Some(60.0))
@@ -511,15 +511,14 @@ mod tests {
 
     #[test]
     fn nearest_starts_with_the_own_region() {
-        let topology = Topology::load("three-regions").expect("the topology is built in");
+        let topology = Topology::load("three-regions").unwrap();
         let names = topology.nearest(&topology.regions[2].name);
         assert_eq!(names.iter().map(RegionName::as_str).collect::<Vec<_>>(), ["ap", "eu", "us"]);
     }
 
     #[test]
     fn each_cell_has_all_nodes_and_a_part_of_the_shards() {
-        let topology =
-            Topology::parse(&format!("cells = ['a', 'b', 'c']\n{ONE_REGION}")).expect("it is valid");
+        let topology = Topology::parse(&format!("cells = ['a', 'b', 'c']\n{ONE_REGION}")).unwrap();
         let names: Vec<_> = topology.nodes().iter().map(ToString::to_string).collect();
         assert_eq!(names, ["a-eu-1", "b-eu-1", "c-eu-1"]);
         let shards: Vec<_> = topology.cell_shards().into_iter().map(|cell| cell.shards).collect();
@@ -546,11 +545,11 @@ mod tests {
     }
 
     fn region(text: &str) -> RegionName {
-        RegionName::try_from(text.to_owned()).expect("a plain name")
+        RegionName::try_from(text.to_owned()).unwrap()
     }
 
     fn intervals(name: &str) -> [Duration; 2] {
-        Topology::load(name).expect("the topology is built in").viewers.intervals()
+        Topology::load(name).unwrap().viewers.intervals()
     }
 
     fn delay_ms(topology: &Topology, from: &str, to: &str) -> Option<f64> {

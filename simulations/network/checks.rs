@@ -102,7 +102,7 @@ impl Simulation {
         }
         let links_after: Vec<_> = self.nodes.iter().map(|node| self.links(node)).collect();
         assert_eq!(links, links_after, "links changed without a fault");
-        let pairs = u64::try_from(self.nodes.len() * (self.nodes.len() - 1) / 2).expect("few nodes");
+        let pairs = u64::try_from(self.nodes.len() * (self.nodes.len() - 1) / 2).unwrap();
         let datagrams = (self.network.accepted() - accepted) / pairs;
         assert!(datagrams <= REST_DATAGRAMS_MAX, "{datagrams} datagrams per link, although nothing happens");
         self.run_until("have sent all frames", Duration::from_secs(1), Self::has_empty_queues);

@@ -211,7 +211,7 @@ impl State {
         if !matches!(fate, "arrives" | "corrupted") {
             return;
         }
-        let length = u32::try_from(length).expect("a datagram has less than 64 KiB");
+        let length = u32::try_from(length).unwrap();
         path.busy_until = path.busy_until.max(now) + Duration::from_millis(1) * length / path.bytes_per_ms;
         let arrival = path.busy_until + path.latency;
         if draw(&mut self.rng, weather.copied) {

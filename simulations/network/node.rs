@@ -75,7 +75,7 @@ impl Node {
     }
 
     fn wall(&self, at: Duration) -> WallTime {
-        let ms = u64::try_from(at.as_millis()).expect("a run lasts minutes");
+        let ms = u64::try_from(at.as_millis()).unwrap();
         WallTime::from_ms(RELEASED.plus_ms(ms).as_ms().saturating_add_signed(self.clock_offset_ms))
     }
 
@@ -101,7 +101,7 @@ impl Node {
             solo_timeout: SOLO_TIMEOUT,
             index_memory_bytes: INDEX_MEMORY_BYTES,
         };
-        let mut replica = Replica::open(options, self.disk.clone(), now).expect("memory can be read");
+        let mut replica = Replica::open(options, self.disk.clone(), now).unwrap();
         replica.handle_members(self.members.others(self.name.name(), self.name.region()));
         let identity = self.identity.clone();
         let options = TransportOptions {
@@ -178,5 +178,5 @@ impl Node {
 }
 
 fn register(store: &MemoryStore, key: &Key) -> Option<Register> {
-    store.register(key).expect("memory can be read")
+    store.register(key).unwrap()
 }

@@ -44,12 +44,12 @@ impl Process {
         network: &Arc<Network>,
     ) -> Self {
         let built = Builder::new_current_thread().enable_all().start_paused(true).build();
-        let runtime = built.expect("the system has enough files for a runtime");
+        let runtime = built.unwrap();
         let socket = Arc::new(Socket::bind(options.listen, network));
         let (sender, events) = mpsc::channel(EVENTS_MAX);
         let (started, transport) = runtime.block_on(async {
             let transport = Transport::start_on(socket, options, sender);
-            (Instant::now(), transport.expect("only the driver's options can be wrong"))
+            (Instant::now(), transport.unwrap())
         });
         let driver = Driver::new(replica, ClockCheck::default(), SYNC_INTERVAL);
         let host = NodeHost::new(release);
@@ -99,11 +99,11 @@ impl Process {
     /// The steps of a turn, in the order of the real node.
     fn turn(&mut self, now: Now) {
         let requests = mem::take(&mut self.requests);
-        self.driver.turn(requests, now, &mut self.host).expect("memory can be written");
+        self.driver.turn(requests, now, &mut self.host).unwrap();
         if self.driver.start_sync(now.mono) {
             self.driver.mark_synced();
         }
-        self.driver.send(TURN_TRANSMITS_MAX, now, &mut self.host).expect("memory can be read");
+        self.driver.send(TURN_TRANSMITS_MAX, now, &mut self.host).unwrap();
     }
 
     /// Closes all links, as at a shutdown.

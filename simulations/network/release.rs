@@ -27,7 +27,7 @@ pub(crate) fn send_as_later(links: &Links, transmit: &Transmit) {
     assert!(message[0] == 0x81 && message[3] & 0xf0 == 0x80, "messages have another form: {message:?}");
     message[3] += 1;
     message.extend(NEW_FIELD);
-    for frame in split(message).expect("the vectors are short") {
+    for frame in split(message).unwrap() {
         let _ = link.send(frame, Priority::Control);
     }
     if let Message::Status(_) = transmit.message {

@@ -32,14 +32,14 @@ const TRACE: &str = "PLAYMARK_TRACE";
 
 #[test]
 fn nodes_recover_from_all_faults_of_the_network() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be created");
+    let directory = tempfile::tempdir().unwrap();
     if let Ok(seed) = env::var(CHILD_SEED) {
         return simulation::run(parse(&seed), directory.path(), env::var_os(TRACE).is_some());
     }
     let library = compile_library(&directory);
     if let Ok(seed) = env::var("PLAYMARK_SEED") {
         let status = child(&library, parse(&seed)).env(TRACE, "1").status();
-        assert!(status.expect("this binary can be run again").success(), "seed {seed} fails");
+        assert!(status.unwrap().success(), "seed {seed} fails");
         return;
     }
     check_seeds(&library, seeds());
@@ -48,7 +48,7 @@ fn nodes_recover_from_all_faults_of_the_network() {
 #[test]
 #[ignore = "slow"]
 fn nodes_recover_with_more_seeds() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be created");
+    let directory = tempfile::tempdir().unwrap();
     check_seeds(&compile_library(&directory), MORE_SEEDS);
 }
 
@@ -71,7 +71,7 @@ fn seeds() -> Range<u64> {
 }
 
 fn parse(seed: &str) -> u64 {
-    seed.parse().expect("a number")
+    seed.parse().unwrap()
 }
 
 /// Compiles the library that replaces the randomness of the system.
@@ -102,7 +102,7 @@ fn run_seeds(library: &Path, next: &AtomicU64, end: u64, failures: &Mutex<Vec<St
 
 /// Runs a seed. Returns its digest.
 fn run(library: &Path, seed: u64) -> Result<String, String> {
-    let output = child(library, seed).output().expect("this binary can be run again");
+    let output = child(library, seed).output().unwrap();
     let Output { status, stdout, stderr } = output;
     let stdout = String::from_utf8_lossy(&stdout);
     let stderr = String::from_utf8_lossy(&stderr);
@@ -119,7 +119,7 @@ fn run(library: &Path, seed: u64) -> Result<String, String> {
 }
 
 fn child(library: &Path, seed: u64) -> Command {
-    let mut command = Command::new(env::current_exe().expect("a running binary has a path"));
+    let mut command = Command::new(env::current_exe().unwrap());
     command.args(["--exact", "seeds::nodes_recover_from_all_faults_of_the_network"]);
     command.args(["--nocapture", "--test-threads=1"]);
     command.env("LD_PRELOAD", library).env(CHILD_SEED, seed.to_string());

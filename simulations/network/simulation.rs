@@ -84,8 +84,8 @@ impl Simulation {
         let regions = rng.random_range(1..=3);
         let mut addresses: Vec<(NodeName, SocketAddr)> = Vec::new();
         for index in 0..count {
-            let region = format!("r{}", index % regions).parse().expect("a region");
-            let name = NodeName::new(&format!("n{index}"), region, "demo").expect("a name");
+            let region = format!("r{}", index % regions).parse().unwrap();
+            let name = NodeName::new(&format!("n{index}"), region, "demo").unwrap();
             addresses.push((name, SocketAddr::from(([192, 0, 2, index + 1], 7_090))));
         }
         add_paths(&addresses, &network, &mut rng);
@@ -183,14 +183,14 @@ impl Simulation {
         let count = if draw(&mut self.rng, 50) { 200 } else { self.rng.random_range(1..4) };
         for _ in 0..count {
             let (write, durability) = self.next_write();
-            self.nodes[index].process.as_mut().expect("it serves").write(write, durability);
+            self.nodes[index].process.as_mut().unwrap().write(write, durability);
         }
     }
 
     fn next_write(&mut self) -> (Write, DurabilityLevel) {
         self.sent += 1;
         let rng = &mut self.rng;
-        let title = TitleId::parse("ann", &format!("film-{}", rng.random_range(0..50))).expect("two ids");
+        let title = TitleId::parse("ann", &format!("film-{}", rng.random_range(0..50))).unwrap();
         // Few sessions, so that the title keeps all of them.
         let writer = [rng.random_range(0..4); 16];
         let mut value = vec![0; rng.random_range(1..200)];
@@ -227,10 +227,10 @@ fn add_paths(addresses: &[(NodeName, SocketAddr)], network: &Network, rng: &mut 
 /// Creates the certificate of a node, and at first the cluster's CA.
 fn certify(name: &NodeName, directory: &FilePath) -> TlsPaths {
     let ca = directory.join("ca.crt");
-    if !fs::exists(&ca).expect("the directory can be read") {
-        certs::make_ca(name.cluster(), directory, Clock::wall()).expect("the directory can be written");
+    if !fs::exists(&ca).unwrap() {
+        certs::make_ca(name.cluster(), directory, Clock::wall()).unwrap();
     }
     let made = certs::make_node(directory, name.name(), name.region(), None, directory, Clock::wall());
-    let files = made.expect("the directory can be written");
+    let files = made.unwrap();
     TlsPaths { ca, certificate: files.certificate, key: files.key }
 }

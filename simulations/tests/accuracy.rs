@@ -23,7 +23,7 @@ fn simulate(has_habits: bool, bug: Option<Bug>) -> AccuracyStats {
 
 /// Percentage of a system's answers that are far off. Playmark is the system 0.
 fn far_off(stats: &AccuracyStats, question: &str, system: usize) -> f64 {
-    stats.percent_above(FAR_OFF_MS, question, system).expect("it answers")
+    stats.percent_above(FAR_OFF_MS, question, system).unwrap()
 }
 
 #[test]

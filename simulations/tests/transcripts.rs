@@ -15,10 +15,10 @@ fn messages_match_the_transcripts() {
     paths.sort();
     assert!(paths.len() >= 5, "transcripts are missing");
     for path in paths {
-        let expected = fs::read_to_string(&path).expect("a listed file can be read");
+        let expected = fs::read_to_string(&path).unwrap();
         let actual = run_script(&expected).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         if is_update_requested() {
-            fs::write(&path, &actual).expect("a transcript can be written");
+            fs::write(&path, &actual).unwrap();
         } else {
             assert_eq!(actual, expected, "{} has changed; UPDATE=1 accepts it", path.display());
         }

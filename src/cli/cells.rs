@@ -145,7 +145,7 @@ mod tests {
         [("demo", "0-4095", demo), ("a", "0-2047", a), ("b", "2048-4095", b)].map(|(name, shards, state)| {
             CellView {
                 name: name.to_owned(),
-                shards: shards.parse().expect("they are valid"),
+                shards: shards.parse().unwrap(),
                 state,
                 error: state.is_none().then(|| "refused".to_owned()),
                 nodes: 6,

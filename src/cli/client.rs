@@ -403,13 +403,13 @@ mod tests {
 
     #[test]
     fn clients_of_several_nodes_share_a_key_from_a_pipe() {
-        let (reader, mut writer) = io::pipe().expect("a pipe can be made");
-        writer.write_all(b"secret\n").expect("the pipe is open");
+        let (reader, mut writer) = io::pipe().unwrap();
+        writer.write_all(b"secret\n").unwrap();
         drop(writer);
         let key_file = format!("/dev/fd/{}", reader.as_raw_fd());
         let credentials = Credentials { key_file: Some(key_file.into()), ca: None };
-        let addresses = ["[::1]:1", "[::1]:2"].map(|text| text.parse().expect("an address"));
-        let clients = credentials.clients(&addresses).expect("the pipe has a key");
+        let addresses = ["[::1]:1", "[::1]:2"].map(|text| text.parse().unwrap());
+        let clients = credentials.clients(&addresses).unwrap();
         let keys: Vec<_> = clients.iter().map(|client| client.key.as_deref()).collect();
         assert_eq!(keys, [Some("secret"); 2]);
     }
@@ -423,7 +423,7 @@ mod tests {
             ("https://eu.example.net", "https://eu.example.net/"),
             ("https://[::1]:7443/", "https://[::1]:7443/"),
         ] {
-            let address: Address = text.parse().expect("an address");
+            let address: Address = text.parse().unwrap();
             assert_eq!(address.0.to_string(), url);
         }
         for text in ["", "7080", "eu.example.net", "127.0.0.1:port", "http://eu.example.net", "udp://[::1]:1"]

@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn node_that_accepts_writes_is_ready_without_its_peers() {
-        check_ready(start_node(WRITES), || panic!("it needs no DNS")).expect("it is ready");
+        check_ready(start_node(WRITES), || panic!("it needs no DNS")).unwrap();
     }
 
     #[test]
@@ -182,8 +182,8 @@ mod tests {
     #[test]
     fn node_that_serves_only_reads_is_ready_unless_a_peer_accepts_writes() {
         let node = start_node(READS);
-        let frozen = TcpListener::bind("127.0.0.1:0").expect("a port is free");
-        let mut peers = vec![frozen.local_addr().expect("it is bound"), node, start_node(NOTHING)];
+        let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut peers = vec![frozen.local_addr().unwrap(), node, start_node(NOTHING)];
         check_ready(node, || peers.clone()).expect("no peer accepts writes");
 
         peers.push(start_node(WRITES));
@@ -194,14 +194,14 @@ mod tests {
     #[test]
     fn node_that_is_not_ready_is_not_asked_for_the_cells() {
         let ready = start_node(&["/readyz", "/v1/admin/cells"]);
-        list_cells(&ready.to_string(), None).expect("it answers");
+        list_cells(&ready.to_string(), None).unwrap();
         let starting = start_node(&["/v1/admin/cells"]);
         assert!(list_cells(&starting.to_string(), None).is_err());
     }
 
     #[test]
     fn only_a_cell_with_all_its_data_is_serving() {
-        expect_serving("a", &[cell("a")]).expect("it serves");
+        expect_serving("a", &[cell("a")]).unwrap();
         for state in [Some(CellState::Filling), Some(CellState::Retired), None] {
             assert!(expect_serving("a", &[CellView { state, ..cell("a") }, cell("b")]).is_err(), "{state:?}");
         }
@@ -210,7 +210,7 @@ mod tests {
 
     #[test]
     fn cell_is_unlisted_only_if_all_nodes_say_so() {
-        expect_unlisted("old", &[cell("a"), cell("b")]).expect("no node lists it");
+        expect_unlisted("old", &[cell("a"), cell("b")]).unwrap();
         for other in [
             cell("old"),
             CellView { nodes_with_other_file: vec!["us-1".to_owned()], ..cell("b") },
@@ -223,8 +223,8 @@ mod tests {
     /// Starts a server that answers these paths with 200, and others with 503. Like a node with
     /// `http.allowed_hosts`, it does not accept its own address as the host.
     fn start_node(paths: &'static [&'static str]) -> SocketAddr {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
-        let address = listener.local_addr().expect("it is bound");
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
         thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
                 let lines = BufReader::new(&stream).lines().map_while(Result::ok);
@@ -241,7 +241,7 @@ mod tests {
     fn cell(name: &str) -> CellView {
         CellView {
             name: name.to_owned(),
-            shards: "0-4095".parse().expect("they are valid"),
+            shards: "0-4095".parse().unwrap(),
             state: Some(CellState::Serving),
             error: None,
             nodes: 3,

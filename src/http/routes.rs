@@ -250,7 +250,7 @@ mod tests {
     use crate::problems::types;
 
     fn json() -> Value {
-        serde_json::from_str(openapi_json()).expect("it is JSON")
+        serde_json::from_str(openapi_json()).unwrap()
     }
 
     #[test]
@@ -307,12 +307,12 @@ mod tests {
     #[test]
     fn every_operation_has_a_unique_id_and_a_summary() {
         let document = json();
-        let declared = document["tags"].as_array().expect("there are tags").iter();
+        let declared = document["tags"].as_array().unwrap().iter();
         let tags: BTreeSet<_> = declared.filter_map(|tag| tag["name"].as_str()).collect();
         let mut names = BTreeSet::new();
-        let paths = document["paths"].as_object().expect("there are paths");
+        let paths = document["paths"].as_object().unwrap();
         for (path, item) in paths {
-            for (method, operation) in item.as_object().expect("a path has operations") {
+            for (method, operation) in item.as_object().unwrap() {
                 let id = operation["operationId"].as_str().unwrap_or_default();
                 let summary = operation["summary"].as_str().unwrap_or_default();
                 assert!(names.insert(id.to_owned()), "{method} {path}");
@@ -330,7 +330,7 @@ mod tests {
     fn the_problem_schema_has_the_fields_of_all_types() {
         let document = json();
         let problem = &document["components"]["schemas"]["Problem"];
-        let described: BTreeSet<_> = problem["properties"].as_object().expect("it has some").keys().collect();
+        let described: BTreeSet<_> = problem["properties"].as_object().unwrap().keys().collect();
         let common = ["type", "title", "status", "detail"].map(str::to_owned);
         let nested = types::ALL.iter().flat_map(|kind| kind.fields()).map(|(name, _)| name);
         let expected: BTreeSet<_> = common.iter().cloned().chain(nested).collect();
@@ -341,8 +341,7 @@ mod tests {
     #[test]
     fn every_error_type_is_a_response_of_some_operation() {
         let document = json();
-        let responses: Vec<_> =
-            document["components"]["responses"].as_object().expect("there are some").keys().collect();
+        let responses: Vec<_> = document["components"]["responses"].as_object().unwrap().keys().collect();
         for kind in types::ALL.iter().filter(|kind| kind.name != "method-not-allowed") {
             let is_returned = responses.iter().any(|name| name.split('.').any(|name| name == kind.name));
             assert!(is_returned, "no operation returns {}", kind.name);
@@ -352,7 +351,7 @@ mod tests {
     #[test]
     fn every_type_and_field_has_a_description() {
         let document = json();
-        for (name, schema) in document["components"]["schemas"].as_object().expect("there are some") {
+        for (name, schema) in document["components"]["schemas"].as_object().unwrap() {
             assert!(schema["description"].is_string(), "{name}");
             let lists = ["allOf", "oneOf", "anyOf"].map(|keyword| schema[keyword].as_array());
             let parts = lists.into_iter().flatten().flatten().chain([schema]);

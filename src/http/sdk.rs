@@ -119,7 +119,7 @@ mod tests {
     fn hash_sources() -> String {
         let mut modules = Vec::new();
         for entry in fs::read_dir("../clients/javascript/js").expect("tests run in the root of the package") {
-            let path = entry.expect("the folder can be read").path();
+            let path = entry.unwrap().path();
             if path.extension().is_some_and(|extension| extension == "js") {
                 modules.push(path);
             }
@@ -128,7 +128,7 @@ mod tests {
 
         let mut hash = Sha256::new_with_prefix(include_str!("../clients/javascript/build.mjs"));
         for module in modules {
-            hash.update(fs::read(module).expect("a module can be read"));
+            hash.update(fs::read(module).unwrap());
         }
         let mut digits = data_encoding::HEXLOWER.encode(&hash.finalize());
         digits.truncate(16);
@@ -145,7 +145,7 @@ mod tests {
     /// The public members of a class or interface: the lines one level below its name.
     fn members<'a>(text: &'a str, name: &str) -> BTreeSet<&'a str> {
         let heads = [format!("class {name} "), format!("interface {name} ")];
-        let body = heads.iter().find_map(|head| text.split(head.as_str()).nth(1)).expect("it is there");
+        let body = heads.iter().find_map(|head| text.split(head.as_str()).nth(1)).unwrap();
         let lines = body.lines().take_while(|line| !line.starts_with('}'));
         let members = lines.filter_map(|line| {
             let indented = line.strip_prefix("  ")?;

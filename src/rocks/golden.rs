@@ -21,7 +21,7 @@ const DISK: &str = include_str!("disk.txt");
 const ORIGIN: Origin = Origin::from_bytes(*b"fedcba9876543210");
 
 fn key(content: &str) -> Key {
-    TitleId::parse("ann", content).expect("both are ids").key(Slot { kind: 1, id: *b"a session's id.." })
+    TitleId::parse("ann", content).unwrap().key(Slot { kind: 1, id: *b"a session's id.." })
 }
 
 /// One entry of each kind.
@@ -54,46 +54,46 @@ fn batch() -> Batch {
 
 #[test]
 fn store_writes_the_recorded_bytes() {
-    let directory = TempDir::new().expect("a directory can be made");
-    let mut store = RocksStore::open(directory.path(), RocksOptions::default()).expect("a new one");
+    let directory = TempDir::new().unwrap();
+    let mut store = RocksStore::open(directory.path(), RocksOptions::default()).unwrap();
     let record = Record { number: RecordNumber::FIRST, bytes: encode_record(&batch()) };
     let journal = JournalEdit { append: Some(record), ..JournalEdit::default() };
-    let written = TableBatch::complete(&batch(), &store).expect("it is read");
-    store.commit_with_journal(&written, &journal, CommitMode::Buffered).expect("the disk can be written");
+    let written = TableBatch::complete(&batch(), &store).unwrap();
+    store.commit_with_journal(&written, &journal, CommitMode::Buffered).unwrap();
     let mut lines = String::new();
     for family in Family::ALL {
         for entry in store.reader.db().iterator_cf(store.reader.family(family), IteratorMode::Start) {
-            let (key, value) = entry.expect("it was just written");
+            let (key, value) = entry.unwrap();
             writeln!(lines, "{} {} = {}", family.name(), HEXLOWER.encode(&key), HEXLOWER.encode(&value))
-                .expect("writing to a string cannot fail");
+                .unwrap();
         }
     }
     assert_eq!(lines, DISK);
-    assert_eq!(fs::read_to_string(directory.path().join("FORMAT")).expect("the file exists"), FORMAT);
+    assert_eq!(fs::read_to_string(directory.path().join("FORMAT")).unwrap(), FORMAT);
 }
 
 #[test]
 fn store_reads_the_recorded_bytes() {
-    let directory = TempDir::new().expect("a directory can be made");
-    let store = RocksStore::open(directory.path(), RocksOptions::default()).expect("a new one");
+    let directory = TempDir::new().unwrap();
+    let store = RocksStore::open(directory.path(), RocksOptions::default()).unwrap();
     for line in DISK.lines() {
-        let (family_and_key, value) = line.split_once(" = ").expect("a key and a value");
-        let (family, key) = family_and_key.split_once(' ').expect("a family and a key");
-        let family = store.reader.db().cf_handle(family).expect("its name is known");
-        let [key, value] = [key, value].map(|hex| HEXLOWER.decode(hex.as_bytes()).expect("digits"));
-        store.reader.db().put_cf(family, key, value).expect("the disk can be written");
+        let (family_and_key, value) = line.split_once(" = ").unwrap();
+        let (family, key) = family_and_key.split_once(' ').unwrap();
+        let family = store.reader.db().cf_handle(family).unwrap();
+        let [key, value] = [key, value].map(|hex| HEXLOWER.decode(hex.as_bytes()).unwrap());
+        store.reader.db().put_cf(family, key, value).unwrap();
     }
     drop(store);
-    let store = RocksStore::open(directory.path(), RocksOptions::default()).expect("a store");
+    let store = RocksStore::open(directory.path(), RocksOptions::default()).unwrap();
     let Batch { registers, changes, vector, metadata, .. } = batch();
     for (key, register) in registers.iter() {
-        assert_eq!(store.register(&key).expect("it is read"), *register);
+        assert_eq!(store.register(&key).unwrap(), *register);
     }
     for (dot, entry) in changes {
-        assert_eq!(store.change(dot).expect("it is read"), entry);
+        assert_eq!(store.change(dot).unwrap(), entry);
     }
-    assert_eq!(store.vector().expect("it is read"), vector);
+    assert_eq!(store.vector().unwrap(), vector);
     for (name, value) in metadata {
-        assert_eq!(store.metadata(&name).expect("it is read"), Some(value));
+        assert_eq!(store.metadata(&name).unwrap(), Some(value));
     }
 }

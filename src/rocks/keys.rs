@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     fn title(profile: &str, content: &str) -> TitleId {
-        TitleId::parse(profile, content).expect("both are ids")
+        TitleId::parse(profile, content).unwrap()
     }
 
     #[test]
@@ -148,7 +148,7 @@ mod tests {
         #[test]
         fn keys_are_decoded_as_encoded(profile in ID, content in ID) {
             let title = title(&profile, &content);
-            prop_assert_eq!(decode_title_key(&encode_title_key(&title)).expect("it was just made"), title);
+            prop_assert_eq!(decode_title_key(&encode_title_key(&title)).unwrap(), title);
         }
 
         #[test]

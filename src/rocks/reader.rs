@@ -430,20 +430,19 @@ mod tests {
 
     #[test]
     fn backlog_shows_a_write_stall() {
-        let directory = tempfile::TempDir::new().expect("a directory can be made");
-        let store =
-            RocksStore::open(directory.path(), RocksOptions::default()).expect("it is new").share_reader();
+        let directory = tempfile::TempDir::new().unwrap();
+        let store = RocksStore::open(directory.path(), RocksOptions::default()).unwrap().share_reader();
         let idle = Backlog { is_stalled: false, stalled_for: Duration::ZERO, pending_compaction_bytes: 0 };
         assert_eq!(store.backlog(), Some(idle));
 
         let family = store.family(Family::Journal);
-        store.db().put_cf(family, "key", "value").expect("there is space");
-        store.db().flush_cf(family).expect("there is space");
+        store.db().put_cf(family, "key", "value").unwrap();
+        store.db().flush_cf(family).unwrap();
         // From here on, one table is too many, and no compaction removes it.
         store.db().cancel_all_background_work(true);
         let triggers = [("level0_file_num_compaction_trigger", "1"), ("level0_slowdown_writes_trigger", "1")];
         let _ = store.db().set_options_cf(family, &triggers);
-        let backlog = store.backlog().expect("RocksDB has the properties");
+        let backlog = store.backlog().unwrap();
         assert!(backlog.is_stalled && backlog.pending_compaction_bytes > 0, "{backlog:?}");
     }
 }

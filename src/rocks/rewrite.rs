@@ -206,23 +206,22 @@ mod tests {
 
     #[test]
     fn all_old_files_are_replaced_and_one_that_a_reader_holds_is_awaited() {
-        let directory = tempfile::TempDir::new().expect("a directory can be made");
-        let store =
-            RocksStore::open(directory.path(), RocksOptions::default()).expect("it is new").share_reader();
+        let directory = tempfile::TempDir::new().unwrap();
+        let store = RocksStore::open(directory.path(), RocksOptions::default()).unwrap().share_reader();
         let family = store.family(Family::Changes);
         // One table in the last level for each key.
         for key in 0..12_usize {
             let key = key.to_be_bytes();
-            store.db().put_cf(family, key, "old").expect("there is space");
+            store.db().put_cf(family, key, "old").unwrap();
             store.db().compact_range_cf(family, Some(key), Some(key));
         }
         // Overwrite one key, so that a new table lies between old ones.
-        store.db().put_cf(family, 1_usize.to_be_bytes(), "new").expect("there is space");
+        store.db().put_cf(family, 1_usize.to_be_bytes(), "new").unwrap();
 
         let reader = store.db().raw_iterator_cf(family);
-        let mut rewrite = Rewrite::start(&store).expect("there is space");
+        let mut rewrite = Rewrite::start(&store).unwrap();
         let mut finish = || loop {
-            match rewrite.step(&store).expect("there is space") {
+            match rewrite.step(&store).unwrap() {
                 RewriteProgress::Compacting => {}
                 progress @ (RewriteProgress::Waiting(_) | RewriteProgress::Complete) => return progress,
             }
@@ -238,30 +237,28 @@ mod tests {
 
     #[test]
     fn obsolete_table_is_removed_from_an_idle_store() {
-        let directory = tempfile::TempDir::new().expect("a directory can be made");
-        let store =
-            RocksStore::open(directory.path(), RocksOptions::default()).expect("it is new").share_reader();
-        let mut rewrite = Rewrite::start(&store).expect("there is space");
-        let table = table_path(&store, &store.db().live_files().expect("the store is open")[0]);
-        while rewrite.step(&store).expect("there is space") != RewriteProgress::Complete {}
-        store.db().wait_for_compact(&WaitForCompactOptions::default()).expect("the store is open");
+        let directory = tempfile::TempDir::new().unwrap();
+        let store = RocksStore::open(directory.path(), RocksOptions::default()).unwrap().share_reader();
+        let mut rewrite = Rewrite::start(&store).unwrap();
+        let table = table_path(&store, &store.db().live_files().unwrap()[0]);
+        while rewrite.step(&store).unwrap() != RewriteProgress::Complete {}
+        store.db().wait_for_compact(&WaitForCompactOptions::default()).unwrap();
 
         // Stands in for a table that a point read held while its compaction ended.
-        fs::write(&table, "obsolete").expect("there is space");
-        rewrite.step(&store).expect("there is space");
+        fs::write(&table, "obsolete").unwrap();
+        rewrite.step(&store).unwrap();
         assert!(!table.exists());
     }
 
     #[test]
     fn rewritten_tables_need_no_more_space() {
-        let directory = tempfile::TempDir::new().expect("a directory can be made");
-        let store =
-            RocksStore::open(directory.path(), RocksOptions::default()).expect("it is new").share_reader();
-        store.db().put_cf(store.family(Family::Journal), "key", vec![1; 100_000]).expect("there is space");
-        assert!(Rewrite::estimate_bytes(&store).expect("the files exist") > 100_000);
-        let mut rewrite = Rewrite::start(&store).expect("there is space");
+        let directory = tempfile::TempDir::new().unwrap();
+        let store = RocksStore::open(directory.path(), RocksOptions::default()).unwrap().share_reader();
+        store.db().put_cf(store.family(Family::Journal), "key", vec![1; 100_000]).unwrap();
+        assert!(Rewrite::estimate_bytes(&store).unwrap() > 100_000);
+        let mut rewrite = Rewrite::start(&store).unwrap();
         assert!(rewrite.needed_bytes() > 100_000);
-        while rewrite.step(&store).expect("there is space") != RewriteProgress::Complete {}
+        while rewrite.step(&store).unwrap() != RewriteProgress::Complete {}
         assert_eq!(rewrite.needed_bytes(), 0);
     }
 
@@ -269,23 +266,22 @@ mod tests {
     fn writes_between_the_steps_cause_no_second_rewrite() {
         const TABLES: u8 = 24;
         const TABLE_BYTES: usize = 32 * 1024;
-        let directory = tempfile::TempDir::new().expect("a directory can be made");
-        let store =
-            RocksStore::open(directory.path(), RocksOptions::default()).expect("it is new").share_reader();
+        let directory = tempfile::TempDir::new().unwrap();
+        let store = RocksStore::open(directory.path(), RocksOptions::default()).unwrap().share_reader();
         // Use the journal family, because it is not compressed.
         let family = store.family(Family::Journal);
         for key in 1..=TABLES {
-            store.db().put_cf(family, [key], vec![key; TABLE_BYTES]).expect("there is space");
+            store.db().put_cf(family, [key], vec![key; TABLE_BYTES]).unwrap();
             store.db().compact_range_cf(family, Some([key]), Some([key]));
         }
         let compacted_bytes = || store.statistic(Ticker::CompactWriteBytes);
         let before = compacted_bytes();
-        let mut rewrite = Rewrite::start(&store).expect("there is space");
+        let mut rewrite = Rewrite::start(&store).unwrap();
         loop {
             for key in [0, u8::MAX] {
-                store.db().put_cf(family, [key], "new").expect("there is space");
+                store.db().put_cf(family, [key], "new").unwrap();
             }
-            if rewrite.step(&store).expect("there is space") == RewriteProgress::Complete {
+            if rewrite.step(&store).unwrap() == RewriteProgress::Complete {
                 break;
             }
         }

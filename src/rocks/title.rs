@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     fn film() -> TitleId {
-        TitleId::parse("ann", "film").expect("both are ids")
+        TitleId::parse("ann", "film").unwrap()
     }
 
     /// Ids that are often zero or repeated, so that all flags occur.

@@ -121,7 +121,7 @@ mod tests {
         PeerHello {
             replica: ReplicaId::from_random(1),
             origin: Origin::from_random(2),
-            name: NodeName::new("eu-1", "eu".parse().expect("a region"), "demo").expect("a name"),
+            name: NodeName::new("eu-1", "eu".parse().unwrap(), "demo").unwrap(),
             started_at: Version::from_u64(258),
             uptime: Duration::from_millis(5),
             address: Some("h:1".to_owned()),

@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn every_valid_name_is_a_server_name() {
-        let region: Region = "eu".parse().expect("a region");
+        let region: Region = "eu".parse().unwrap();
         for (name, cluster, accepted) in [
             ("eu-1", "demo", true),
             ("1", "2b", true),

@@ -113,7 +113,7 @@ mod tests {
             yield_now().await;
         }
         let before = slices.load(Relaxed);
-        spawn(async {}).await.expect("it ends");
+        spawn(async {}).await.unwrap();
         let waited_for = slices.load(Relaxed) - before;
         assert!(waited_for <= 2, "it waited for {waited_for} slices");
     }

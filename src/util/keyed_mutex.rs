@@ -67,7 +67,7 @@ mod tests {
     #[test]
     fn only_the_same_key_waits_and_unused_keys_are_forgotten() {
         let mutex = KeyedMutex::default();
-        let held = mutex.lock("eve").now_or_never().expect("it is free");
+        let held = mutex.lock("eve").now_or_never().unwrap();
         assert!(mutex.lock("eve").now_or_never().is_none());
         assert!(mutex.lock("ada").now_or_never().is_some());
         drop(held);

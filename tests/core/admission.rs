@@ -37,7 +37,7 @@ fn heartbeat(fields: &str) -> Heartbeat {
         }
     }
     all.retain(|field| !field.is_empty());
-    Heartbeat::from_json(format!("{{{}}}", all.join(",")).as_bytes()).expect("a heartbeat")
+    Heartbeat::from_json(format!("{{{}}}", all.join(",")).as_bytes()).unwrap()
 }
 
 fn accept_signed(
@@ -53,12 +53,12 @@ fn accept_signed(
 fn accept_unsigned(fields: &str, state: &TitleState, now: WallTime) -> Accepted {
     let heartbeat = Heartbeat { elapsed_ms: None, ..heartbeat(fields) };
     let sender = Sender::Unsigned { title: &title(), session: id(1) };
-    accept(&heartbeat, sender, state, now, &Policy::default()).expect("accepted")
+    accept(&heartbeat, sender, state, now, &Policy::default()).unwrap()
 }
 
 fn kinds(accepted: &Accepted) -> Vec<SlotKind> {
     let kinds = accepted.writes.iter().map(|write| SlotKind::from_slot(write.key.slot));
-    kinds.map(|kind| kind.expect("a known kind")).collect()
+    kinds.map(|kind| kind.unwrap()).collect()
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn position_playing_time_and_event_select_the_registers() {
         (&format!(r#"{end},"live":true"#), &[Session]),
         (r#""position_ms":0,"event":"stopped","state":"de","next":"film 2""#, &[State, Next]),
     ] {
-        let accepted = accept_signed(fields, &claims(), &TitleState::default(), NOW).expect("accepted");
+        let accepted = accept_signed(fields, &claims(), &TitleState::default(), NOW).unwrap();
         assert_eq!(kinds(&accepted), expected, "{fields}");
         assert!(accepted.writes.iter().all(|write| write.stamp.time == NOW && accepted.summary.is_recorded));
     }
@@ -110,10 +110,10 @@ fn end_is_near_the_end_of_the_title() {
         (107_400_000, r#""duration_ms":108000000"#, Some(uncertain(108_000_000))),
     ] {
         let fields = format!(r#""position_ms":{position_ms},{fields}"#);
-        let accepted = accept_signed(&fields, &claims(), &TitleState::default(), NOW).expect("accepted");
+        let accepted = accept_signed(&fields, &claims(), &TitleState::default(), NOW).unwrap();
         let end_write =
             accepted.writes.iter().find(|write| write.key.slot.kind == SlotKind::Completed.number());
-        let end = end_write.map(|write| Completion::decode(&write.value).expect("we wrote it"));
+        let end = end_write.map(|write| Completion::decode(&write.value).unwrap());
         assert_eq!(end, expected, "{fields}");
     }
     // The viewer's own threshold.
@@ -121,7 +121,7 @@ fn end_is_near_the_end_of_the_title() {
     let profile = ProfileState { settings, ..ProfileState::default() };
     let state = TitleState { profile, ..TitleState::default() };
     let half = r#""position_ms":600000,"duration_ms":1200000"#;
-    assert_eq!(accept_signed(half, &claims(), &state, NOW).expect("accepted").writes.len(), 2);
+    assert_eq!(accept_signed(half, &claims(), &state, NOW).unwrap().writes.len(), 2);
 }
 
 #[test]
@@ -131,7 +131,7 @@ fn session_that_is_not_recorded_is_validated_and_stores_nothing() {
     let profile = ProfileState { settings, ..ProfileState::default() };
     let paused = TitleState { profile, ..TitleState::default() };
     for (claims, state) in [(&incognito, &TitleState::default()), (&claims(), &paused)] {
-        let accepted = accept_signed(r#""event":"ended""#, claims, state, NOW).expect("accepted");
+        let accepted = accept_signed(r#""event":"ended""#, claims, state, NOW).unwrap();
         assert!(accepted.writes.is_empty() && !accepted.summary.is_recorded);
         let rejected = accept_signed(r#""elapsed_ms":5001"#, claims, state, NOW);
         assert_eq!(rejected, Err(RejectReason::ClientClockAhead { excess_ms: 5_001 }));
@@ -198,7 +198,7 @@ fn heartbeat_without_a_time_has_that_of_its_arrival_above_what_is_stored() {
     let [early, last, late] = [NOW.plus_ms(5), end, end.plus_ms(1)].map(|now| {
         accept(&heartbeat, Sender::Signed(&claims), &TitleState::default(), now, &Policy::default())
     });
-    assert_eq!(early.expect("accepted").summary.stamp.time, NOW.plus_ms(2_000));
+    assert_eq!(early.unwrap().summary.stamp.time, NOW.plus_ms(2_000));
     assert!(last.is_ok());
     assert_eq!(late, Err(RejectReason::Expired));
 }
@@ -249,7 +249,7 @@ fn events_that_end_playback_require_an_fsync() {
         let policy = Policy::default();
         let admission = HeartbeatAdmission::new(&policy, DurabilityLevel::Process, Window::FULL, NOW);
         let decision = admission.decide(&heartbeat, Sender::Signed(&claims()), &TitleState::default());
-        assert_eq!(decision.expect("accepted").handling == Handling::Sync, expected, "{event}");
+        assert_eq!(decision.unwrap().handling == Handling::Sync, expected, "{event}");
     }
 }
 
@@ -261,10 +261,10 @@ fn reply_has_the_winning_position_and_a_token_if_times_are_far_apart() {
     assert!(!reply_to(&claims(), false, 20_000).is_superseded, "it stores nothing");
     let later = reply_to(&claims(), true, 20_000);
     assert!(later.is_superseded && later.renewed.is_none());
-    let winner = later.resume_point.expect("it may read").position.expect("a position");
+    let winner = later.resume_point.unwrap().position.unwrap();
     assert_eq!(winner.session, id(9));
     let ahead = reply_to(&claims(), true, HOUR_MS);
-    assert_eq!(ahead.renewed.expect("renewed").anchor, NOW.plus_ms(HOUR_MS + 1));
+    assert_eq!(ahead.renewed.unwrap().anchor, NOW.plus_ms(HOUR_MS + 1));
     let write_only = Claims { rights: Rights { read: false, write: true }, ..claims() };
     let reply = reply_to(&write_only, true, HOUR_MS);
     assert!(reply.is_superseded && reply.resume_point.is_none() && reply.renewed.is_some());
@@ -289,13 +289,13 @@ fn renewed_token_continues_the_timeline_but_never_extends_the_authorisation() {
     let ahead = title_state(&[played(9, NOW.as_ms() + HOUR_MS, &at(5_000))]);
     let first = claims_opened_at(NOW, &ahead);
     let later = NOW.plus_ms(10_000);
-    let renewed = renew(&first, 9_000, later).expect("authorised");
+    let renewed = renew(&first, 9_000, later).unwrap();
     assert_eq!((renewed.anchor, renewed.base), (first.anchor.plus_ms(9_001), later));
     // The token arrived late, so the player counts more than the node. This node may lack the last report.
-    let slow_start = renew(&first, 12_000, later).expect("authorised");
+    let slow_start = renew(&first, 12_000, later).unwrap();
     assert_eq!(slow_start.anchor, first.anchor.plus_ms(12_001));
     // A fast clock moves the timeline no further than nodes accept its reports.
-    let too_fast = renew(&first, 9_000_000, later).expect("authorised");
+    let too_fast = renew(&first, 9_000_000, later).unwrap();
     assert_eq!(too_fast.anchor, first.anchor.plus_ms(10_001 + CLOCK_TOLERANCE_MS));
     let end = NOW.plus_ms(DAY_MS);
     let mut claims = first;
@@ -315,22 +315,22 @@ fn renewals_do_not_let_a_token_timestamp_samples_after_its_expiry() {
     // The player claims to be as far ahead as nodes accept, again and again.
     for _ in 0..100 {
         let fields = format!(r#""elapsed_ms":{CLOCK_TOLERANCE_MS},"position_ms":100000"#);
-        state.apply(&accept_signed(&fields, &claims, &state, NOW).expect("accepted").writes);
-        claims = claims.renew(CLOCK_TOLERANCE_MS, &state, NOW).expect("authorised");
+        state.apply(&accept_signed(&fields, &claims, &state, NOW).unwrap().writes);
+        claims = claims.renew(CLOCK_TOLERANCE_MS, &state, NOW).unwrap();
     }
     assert!(claims.anchor > first.anchor.plus_ms(100 * CLOCK_TOLERANCE_MS));
     assert_eq!(claims.expires, first.expires);
 
     // If another session is far ahead, the player needs a timeline after it.
     let ahead = title_state(&[played(9, NOW.as_ms() + 30 * DAY_MS, &at(5_000))]);
-    let renewed = first.renew(0, &ahead, NOW).expect("authorised");
+    let renewed = first.renew(0, &ahead, NOW).unwrap();
     assert_eq!(renewed.authorised_until(), first.authorised_until());
 }
 
 #[test]
 fn end_has_no_counter_because_a_stop_may_follow_at_the_same_time() {
     let fields = r#""seq":7,"position_ms":960000,"duration_ms":1000000"#;
-    let accepted = accept_signed(fields, &claims(), &TitleState::default(), NOW).expect("accepted");
+    let accepted = accept_signed(fields, &claims(), &TitleState::default(), NOW).unwrap();
     let stamps: Vec<_> = accepted.writes.iter().map(|write| write.stamp).collect();
     assert_eq!(stamps, [Stamp { counter: 0, ..accepted.summary.stamp }, accepted.summary.stamp]);
     assert_eq!(accepted.summary.stamp.counter, 7);

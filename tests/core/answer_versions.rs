@@ -89,9 +89,9 @@ fn episode() -> Sample {
 }
 
 fn series(key: &str) -> Series {
-    Series::parse(key).expect("a key")
+    Series::parse(key).unwrap()
 }
 
 fn ada() -> ProfileId {
-    ProfileId::parse("ada").expect("an id")
+    ProfileId::parse("ada").unwrap()
 }

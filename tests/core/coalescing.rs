@@ -19,7 +19,7 @@ use crate::{
 const NOW: Now = Now::at_ms(1_000);
 
 fn replica() -> Replica<MemoryStore> {
-    Replica::open(replica_options(1), MemoryStore::default(), NOW).expect("memory can be read")
+    Replica::open(replica_options(1), MemoryStore::default(), NOW).unwrap()
 }
 
 /// A write from a small domain, so that keys and values often repeat.
@@ -39,7 +39,7 @@ fn few_slots() -> impl Strategy<Value = Slot> {
 }
 
 fn apply(replica: &mut Replica<MemoryStore>, write: &Write) -> WriteResult {
-    replica.write(&write.key, write.stamp, write.value.clone(), NOW).expect("the value is short")
+    replica.write(&write.key, write.stamp, write.value.clone(), NOW).unwrap()
 }
 
 /// Runs a turn with every write, and a turn with the greatest write of each key.
@@ -49,25 +49,25 @@ fn run_turn_both_ways(before: &[Write], turn: &[Write]) -> [(Replica<MemoryStore
         for write in before {
             apply(&mut replica, write);
         }
-        replica.commit(CommitMode::Buffered, NOW).expect("memory can be written");
+        replica.commit(CommitMode::Buffered, NOW).unwrap();
         let results = if coalesces {
             let all: Vec<_> = turn.iter().collect();
-            coalesce(&all, |write| Ok::<_, ()>(apply(&mut replica, write))).expect("nothing fails")
+            coalesce(&all, |write| Ok::<_, ()>(apply(&mut replica, write))).unwrap()
         } else {
             turn.iter().map(|write| apply(&mut replica, write)).collect()
         };
-        replica.commit(CommitMode::Buffered, NOW).expect("memory can be written");
+        replica.commit(CommitMode::Buffered, NOW).unwrap();
         (replica, results)
     })
 }
 
 fn registers_without_dots(replica: &Replica<MemoryStore>) -> Vec<(Slot, Stamp, RegisterValue)> {
-    let registers = replica.store().title(&title()).expect("memory can be read");
+    let registers = replica.store().title(&title()).unwrap();
     registers.into_iter().map(|(slot, register)| (slot, register.stamp, register.value)).collect()
 }
 
 fn stored_value(replica: &Replica<MemoryStore>, key: &Key) -> Option<(Stamp, RegisterValue)> {
-    let register = replica.store().register(key).expect("memory can be read");
+    let register = replica.store().register(key).unwrap();
     register.map(|register| (register.stamp, register.value))
 }
 
@@ -91,7 +91,7 @@ proptest! {
     ) {
         let [(one_by_one, separate_results), (coalesced, coalesced_results)] = run_turn_both_ways(&before, &turn);
         for (write, (separate_results, coalesced_results)) in turn.iter().zip(separate_results.into_iter().zip(coalesced_results)) {
-            let current = coalesced.current_dot(&write.key).expect("memory can be read");
+            let current = coalesced.current_dot(&write.key).unwrap();
             prop_assert!(current.is_some(), "the key has a current dot");
             prop_assert_eq!(stored_value(&coalesced, &write.key), stored_value(&one_by_one, &write.key));
             let greater = turn.iter().any(|other| {

@@ -69,7 +69,7 @@ proptest! {
         let mut bytes = keys().sign(&claims, day(1)).into_bytes();
         let index = index.index(bytes.len());
         bytes[index] ^= 1_u8 << bit;
-        let text = String::from_utf8(bytes).expect("seven bits are a character");
+        let text = String::from_utf8(bytes).unwrap();
         prop_assert!(keys().verify(&text).is_err());
     }
 
@@ -180,14 +180,14 @@ fn token_has_a_stable_format_and_a_maximum_length() {
     let claims = Claims::open(title(), id(1), None, Rights::ALL, &state, NOW, &policy);
     assert_eq!(keys().sign(&claims, NOW), TOKEN);
     assert_eq!(keys().verify(TOKEN), Ok(claims.clone()));
-    let other = TokenKeys::new(&[8; 32]).expect("long enough");
+    let other = TokenKeys::new(&[8; 32]).unwrap();
     assert_eq!(other.verify(TOKEN), Err(TokenError::BadSignature));
     assert!(TokenKeys::new(&[7; 31]).is_err(), "the secret is too short");
 
     let sample = largest_sample();
     let max_time = WallTime::from_ms(u64::MAX);
     let longest = Claims {
-        title: TitleId::parse(&"p".repeat(128), &"c".repeat(256)).expect("the longest ids"),
+        title: TitleId::parse(&"p".repeat(128), &"c".repeat(256)).unwrap(),
         device: sample.device,
         anchor: max_time,
         base: max_time,
@@ -207,8 +207,8 @@ fn largest_sample() -> Sample {
         duration_ms: Some(u64::MAX),
         event: Event::Restarted,
         rate_thousandths: i32::MIN,
-        device: Some(Device::parse(&"𝄞".repeat(DEVICE_CHARS_MAX)).expect("64 characters")),
-        series: Some(Series::parse(&"s".repeat(SERIES_BYTES_MAX)).expect("128 bytes")),
+        device: Some(Device::parse(&"𝄞".repeat(DEVICE_CHARS_MAX)).unwrap()),
+        series: Some(Series::parse(&"s".repeat(SERIES_BYTES_MAX)).unwrap()),
         row: Some(true),
         has_marker: true,
     }

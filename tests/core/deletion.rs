@@ -36,12 +36,12 @@ fn minute(n: u64) -> WallTime {
 
 /// Even episodes belong to one series, odd ones to the other.
 fn series(episode: u8) -> Series {
-    Series::parse(if episode.is_multiple_of(2) { "even" } else { "odd" }).expect("a key")
+    Series::parse(if episode.is_multiple_of(2) { "even" } else { "odd" }).unwrap()
 }
 
 impl View {
     fn title(self) -> TitleId {
-        TitleId::parse("ann", &format!("episode {}", self.episode)).expect("both are ids")
+        TitleId::parse("ann", &format!("episode {}", self.episode)).unwrap()
     }
 
     fn session(self) -> SessionId {

@@ -172,7 +172,7 @@ fn imported_check_mark_outlasts_an_earlier_report_of_a_longer_version() {
         "profile": title.profile.as_str(), "content": title.content.as_str(), "watched": true,
         "time_ms": scenario_time(seconds(3_600)).as_ms(), "position_ms": 1_790_000, "duration_ms": 1_800_000,
     });
-    let row = ImportRow::from_json(row.to_string().as_bytes()).expect("a valid row");
+    let row = ImportRow::from_json(row.to_string().as_bytes()).unwrap();
     let reports = [earlier, vec![Request::Command(row.to_writes(95))]].concat();
     assert_eq!(answer(&Node::with_reports(&reports).resume()), (0, 1));
 }

@@ -95,8 +95,7 @@ fn all_orders() -> Vec<(TitleId, Vec<Step>)> {
         for number in 0..kinds.pow(length) {
             let digits = (0..length).map(|place| number / kinds.pow(place) % kinds);
             let order = digits.map(|kind| Step { side: kind % 2, action: ACTIONS[kind / 2] }).collect();
-            orders
-                .push((TitleId::parse(&format!("{length} {number}"), "film").expect("both are ids"), order));
+            orders.push((TitleId::parse(&format!("{length} {number}"), "film").unwrap(), order));
         }
     }
     orders
@@ -112,7 +111,7 @@ fn act(node: &Node, title: &TitleId, action: Action, index: usize) -> Vec<Write>
         _ if state.profile.is_closed() => return Vec::new(),
         Action::Play => return play(node, title, &state, index),
         Action::EraseTitle => return vec![planner.title_tombstone(title, &state)],
-        Action::EraseSeries => ErasureTarget::Series(Series::parse("films").expect("a key")),
+        Action::EraseSeries => ErasureTarget::Series(Series::parse("films").unwrap()),
         Action::EraseTimeRange => ErasureTarget::TimeRange(1..=u64::MAX),
         Action::EraseProfile => ErasureTarget::Profile,
     };
@@ -129,8 +128,8 @@ fn play(node: &Node, title: &TitleId, state: &TitleState, index: usize) -> Vec<W
     let session = SessionId::from_random(index as u128);
     let claims = Claims::open(title.clone(), session, None, Rights::ALL, state, now, &policy);
     let json = format!(r#"{{"position_ms":{},"elapsed_ms":4999,"series":"films"}}"#, position_ms(index));
-    let heartbeat = Heartbeat::from_json(json.as_bytes()).expect("it is valid");
-    accept(&heartbeat, Sender::Signed(&claims), state, now, &policy).expect("the session is new").writes
+    let heartbeat = Heartbeat::from_json(json.as_bytes()).unwrap();
+    accept(&heartbeat, Sender::Signed(&claims), state, now, &policy).unwrap().writes
 }
 
 fn observe(state: &TitleState) -> Outcome {

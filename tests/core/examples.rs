@@ -187,8 +187,8 @@ fn advertisement_under_the_id_of_the_title_changes_nothing() {
 /// A phone without a connection plays for an hour from 8:00, and sends it at noon. Story time 0 is 7:00.
 fn offline_phone(cluster: &Cluster, started_ago_ms: Option<u64>) -> Player {
     let offline = OfflineSession {
-        content: ContentId::parse("film").expect("an id"),
-        session: SessionId::parse("phone").expect("a text"),
+        content: ContentId::parse("film").unwrap(),
+        session: SessionId::parse("phone").unwrap(),
         device: None,
         series: None,
         elapsed_ms: HOUR,
@@ -427,7 +427,7 @@ fn late_queue(cluster: &Cluster, uses_newest_token: bool) -> Vec<Request> {
     let mut phone = cluster.open_session("phone", 0, &[]);
     if uses_newest_token {
         let renewed = phone.claims.renew(noon, &TitleState::default(), scenario_time(noon));
-        phone = Player::from_claims(renewed.expect("authorised"), scenario_time(noon));
+        phone = Player::from_claims(renewed.unwrap(), scenario_time(noon));
     }
     let mut reports: Vec<_> =
         (1..=5).map(|n| phone.report_playing(10 * MINUTE + seconds(720 * n), seconds(720 * n))).collect();

@@ -33,7 +33,7 @@ fn imported_row_needs_a_title_a_time_and_a_position_or_mark() {
     }
 
     let point = resume_after_import(&valid);
-    let position = point.position.as_ref().expect("a position");
+    let position = point.position.as_ref().unwrap();
     assert_eq!((position.stamp.time, position.counts), (WallTime::from_ms(1_400_000_000_000), true));
     assert!(!point.completed && !point.watched);
     assert_eq!(point.series().map(Series::as_str), Some("dark"));
@@ -42,7 +42,7 @@ fn imported_row_needs_a_title_a_time_and_a_position_or_mark() {
         let mut row = valid.clone();
         row["position_ms"] = json!(position_ms);
         let point = resume_after_import(&row);
-        assert_eq!((point.position.expect("a position").counts, point.completed), (counts, completed));
+        assert_eq!((point.position.unwrap().counts, point.completed), (counts, completed));
     }
     let mut watched = valid.clone();
     watched["watched"] = json!(true);
@@ -103,6 +103,6 @@ fn parse_row(row: &Value) -> Result<ImportRow, InvalidRequest> {
 }
 
 fn resume_after_import(row: &Value) -> ResumePoint {
-    let writes = parse_row(row).expect("a valid row").to_writes(95);
+    let writes = parse_row(row).unwrap().to_writes(95);
     title_state(&writes.iter().map(written).collect::<Vec<_>>()).resume()
 }

@@ -71,7 +71,7 @@ pub(crate) fn title_state(registers: &[(Slot, Register)]) -> TitleState {
 pub(crate) fn replica_options(number: u128) -> ReplicaOptions {
     ReplicaOptions {
         id: ReplicaId::from_random(number),
-        region: "eu".parse().expect("a region"),
+        region: "eu".parse().unwrap(),
         origin: Origin::from_random(number),
         boot_id: None,
         retain_rule: RetainRule { select_removed: retain, tombstone: TOMBSTONE },

@@ -35,7 +35,7 @@ struct Delivery {
 }
 
 fn film(number: u8) -> TitleId {
-    TitleId::parse("ann", &format!("film {number}")).expect("both are ids")
+    TitleId::parse("ann", &format!("film {number}")).unwrap()
 }
 
 /// The titles of a node with their latest stamps, the latest first.
@@ -43,7 +43,7 @@ fn latest(node: &Node) -> Vec<(Stamp, ContentId)> {
     let mut titles = Vec::new();
     for (content, state) in node.titles(&title().profile) {
         let stamps = state.registers.iter().map(|(_, register)| register.stamp);
-        titles.push((stamps.max().expect("it has registers"), content));
+        titles.push((stamps.max().unwrap(), content));
     }
     titles.sort_unstable_by_key(|(stamp, _)| Reverse(*stamp));
     titles
@@ -144,5 +144,5 @@ fn erased_up_to(times: &[u64]) -> Option<u64> {
 }
 
 fn keeping(titles: usize) -> Quota {
-    Quota(titles.try_into().expect("a quota is not zero"))
+    Quota(titles.try_into().unwrap())
 }

@@ -19,7 +19,7 @@ pub(crate) fn keep_failed_seeds() -> ProptestConfig {
 }
 
 pub(crate) fn title() -> TitleId {
-    TitleId::parse("ann", "film").expect("both are ids")
+    TitleId::parse("ann", "film").unwrap()
 }
 
 pub(crate) fn any_stamp() -> impl Strategy<Value = Stamp> {
@@ -84,7 +84,7 @@ pub(crate) fn write_of_many_sessions() -> impl Strategy<Value = (Slot, Register)
 }
 
 pub(crate) fn any_event() -> impl Strategy<Value = Event> {
-    (0..7_u8).prop_map(|number| Event::try_from(number).expect("there are seven"))
+    (0..7_u8).prop_map(|number| Event::try_from(number).unwrap())
 }
 
 fn any_device() -> impl Strategy<Value = Device> {

@@ -47,7 +47,7 @@ fn all_heartbeat_fields_are_parsed() {
 
 #[test]
 fn position_is_enough_and_null_is_absent() {
-    let heartbeat = parse(r#"{"position_ms":1200,"seq":null}"#).expect("enough");
+    let heartbeat = parse(r#"{"position_ms":1200,"seq":null}"#).unwrap();
     let Heartbeat { position_ms, seq, event, ignored, .. } = heartbeat;
     assert_eq!((position_ms, seq, event, ignored), (1_200, None, Event::Playing, Vec::new()));
 }
@@ -102,7 +102,7 @@ fn field_without_a_meaning_is_ignored_and_named() {
         let heartbeat = parse(&json).expect(&json);
         let names: Vec<_> = heartbeat.ignored.iter().map(|field| field.name.as_str()).collect();
         assert_eq!(names, [name], "{json}");
-        let expected = parse(r#"{"position_ms":1}"#).expect("enough");
+        let expected = parse(r#"{"position_ms":1}"#).unwrap();
         assert_eq!(Heartbeat { ignored: Vec::new(), ..heartbeat }, expected, "{json}");
     }
 }
@@ -141,10 +141,10 @@ fn list_of_field_values_is_rejected() {
 
 #[test]
 fn heartbeat_without_token_must_name_its_title() {
-    let heartbeat = parse(r#"{"position_ms":1,"event":"playing","profile":"ann"}"#).expect("parses");
+    let heartbeat = parse(r#"{"position_ms":1,"event":"playing","profile":"ann"}"#).unwrap();
     assert_eq!(heartbeat.title_and_session().expect_err("no content").field(), Some("content"));
     let json = r#"{"position_ms":1,"event":"playing","profile":"ann","content":"film","device":"TV"}"#;
-    let (title, session) = parse(json).expect("parses").title_and_session().expect("named");
+    let (title, session) = parse(json).unwrap().title_and_session().unwrap();
     assert_eq!((title.to_string().as_str(), session), ("ann/film", SessionId::from_device(Some("TV"))));
 }
 
@@ -158,7 +158,7 @@ fn missing_fields_are_derived_from_the_group() {
         r#""session":"s","elapsed_ms":1000"#,
         r#""session":"s","elapsed_ms":9000"#,
     ]
-    .map(|fields| parse(&format!(r#"{{"position_ms":1,{fields}}}"#)).expect("a heartbeat"));
+    .map(|fields| parse(&format!(r#"{{"position_ms":1,{fields}}}"#)).unwrap());
     fill_defaults(&mut items);
     let actual: Vec<_> = items.iter().map(|item| (item.seq, item.sent_elapsed_ms, item.played_ms)).collect();
     let expected = [
@@ -192,5 +192,5 @@ fn duration(json: &str) -> Option<u64> {
 
 fn title_of(content: &str) -> String {
     let json = format!(r#"{{"position_ms":1,"profile":7,"content":{content}}}"#);
-    parse(&json).expect(&json).title_and_session().expect("both ids").0.to_string()
+    parse(&json).expect(&json).title_and_session().unwrap().0.to_string()
 }

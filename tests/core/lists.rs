@@ -50,12 +50,11 @@ fn row_lists_titles_that_are_begun_and_not_completed_or_dismissed() {
 }
 
 fn content(name: &str) -> ContentId {
-    ContentId::parse(name).expect("an id")
+    ContentId::parse(name).unwrap()
 }
 
 fn entry(name: &str, registers: &[(Slot, Register)]) -> RowEntry {
-    RowEntry::from_title(content(name), &title_state(registers), WallTime::default())
-        .expect("it has registers")
+    RowEntry::from_title(content(name), &title_state(registers), WallTime::default()).unwrap()
 }
 
 /// A title that was left at 92 s.
@@ -155,7 +154,7 @@ proptest! {
         let offered = numbers.iter().map(|number| number + 1).filter(|next| *next <= 12 && !numbers.contains(next));
         let expected = Vec::from_iter(offered.max().map(|number| format!("e{number}")));
         prop_assert_eq!(&contents(&page(&entries, Grouping::Series, None, 100)), &expected);
-        let up_next = series_progress(entries, &series("dark").expect("a key")).up_next;
+        let up_next = series_progress(entries, &series("dark").unwrap()).up_next;
         prop_assert_eq!(Vec::from_iter(up_next.map(|item| item.content.to_string())), expected);
     }
 }
@@ -205,13 +204,13 @@ fn title_keeps_its_series_if_a_later_player_omits_it() {
 #[test]
 fn history_has_each_title_with_its_latest_activity_or_command() {
     let mut registers = vec![played(1, 100, &at(990_000)), ended(1, 100, true, 990_000)];
-    let title = history_item(&registers).expect("it was played");
+    let title = history_item(&registers).unwrap();
     assert_eq!((title.latest.time.as_ms(), title.point.completed), (100, true));
     registers.push(command(WATCHED, 200, Watched::new(false).encode()));
-    let title = history_item(&registers).expect("it was played");
+    let title = history_item(&registers).unwrap();
     assert_eq!((title.latest.time.as_ms(), title.point.watched), (200, false));
     let marked = command(WATCHED, 10, Watched::new(true).encode());
-    assert!(history_item(std::slice::from_ref(&marked)).expect("it was marked").point.position.is_none());
+    assert!(history_item(std::slice::from_ref(&marked)).unwrap().point.position.is_none());
     assert_eq!(history_item(&[marked, command(TOMBSTONE, 20, RegisterValue::default())]), None);
 }
 

@@ -35,7 +35,7 @@ impl Node {
         let wall = WallTime::from_ms(scenario_time(LATE_MS).as_ms().saturating_add_signed(skew_ms));
         let mono = Monotonic::default();
         let replica = Replica::open(replica_options(number), MemoryStore::default(), Now { wall, mono });
-        Self { replica: replica.expect("memory can be read"), wall, mono, pending: Vec::new() }
+        Self { replica: replica.unwrap(), wall, mono, pending: Vec::new() }
     }
 
     /// A separate node that has these reports.
@@ -62,10 +62,10 @@ impl Node {
     }
 
     fn heartbeat(&mut self, json: &str) {
-        let mut heartbeat = Heartbeat::from_json(json.as_bytes()).expect("scenarios have valid heartbeats");
+        let mut heartbeat = Heartbeat::from_json(json.as_bytes()).unwrap();
         fill_defaults([&mut heartbeat]);
         let Some(token) = heartbeat.token.as_deref() else { return self.heartbeat_without_token(&heartbeat) };
-        let claims = keys().verify(token).expect("the token is the replica set's");
+        let claims = keys().verify(token).unwrap();
         let state = self.title_state();
         let accepted = accept(&heartbeat, Sender::Signed(&claims), &state, self.wall, &Policy::default());
         // The title was erased before the report arrived. A real player would open a new session.
@@ -79,10 +79,10 @@ impl Node {
 
     /// Stamps a heartbeat on arrival, and commits it.
     fn heartbeat_without_token(&mut self, heartbeat: &Heartbeat) {
-        let (title, session) = heartbeat.title_and_session().expect("the players of scenarios name them");
+        let (title, session) = heartbeat.title_and_session().unwrap();
         let sender = Sender::Unsigned { title: &title, session };
         let accepted = accept(heartbeat, sender, &self.title_state(), self.wall, &Policy::default());
-        self.write_all(&accepted.expect("scenarios have valid heartbeats").writes);
+        self.write_all(&accepted.unwrap().writes);
         self.commit();
     }
 
@@ -92,20 +92,20 @@ impl Node {
     }
 
     fn offline_command(&mut self, command: &OfflineCommand) {
-        let claims = keys().verify(&command.token).expect("the token is the replica set's");
+        let claims = keys().verify(&command.token).unwrap();
         let writes = command.to_writes(0, &claims, &self.title_state(), self.wall);
         self.write_all(&writes.expect("scenarios have plausible times"));
     }
 
     fn write_all(&mut self, writes: &[Write]) {
         for Write { key, stamp, value } in writes {
-            self.replica.write(key, *stamp, value.clone(), self.now()).expect("memory can be written");
+            self.replica.write(key, *stamp, value.clone(), self.now()).unwrap();
         }
     }
 
     /// Ends the turn: commits, and returns the responses.
     pub(crate) fn commit(&mut self) -> Vec<HeartbeatReply> {
-        self.replica.commit(CommitMode::Buffered, self.now()).expect("memory can be written");
+        self.replica.commit(CommitMode::Buffered, self.now()).unwrap();
         let pending = std::mem::take(&mut self.pending);
         pending.iter().map(|(claims, heartbeat, accepted)| self.reply(claims, heartbeat, accepted)).collect()
     }
@@ -127,14 +127,14 @@ impl Node {
 
     /// The title's committed registers.
     pub(crate) fn registers(&self) -> Vec<(Slot, Register)> {
-        self.replica.store().title(&title()).expect("memory can be read")
+        self.replica.store().title(&title()).unwrap()
     }
 
     /// The titles of a profile with their committed state.
     pub(crate) fn titles(&self, profile: &ProfileId) -> Vec<(ContentId, TitleState)> {
         let store = self.replica.store();
-        let titles = store.titles_with_registers(profile, None, usize::MAX).expect("memory can be read");
-        let profile = ProfileState::new(&store.title(&profile.profile_entry()).expect("memory can be read"));
+        let titles = store.titles_with_registers(profile, None, usize::MAX).unwrap();
+        let profile = ProfileState::new(&store.title(&profile.profile_entry()).unwrap());
         let mut states = Vec::new();
         for entry in titles {
             states.push((entry.title.content, TitleState::new(entry.registers.into(), profile.clone())));
@@ -150,15 +150,14 @@ impl Node {
     /// The committed state of any title, as reads see it.
     pub(crate) fn state_of(&self, title: &TitleId) -> TitleState {
         let store = self.replica.store();
-        let profile =
-            ProfileState::new(&store.title(&title.profile.profile_entry()).expect("memory can be read"));
-        let registers = store.title(title).expect("memory can be read");
+        let profile = ProfileState::new(&store.title(&title.profile.profile_entry()).unwrap());
+        let registers = store.title(title).unwrap();
         TitleState::new(registers.into(), profile)
     }
 
     /// A title's registers, including those that erasures hide.
     pub(crate) fn stored(&self, title: &TitleId) -> Vec<(Slot, Register)> {
-        self.replica.store().title(title).expect("memory can be read")
+        self.replica.store().title(title).unwrap()
     }
 
     /// The slots that a title holds.
@@ -172,7 +171,7 @@ impl Node {
     }
 
     pub(crate) fn title_state(&self) -> TitleState {
-        let entry = self.replica.store().title(&title().profile.profile_entry()).expect("memory can be read");
+        let entry = self.replica.store().title(&title().profile.profile_entry()).unwrap();
         TitleState::new(self.registers().into(), ProfileState::new(&entry))
     }
 
@@ -232,17 +231,16 @@ impl Nodes {
         let mut senders = vec![index];
         while let Some(from) = senders.pop() {
             let now = self.all[from].now();
-            while let Some(transmit) = self.all[from].replica.poll_transmit(now).expect("memory can be read")
-            {
+            while let Some(transmit) = self.all[from].replica.poll_transmit(now).unwrap() {
                 let receiver = self.all.iter().position(|node| node.replica.id() == transmit.to);
-                let to = receiver.expect("all peers are among the three");
+                let to = receiver.unwrap();
                 if !self.linked[from][to] {
                     continue;
                 }
                 let sender = self.all[from].replica.id();
                 let node = &mut self.all[to];
                 let now = node.now();
-                node.replica.handle_message(sender, transmit.message, now).expect("all are correct");
+                node.replica.handle_message(sender, transmit.message, now).unwrap();
                 node.commit();
                 invariant(node);
                 senders.push(to);

@@ -24,7 +24,7 @@ fn offline(
     last_server_time: Option<WallTime>,
 ) -> OfflineSession {
     OfflineSession {
-        content: ContentId::parse("film").expect("an id"),
+        content: ContentId::parse("film").unwrap(),
         session: SessionId::from_bytes([1; 16]),
         device: None,
         series: None,
@@ -93,7 +93,7 @@ fn offline_command_is_timestamped_like_a_sample() {
         (CommandKind::Dismissed, &[DISMISSED]),
         (CommandKind::DismissalUndone, &[DISMISSED]),
     ] {
-        let writes = command(kind).to_writes(0, &claims(), &TitleState::default(), later).expect("accepted");
+        let writes = command(kind).to_writes(0, &claims(), &TitleState::default(), later).unwrap();
         assert_eq!(writes.iter().map(|write| write.key.slot).collect::<Vec<_>>(), slots);
         let expected = Stamp { counter: 7, ..stamp(claims().anchor.plus_ms(HOUR_MS), 1) };
         assert!(writes.iter().all(|write| write.stamp == expected), "however late it arrives");
@@ -112,7 +112,7 @@ fn commands_given_at_the_same_time_keep_the_order_of_their_request() {
             &TitleState::default(),
             NOW,
         );
-        stamps.push(writes.expect("accepted")[0].stamp);
+        stamps.push(writes.unwrap()[0].stamp);
     }
     assert!(stamps.is_sorted(), "{stamps:?}");
 }

@@ -20,7 +20,7 @@ impl PageItem for Title {
 }
 
 fn title(ms: u64, content: u8) -> Title {
-    let content = ContentId::parse(&format!("film/{content}")).expect("an id");
+    let content = ContentId::parse(&format!("film/{content}")).unwrap();
     Title { latest: Stamp { time: WallTime::from_ms(ms), counter: 1, writer: [7; 16] }, content }
 }
 
@@ -36,7 +36,7 @@ fn read_all_pages(mut titles: Vec<Title>, limit: usize, between: impl FnOnce(&mu
         assert!(page.items.len() <= limit);
         items.extend(page.items);
         let Some(next) = page.next else { return items };
-        after = Some(PageCursor::parse(&next.to_text()).expect("it was just made"));
+        after = Some(PageCursor::parse(&next.to_text()).unwrap());
         if let Some(between) = between.take() {
             between(&mut titles);
         }

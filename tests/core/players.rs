@@ -31,7 +31,7 @@ pub(crate) fn scenario_time(ms: u64) -> WallTime {
 
 /// The cluster's token keys.
 pub(crate) fn keys() -> TokenKeys {
-    TokenKeys::new(&[7; 32]).expect("long enough")
+    TokenKeys::new(&[7; 32]).unwrap()
 }
 
 /// A request that can be sent to any node any number of times.
@@ -117,7 +117,7 @@ pub(crate) struct Player {
 impl Player {
     /// Opens a session at a node with this clock that holds the reports `observed`.
     pub(crate) fn open_session(name: &str, wall: WallTime, observed: &[Request]) -> Self {
-        let session = SessionId::parse(name).expect("a text");
+        let session = SessionId::parse(name).unwrap();
         let state = Node::with_reports(observed).title_state();
         let claims = Claims::open(title(), session, None, Rights::ALL, &state, wall, &Policy::default());
         Self::from_claims(claims, wall)

@@ -39,7 +39,7 @@ fn check(connected: usize, steps: &[Step], expected: u64) {
     nodes.heal();
     nodes.run_until_converged(&|_| {});
     for node in &nodes.all {
-        let position = node.resume().position.expect("a position");
+        let position = node.resume().position.unwrap();
         assert_eq!(position.sample.position_ms / 1_000, expected);
     }
 }

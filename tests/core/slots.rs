@@ -7,7 +7,7 @@ use playmark_core::{
 
 #[test]
 fn slot_kind_numbers_are_stable() {
-    let names = (1..=10).map(|number| SlotKind::from_repr(number).expect("there are ten").as_str());
+    let names = (1..=10).map(|number| SlotKind::from_repr(number).unwrap().as_str());
     let expected = "start session completed watched dismissed tombstone settings state next clip";
     assert_eq!(names.collect::<Vec<_>>().join(" "), expected);
     assert_eq!(SlotKind::from_slot(Slot { kind: 11, id: [0; 16] }), None);
@@ -17,8 +17,8 @@ fn slot_kind_numbers_are_stable() {
 #[test]
 fn uuid_is_kept_and_other_text_is_hashed_into_one() {
     let text = "0190b7f2-6c1d-4a4e-9d3b-1f2e3d4c5b6a";
-    assert_eq!(SessionId::parse(text).expect("a UUID").to_string(), text);
-    let id = SessionId::parse("living room").expect("a text");
+    assert_eq!(SessionId::parse(text).unwrap().to_string(), text);
+    let id = SessionId::parse("living room").unwrap();
     assert_eq!(SessionId::parse(&id.to_string()), Ok(id));
     assert_ne!(SessionId::parse("living room 2"), Ok(id));
 }

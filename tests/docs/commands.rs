@@ -151,23 +151,23 @@ async fn operators_can_create_check_back_up_and_restore_a_cell() {
 
 /// Runs the pages for operators against three nodes, which have this file of cells.
 async fn paste_operations(cells: Option<String>) {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     if let Some(cells) = cells {
-        fs::write(home.path().join("cells.toml"), cells).expect("a file can be written");
+        fs::write(home.path().join("cells.toml"), cells).unwrap();
     }
     let blocks: Vec<_> = OPERATIONS.iter().flat_map(|page| blocks(page)).collect();
     let found = blocks.iter().position(|block| block.commands.starts_with("playmark init"));
-    let init = found.expect("a block initialises the cluster");
+    let init = found.unwrap();
     paste(home.path(), &blocks[..init], &[]).await;
 
     // The page has created this node's certificate with OpenSSL.
     let own_ca = configuration_of(home.path(), "eu-2");
     let own_ca = own_ca.replace("[replication]\n", "[replication]\nadvertise = \"none\"\n");
-    fs::write(home.path().join("eu-2.toml"), own_ca).expect("a file can be written");
+    fs::write(home.path().join("eu-2.toml"), own_ca).unwrap();
     playmark_in(home.path(), ["check", "--config", "eu-2.toml"]).await.expect_success();
 
-    let idle_socket = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
-    let serve_eu = configure_node(home.path(), "eu", idle_socket.local_addr().expect("it is bound"));
+    let idle_socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let serve_eu = configure_node(home.path(), "eu", idle_socket.local_addr().unwrap());
     let eu = serve_eu.start().await;
     let command = format!("playmark init --force --admin {}", eu.admin_address);
     paste(home.path(), &blocks[init..=init], &[("playmark init", command)]).await;
@@ -246,12 +246,12 @@ async fn paste_page(home: &Path, page: &str, blocks: &[Block], replacements: &[(
     }
     let script = replace_all(script, replacements);
     let prelude = home.join("prelude");
-    fs::write(&prelude, PRELUDE).expect("a file can be written");
+    fs::write(&prelude, PRELUDE).unwrap();
     let mut shell = Command::new("bash");
     shell.args(["-euo", "pipefail", "-c", &script, page]).current_dir(home);
     shell.env("BASH_ENV", &prelude).env("BINARY", binary());
     shell.stdin(Stdio::null()).kill_on_drop(true);
-    let result = with_timeout(shell.output()).await.expect("bash is installed");
+    let result = with_timeout(shell.output()).await.unwrap();
     let output = String::from_utf8_lossy(&result.stdout);
     assert!(result.status.success(), "the last of these commands of {page} failed:\n{output}");
     assert!(!output.contains(PROBLEMS), "the node rejected a part of a request of {page}:\n{output}");
@@ -260,12 +260,12 @@ async fn paste_page(home: &Path, page: &str, blocks: &[Block], replacements: &[(
 /// Copies the files of a node into a folder of its own. Returns the page's configuration for that folder.
 fn configuration_of(home: &Path, node: &str) -> String {
     let certs = home.join(format!("certs-{node}"));
-    fs::create_dir(&certs).expect("each node is configured once");
+    fs::create_dir(&certs).unwrap();
     for file in ["ca.crt", "cluster.secret", &format!("{node}.crt"), &format!("{node}.key")] {
-        fs::copy(home.join("certs").join(file), certs.join(file)).expect("the page has created it");
+        fs::copy(home.join("certs").join(file), certs.join(file)).unwrap();
     }
     let mut blocks = pages::blocks(&read(CLUSTER)).into_iter();
-    let configuration = blocks.find(|block| block.language == "toml").expect("it configures a node");
+    let configuration = blocks.find(|block| block.language == "toml").unwrap();
     let replacements = [
         ("/etc/playmark/keys.toml", format!("{}/keys.toml", home.display())),
         ("/etc/playmark/certs", certs.display().to_string()),
@@ -281,7 +281,7 @@ fn configure_node(home: &Path, region: &str, join: SocketAddr) -> ServeCommand {
     let node_home = home.join(region);
     let file = node_home.join("playmark.toml");
     fs::create_dir(&node_home).expect("it is the only node of its region");
-    fs::write(&file, configuration).expect("a file can be written");
+    fs::write(&file, configuration).unwrap();
     let command = ServeCommand::with_config_file(&node_home, &file)
         .with_flag("--data-dir", node_home.join("data"))
         .with_flag("--http-listen", "127.0.0.1:0")
@@ -344,7 +344,7 @@ fn unknown_flags(line: &str) -> Vec<&str> {
 /// names of subcommands from variants.
 fn has_match(files: &[&str], pattern: &str) -> bool {
     let mut grep = std::process::Command::new("grep");
-    grep.args(["-rqiE", "-e", pattern]).args(files).status().expect("every system has grep").success()
+    grep.args(["-rqiE", "-e", pattern]).args(files).status().unwrap().success()
 }
 
 fn split_words(text: &str) -> Vec<&str> {
@@ -357,7 +357,7 @@ fn pages() -> Vec<String> {
     let mut pages = vec!["README.md".to_owned()];
     let mut folders = vec![PathBuf::from("docs")];
     while let Some(folder) = folders.pop() {
-        for path in fs::read_dir(folder).expect("it is there").flatten().map(|entry| entry.path()) {
+        for path in fs::read_dir(folder).unwrap().flatten().map(|entry| entry.path()) {
             if path.is_dir() {
                 folders.push(path);
             } else if path.extension().is_some_and(|extension| extension == "md") {

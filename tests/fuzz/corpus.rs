@@ -19,7 +19,7 @@ const MUTATIONS: usize = 2_000;
 #[test]
 fn every_target_has_a_small_corpus() {
     let mut files = 0;
-    for folder in fs::read_dir("corpus").expect("there is a corpus").flatten() {
+    for folder in fs::read_dir("corpus").unwrap().flatten() {
         let name = folder.file_name().to_string_lossy().into_owned();
         assert!(fuzz::TARGETS.iter().any(|(target, _)| *target == name), "no target is named {name}");
         files += read_corpus(&name).len();
@@ -63,9 +63,8 @@ fn check_corpus(target: &str) {
 }
 
 fn read_corpus(target: &str) -> Vec<Vec<u8>> {
-    let files = fs::read_dir(Path::new("corpus").join(target)).expect("each target has a folder");
-    let mut inputs: Vec<_> =
-        files.flatten().map(|file| fs::read(file.path()).expect("it can be read")).collect();
+    let files = fs::read_dir(Path::new("corpus").join(target)).unwrap();
+    let mut inputs: Vec<_> = files.flatten().map(|file| fs::read(file.path()).unwrap()).collect();
     inputs.sort();
     inputs
 }
@@ -75,14 +74,14 @@ fn check_input(check: &mut fuzz::Check, target: &str, input: &[u8]) {
     let Err(panic) = catch_unwind(AssertUnwindSafe(|| check(input))) else { return };
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(target);
     let file = folder.join("failed");
-    fs::create_dir_all(&folder).and_then(|()| fs::write(&file, input)).expect("the file can be written");
+    fs::create_dir_all(&folder).and_then(|()| fs::write(&file, input)).unwrap();
     eprintln!("repeat it with: cargo run --bin fuzz -- {}", file.display());
     resume_unwind(panic)
 }
 
 /// Edits an input in up to four places.
 fn mutate(inputs: &[Vec<u8>], random: &mut SmallRng) -> Vec<u8> {
-    let mut bytes = inputs.choose(random).expect("it is not empty").clone();
+    let mut bytes = inputs.choose(random).unwrap().clone();
     for _ in 0..random.random_range(1..=4) {
         let start = random.random_range(0..=bytes.len());
         let end = bytes.len().min(start + random.random_range(0..16));
@@ -92,10 +91,10 @@ fn mutate(inputs: &[Vec<u8>], random: &mut SmallRng) -> Vec<u8> {
                     *byte ^= 1 << random.random_range(0..8);
                 }
             }
-            1 => bytes[start..end].fill(*[0, 1, 0x7f, 0x80, 0xff].choose(random).expect("there are five")),
+            1 => bytes[start..end].fill(*[0, 1, 0x7f, 0x80, 0xff].choose(random).unwrap()),
             2 => drop(bytes.drain(start..end)),
             _ => {
-                let other = inputs.choose(random).expect("it is not empty");
+                let other = inputs.choose(random).unwrap();
                 let from = random.random_range(0..=other.len());
                 let piece = &other[from..other.len().min(from + 32)];
                 bytes.splice(start..end, piece.iter().copied());

@@ -26,7 +26,7 @@ fn plain_cargo_links_the_library_of_the_scripts_until_the_cache_is_deleted() {
     let library = Path::new(settings.strip_suffix(" 1").expect("the library is static"));
     assert!(library.starts_with(clone.cache()) && library.join("librocksdb.a").exists(), "{settings}");
 
-    fs::remove_dir_all(clone.cache()).expect("the test owns the cache");
+    fs::remove_dir_all(clone.cache()).unwrap();
     assert_eq!(clone.cargo_settings(), "none none");
 }
 
@@ -41,13 +41,13 @@ fn plain_cargo_does_not_link_the_library_of_another_version() {
 fn library_of_the_user_may_be_shared_but_must_exist() {
     let clone = FakeClone::new();
     let folder = clone.home.path().join("lib");
-    fs::create_dir(&folder).expect("the folder is new");
+    fs::create_dir(&folder).unwrap();
     let script = "ROCKSDB_LIB_DIR=$PLAYMARK_CACHE/../lib; prepare_rocksdb";
-    let errors = String::from_utf8(clone.try_run(script).stderr).expect("it is text");
+    let errors = String::from_utf8(clone.try_run(script).stderr).unwrap();
     assert!(errors.contains("no librocksdb"), "{errors}");
 
-    fs::create_dir_all(clone.cache()).expect("the folder is writable");
-    fs::write(folder.join("librocksdb.so"), "").expect("the folder is writable");
+    fs::create_dir_all(clone.cache()).unwrap();
+    fs::write(folder.join("librocksdb.so"), "").unwrap();
     clone.run(script);
     let settings = clone.cargo_settings();
     assert!(settings.ends_with("/lib none"), "{settings}");
@@ -59,7 +59,7 @@ fn tests_enable_no_feature_that_a_build_lacks() {
     let list_crates = |edges: &str| -> BTreeSet<String> {
         let mut cargo = Command::new(env!("CARGO"));
         cargo.args(["tree", "--frozen", "--prefix", "none", "--format", "{p} {f}", "--edges", edges]);
-        stdout(cargo.output().expect("cargo starts")).lines().map(|line| line.replace(" (*)", "")).collect()
+        stdout(cargo.output().unwrap()).lines().map(|line| line.replace(" (*)", "")).collect()
     };
     let built = list_crates("normal,build");
     let tested = list_crates("normal,build,dev");
@@ -102,7 +102,7 @@ fn new_clone_starts_with_the_dependencies_of_only_one_clone() {
 
     clone.run("CARGO_TARGET_DIR=$PWD/new; prepare_builds");
     for name in ["serde", "toml"] {
-        assert_eq!(fs::read_to_string(library("new", name)).expect("it is linked"), "second");
+        assert_eq!(fs::read_to_string(library("new", name)).unwrap(), "second");
     }
     assert!(!library("new", "playmark-1f").exists());
 }
@@ -149,7 +149,7 @@ struct FakeClone {
 impl FakeClone {
     fn new() -> Self {
         // Characters that the shell or TOML could misread.
-        let home = TempDir::with_prefix("ada's \"home\" ").expect("there is a temporary folder");
+        let home = TempDir::with_prefix("ada's \"home\" ").unwrap();
         let clone = Self { home };
         let root = clone.root();
         for file in
@@ -181,14 +181,14 @@ impl FakeClone {
 
     fn try_run(&self, script: &str) -> Output {
         let script = format!("set -euo pipefail; . cluster/scripts/prepare.sh; {script}");
-        self.command("bash").args(["-c", &script]).output().expect("bash starts")
+        self.command("bash").args(["-c", &script]).output().unwrap()
     }
 
     /// The values of `ROCKSDB_LIB_DIR` and `ROCKSDB_STATIC` for plain cargo in a new shell.
     fn cargo_settings(&self) -> String {
         let mut cargo = self.command(env!("CARGO"));
         cargo.args(["run", "--quiet", "--offline", "--manifest-path", "probe/Cargo.toml"]);
-        stdout(cargo.output().expect("cargo starts"))
+        stdout(cargo.output().unwrap())
     }
 
     fn command(&self, program: &str) -> Command {
@@ -201,15 +201,15 @@ impl FakeClone {
 }
 
 fn read(file: &str) -> String {
-    fs::read_to_string(file).expect("the repository has the file")
+    fs::read_to_string(file).unwrap()
 }
 
 fn write(file: &Path, text: &str) {
-    fs::create_dir_all(file.parent().expect("a file is in a folder")).expect("the folder is writable");
-    fs::write(file, text).expect("the folder is writable");
+    fs::create_dir_all(file.parent().unwrap()).unwrap();
+    fs::write(file, text).unwrap();
 }
 
 fn stdout(output: Output) -> String {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).expect("it is text")
+    String::from_utf8(output.stdout).unwrap()
 }

@@ -8,13 +8,13 @@ use tokio::process::Command;
 
 #[tokio::test]
 async fn http2_client_gets_the_error_for_a_body_that_is_too_large() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let certificate = Certificate::create(home.path());
     let serve = ServeCommand::new(home.path()).with_setting("http.certificate", &certificate.chain);
     let node = serve.with_setting("http.key", &certificate.key).start().await;
     let url = format!("https://{}/v1/heartbeats", node.address);
     for bytes in [200_000, 5_000_000] {
-        fs::write(home.path().join("body"), vec![b' '; bytes]).expect("a file can be written");
+        fs::write(home.path().join("body"), vec![b' '; bytes]).unwrap();
         let mut curl = Command::new("curl");
         curl.args(["--http2", "--insecure", "--silent", "--write-out", "%{http_version} %{http_code}"]);
         curl.args(["--output", "answer", "--data-binary", "@body", &url]);

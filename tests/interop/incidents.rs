@@ -36,7 +36,7 @@ struct Incident {
 
 impl Incident {
     fn all() -> Vec<Self> {
-        let page = fs::read_to_string(RUNBOOKS).expect("the page exists");
+        let page = fs::read_to_string(RUNBOOKS).unwrap();
         let rows = page.lines().skip_while(|line| !line.starts_with("|---")).skip(1);
         rows.take_while(|line| line.starts_with('|')).map(Self::parse).collect()
     }
@@ -48,8 +48,8 @@ impl Incident {
             name: name.to_owned(),
             readiness: readiness.parse().ok(),
             first_line: first_line.to_owned(),
-            exit_code: exit_code.parse().expect("a number"),
-            alert: alert.split('`').nth(1).expect("the name of an alert").to_owned(),
+            exit_code: exit_code.parse().unwrap(),
+            alert: alert.split('`').nth(1).unwrap().to_owned(),
             pages: !alert.starts_with("ticket"),
             first_step: first_step.to_owned(),
         }
@@ -58,13 +58,13 @@ impl Incident {
 
 /// Waits until a node gives the verdicts of an incident. `token` has the scope `admin`, if the node needs that.
 pub(crate) async fn expect_verdicts(name: &str, node: &HttpClient, token: Option<&str>) {
-    let incident = Incident::all().into_iter().find(|row| row.name == name).expect("the table has it");
-    let key_file = NamedTempFile::new().expect("a file can be made");
+    let incident = Incident::all().into_iter().find(|row| row.name == name).unwrap();
+    let key_file = NamedTempFile::new().unwrap();
     let mut command = vec!["status"];
     let mut node = HttpClient::new(node.admin_address);
     if let Some(token) = token {
-        fs::write(&key_file, token).expect("a file can be written");
-        command.extend(["--key-file", key_file.path().to_str().expect("a plain name")]);
+        fs::write(&key_file, token).unwrap();
+        command.extend(["--key-file", key_file.path().to_str().unwrap()]);
         node = node.with_bearer(token);
     }
     let (level, headline) = match incident.first_line.split_once(": ") {
@@ -93,10 +93,10 @@ pub(crate) async fn expect_verdicts(name: &str, node: &HttpClient, token: Option
 
 /// Runs the console's own code on an overview.
 async fn console_verdict(overview: &Value) -> Value {
-    let modules = TempDir::new().expect("a directory can be made");
+    let modules = TempDir::new().unwrap();
     let copy = modules.path().join("console");
     copy_directory(Path::new("src/http/admin/console"), &copy).await;
-    fs::write(copy.join("package.json"), r#"{"type": "module"}"#).expect("a file can be written");
+    fs::write(copy.join("package.json"), r#"{"type": "module"}"#).unwrap();
     let script = format!(
         "import {{ checkHealth }} from './health.js'; console.log(JSON.stringify(checkHealth({overview})))"
     );
@@ -108,11 +108,11 @@ async fn console_verdict(overview: &Value) -> Value {
 
 #[test]
 fn each_incident_raises_only_its_alert_and_begins_its_runbook() {
-    let page = fs::read_to_string(RUNBOOKS).expect("the page exists");
-    let rules = fs::read_to_string("cluster/deploy/helm/alerts.yaml").expect("the file exists");
+    let page = fs::read_to_string(RUNBOOKS).unwrap();
+    let rules = fs::read_to_string("cluster/deploy/helm/alerts.yaml").unwrap();
     let mut recorded = String::new();
-    for file in fs::read_dir("tests/deploy/alerts").expect("the folder exists").flatten() {
-        recorded += &fs::read_to_string(file.path()).expect("it is text");
+    for file in fs::read_dir("tests/deploy/alerts").unwrap().flatten() {
+        recorded += &fs::read_to_string(file.path()).unwrap();
     }
     let incidents = Incident::all();
     assert!(incidents.len() > 10, "{incidents:?}");
@@ -128,7 +128,7 @@ fn each_incident_raises_only_its_alert_and_begins_its_runbook() {
             let fired: BTreeSet<_> = expected.filter_map(|labels| labels.split('"').next()).collect();
             assert_eq!(fired, BTreeSet::from([alert.as_str()]), "{name}");
         }
-        let rule = rules.split("- alert: ").find(|rule| rule.starts_with(&alert)).expect("the alert exists");
+        let rule = rules.split("- alert: ").find(|rule| rule.starts_with(&alert)).unwrap();
         assert_eq!(rule.contains("severity: critical"), pages, "{name}");
         assert!(page.contains(&format!("### {alert}\n\n**{first_step}")), "{name}: {first_step}");
         assert!(LIVE_TESTS.concat().contains(&format!("\"{name}\"")), "no test causes it: {name}");
@@ -208,7 +208,7 @@ async fn node_that_rejects_all_access_tokens_is_critical_but_ready() {
 
 #[tokio::test]
 async fn client_with_bad_credentials_pages_nobody_while_a_viewer_plays() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let issuer = Issuer::new();
     let node = issuer.serve(home.path()).start().await;
     let mut claims = ada_claims();
@@ -260,7 +260,7 @@ async fn unreachable_issuer_is_a_warning_while_the_node_has_keys() {
     assert!(metrics.contains("\nplaymark_issuer_error 1\n"), "{metrics}");
 
     node.kill().await;
-    fs::remove_file(saved_keys).expect("it is there");
+    fs::remove_file(saved_keys).unwrap();
     let node = serve.start().await;
     expect_verdicts("The node has started without the issuer's keys", &node, Some(&token)).await;
 }
@@ -277,9 +277,9 @@ async fn expired_certificate_is_critical() {
 #[tokio::test]
 async fn old_upload_is_a_warning() {
     let authority = Authority::create().await;
-    let backups = TempDir::new().expect("a directory can be made");
-    let marker = fs::File::create(backups.path().join("uploaded")).expect("a file can be made");
-    marker.set_modified(UNIX_EPOCH).expect("it is our file");
+    let backups = TempDir::new().unwrap();
+    let marker = fs::File::create(backups.path().join("uploaded")).unwrap();
+    marker.set_modified(UNIX_EPOCH).unwrap();
     let node =
         authority.prepare_node("eu", &[]).await.with_setting("backup.dir", backups.path()).start().await;
     expect_verdicts("The upload fails", &node, None).await;

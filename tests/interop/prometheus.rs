@@ -31,17 +31,17 @@ struct Prometheus {
 impl Prometheus {
     fn start(home: &Path, nodes: &[String]) -> Self {
         // Prometheus does not report which free port it has chosen.
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let address = listener.local_addr().expect("it is bound").to_string();
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
         drop(listener);
         let configuration = format!(
             "global: {{ scrape_interval: 500ms, scrape_timeout: 500ms, evaluation_interval: 1s }}\n\
              rule_files: [alerts.yaml]\n\
              scrape_configs:\n  - job_name: playmark\n    static_configs: [{{ targets: {nodes:?} }}]\n"
         );
-        fs::write(home.join("prometheus.yml"), configuration).expect("a file can be written");
-        fs::write(home.join("alerts.yaml"), ALERTS).expect("a file can be written");
-        let log = fs::File::create(home.join("log")).expect("a file can be made");
+        fs::write(home.join("prometheus.yml"), configuration).unwrap();
+        fs::write(home.join("alerts.yaml"), ALERTS).unwrap();
+        let log = fs::File::create(home.join("log")).unwrap();
         let mut command = Command::new("prometheus");
         command.arg(format!("--web.listen-address={address}")).args(["--config.file=prometheus.yml"]);
         command.current_dir(home).stdout(Stdio::null()).stderr(log).kill_on_drop(true);
@@ -73,24 +73,24 @@ fn queries() -> BTreeSet<String> {
 }
 
 fn dashboard_queries(json: &str) -> BTreeSet<String> {
-    let dashboard: Value = serde_json::from_str(json).expect("it is JSON");
+    let dashboard: Value = serde_json::from_str(json).unwrap();
     let mut queries = BTreeSet::new();
-    for panel in dashboard["panels"].as_array().expect("there are panels") {
+    for panel in dashboard["panels"].as_array().unwrap() {
         if panel["type"] == "row" {
             continue;
         }
-        for target in panel["targets"].as_array().expect("a panel has targets") {
-            let query = target["expr"].as_str().expect("a query");
+        for target in panel["targets"].as_array().unwrap() {
+            let query = target["expr"].as_str().unwrap();
             // The verdict covers all nodes.
             let is_selective = query.contains("instance=~\"$instance\"") || query.contains("ALERTS");
             assert!(is_selective, "{query} ignores the selected nodes");
             queries.insert(query.replace("$__rate_interval", "10s").replace("$instance", ".+"));
         }
     }
-    for variable in dashboard["templating"]["list"].as_array().expect("there are variables") {
-        let definition = variable["query"].as_str().expect("a query");
+    for variable in dashboard["templating"]["list"].as_array().unwrap() {
+        let definition = variable["query"].as_str().unwrap();
         let Some(arguments) = definition.strip_prefix("label_values(") else { continue };
-        let (selector, label) = arguments.trim_end_matches(')').rsplit_once(", ").expect("two arguments");
+        let (selector, label) = arguments.trim_end_matches(')').rsplit_once(", ").unwrap();
         let selector = selector.replace("$cluster", ".+").replace("$region", ".+");
         queries.insert(format!("{selector} and {{{label}=~\".+\"}}"));
     }
@@ -100,13 +100,13 @@ fn dashboard_queries(json: &str) -> BTreeSet<String> {
 #[tokio::test]
 async fn all_queries_of_the_dashboard_and_the_alerts_return_data() {
     let cluster = ThreeRegions::start().await;
-    let backups = TempDir::new().expect("a directory can be made");
+    let backups = TempDir::new().unwrap();
     let serve_sa = cluster.authority.prepare_node("sa", &[("eu", cluster.eu_address)]).await;
-    fs::write(backups.path().join("uploaded"), "").expect("a file can be written");
+    fs::write(backups.path().join("uploaded"), "").unwrap();
     let file = backups.path().join("playmark.toml");
-    fs::write(&file, "backup.interval_h = 24\n").expect("a file can be written");
+    fs::write(&file, "backup.interval_h = 24\n").unwrap();
     let sa = serve_sa.with_flag("--config", file).with_setting("backup.dir", backups.path()).start().await;
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let service = Service::start("a=0-2047 b=2048-4095").await;
     let [a, b] = ["a", "b"].map(|name| service.cell(name));
     let nodes = [&cluster.eu, &cluster.us, &cluster.ap, &sa, a, b].map(|node| node.admin_address.to_string());
@@ -128,10 +128,9 @@ async fn all_queries_of_the_dashboard_and_the_alerts_return_data() {
         missing.is_empty().then_some(())
     })
     .await;
-    let response = prometheus.get("/rules").await.expect("it answers");
-    let groups = response["data"]["groups"].as_array().expect("it has groups");
-    let rules: Vec<_> =
-        groups.iter().flat_map(|group| group["rules"].as_array().expect("it has rules")).collect();
+    let response = prometheus.get("/rules").await.unwrap();
+    let groups = response["data"]["groups"].as_array().unwrap();
+    let rules: Vec<_> = groups.iter().flat_map(|group| group["rules"].as_array().unwrap()).collect();
     assert!(rules.len() > 10 && rules.iter().all(|rule| rule["health"] != "err"), "{rules:?}");
 }
 
@@ -170,11 +169,11 @@ async fn test_rules(file: &str) {
 
 #[test]
 fn each_alert_has_a_severity_and_a_runbook_that_begins_with_an_action() {
-    let page = fs::read_to_string(RUNBOOKS).expect("the page exists");
+    let page = fs::read_to_string(RUNBOOKS).unwrap();
     let mut sections: BTreeMap<_, _> =
-        page.split("\n### ").skip(1).map(|section| section.split_once("\n\n").expect("a text")).collect();
+        page.split("\n### ").skip(1).map(|section| section.split_once("\n\n").unwrap()).collect();
     for alert in ALERTS.split("- alert: ").skip(1) {
-        let name = alert.lines().next().expect("a name");
+        let name = alert.lines().next().unwrap();
         assert!(alert.contains("severity: critical") || alert.contains("severity: warning"), "{name}");
         assert!(alert.contains(&format!("runbook: {RUNBOOKS}#{}\n", name.to_lowercase())), "{name}");
 
@@ -193,7 +192,7 @@ fn each_alert_has_a_severity_and_a_runbook_that_begins_with_an_action() {
 /// Alertmanager notifies of a new alert in a known group only at this interval, and not if it has ended by then.
 #[test]
 fn tutorial_pages_for_an_incident_that_closely_follows_another() {
-    let page = fs::read_to_string("docs/operations/tutorial.md").expect("the page exists");
+    let page = fs::read_to_string("docs/operations/tutorial.md").unwrap();
     assert!(page.contains("  group_by: [alertname]\n  group_interval: 30s\n"));
 }
 

@@ -37,20 +37,20 @@ fn property_test_is_not_repeated() {
 /// In a child, panics with this message while failures remain. Returns whether this process is a child.
 fn play_child(message: &str) -> bool {
     let Some(file) = env::var_os(FAILURES_FILE) else { return false };
-    let remaining: u32 = fs::read_to_string(&file).expect("it exists").parse().expect("a number");
-    fs::write(&file, remaining.saturating_sub(1).to_string()).expect("a file can be written");
+    let remaining: u32 = fs::read_to_string(&file).unwrap().parse().unwrap();
+    fs::write(&file, remaining.saturating_sub(1).to_string()).unwrap();
     assert_eq!(remaining, 0, "{message}");
     true
 }
 
 /// Runs the current test under the script. Returns whether that succeeds, and its verdict.
 fn run_child(failures: u32, variables: &[(&str, &str)]) -> (bool, Option<String>) {
-    let report = TempDir::new().expect("a directory can be made");
+    let report = TempDir::new().unwrap();
     let file = report.path().join("failures");
-    fs::write(&file, failures.to_string()).expect("a file can be written");
-    let test = thread::current().name().expect("the thread of a test has its name").to_owned();
+    fs::write(&file, failures.to_string()).unwrap();
+    let test = thread::current().name().unwrap().to_owned();
     let output = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/harness/real-time"))
-        .arg(env::current_exe().expect("this program has a path"))
+        .arg(env::current_exe().unwrap())
         .args(["--exact", &test])
         .env_clear()
         .env("PATH", env::var_os("PATH").unwrap_or_default())
@@ -58,13 +58,13 @@ fn run_child(failures: u32, variables: &[(&str, &str)]) -> (bool, Option<String>
         .env(FAILURES_FILE, file)
         .envs(variables.iter().copied())
         .output()
-        .expect("the script starts");
+        .unwrap();
     let verdict = fs::read_to_string(report.path().join("results")).ok().map(|line| {
         let [verdict, name, log] = line.trim_end().splitn(3, ' ').collect::<Vec<_>>()[..] else {
             panic!("{line}")
         };
         assert_eq!(name, test);
-        assert!(fs::read_to_string(log).expect("it has the first output").contains("panicked"));
+        assert!(fs::read_to_string(log).unwrap().contains("panicked"));
         verdict.to_owned()
     });
     (output.status.success(), verdict)

@@ -346,8 +346,8 @@ mod tests {
 
     #[tokio::test]
     async fn only_the_client_of_a_profile_repeats_its_cell() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("loopback has a free port");
-        let node = format!("http://{}", listener.local_addr().expect("a bound socket has an address"));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let node = format!("http://{}", listener.local_addr().unwrap());
         let echo = Router::new().fallback(async |url: Uri| ([(CELL, "a")], url.to_string()));
         tokio::spawn(async move { axum::serve(listener, echo).await });
 
@@ -360,7 +360,7 @@ mod tests {
             (&shared, "/x", "/x"),
             (&shared, "/x", "/x"),
         ] {
-            assert_eq!(api.get(&node, path).await.expect("the server runs").body(), sent);
+            assert_eq!(api.get(&node, path).await.unwrap().body(), sent);
         }
     }
 }

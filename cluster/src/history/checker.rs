@@ -721,8 +721,8 @@ mod tests {
             operation("eu", 40, Action::LoseDisk),
         ];
         for operation in history {
-            let line = serde_json::to_string(&operation).expect("all fields have a JSON type");
-            assert_eq!(serde_json::from_str::<Operation>(&line).expect("it was just written"), operation);
+            let line = serde_json::to_string(&operation).unwrap();
+            assert_eq!(serde_json::from_str::<Operation>(&line).unwrap(), operation);
         }
     }
 }

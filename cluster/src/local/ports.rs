@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn only_servers_can_use_a_reserved_port() {
         let mut ports = Ports::new();
-        let address = ports.tcp(0).expect("a port is free");
+        let address = ports.tcp(0).unwrap();
         for _ in 0..2 {
             assert!(Ports::new().reserve(address).is_err());
             let server = retry(|| TcpListener::bind(address));
@@ -120,14 +120,14 @@ mod tests {
     #[test]
     fn uses_the_preferred_port_unless_it_is_in_use() {
         let mut ports = Ports::new();
-        let preferred = ports.tcp(0).expect("a port is free");
+        let preferred = ports.tcp(0).unwrap();
         let mut first = Ports::new();
-        assert_eq!(first.tcp(preferred.port()).expect("the port is free"), preferred);
+        assert_eq!(first.tcp(preferred.port()).unwrap(), preferred);
         // No node listens there yet.
-        assert_ne!(ports.tcp(preferred.port()).expect("another port is free"), preferred);
+        assert_ne!(ports.tcp(preferred.port()).unwrap(), preferred);
         drop(first);
         let _server = retry(|| TcpListener::bind(preferred));
-        assert_ne!(ports.tcp(preferred.port()).expect("another port is free"), preferred);
+        assert_ne!(ports.tcp(preferred.port()).unwrap(), preferred);
     }
 
     /// A process that another test is starting keeps a closed socket open until its `exec`.

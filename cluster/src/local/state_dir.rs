@@ -107,24 +107,24 @@ mod tests {
 
     #[test]
     fn deletes_only_what_a_cluster_created() {
-        let parent = StateDir::temporary().expect("the temporary directory is writable");
+        let parent = StateDir::temporary().unwrap();
         let path = parent.path().join("cluster");
-        StateDir::open(path.clone()).expect("the directory is new");
-        fs::create_dir_all(path.join("nodes/eu-1")).expect("the test owns the directory");
-        fs::write(path.join("notes"), "keep me").expect("the test owns the directory");
-        let dir = StateDir::open(path.clone()).expect("the test owns the directory");
+        StateDir::open(path.clone()).unwrap();
+        fs::create_dir_all(path.join("nodes/eu-1")).unwrap();
+        fs::write(path.join("notes"), "keep me").unwrap();
+        let dir = StateDir::open(path.clone()).unwrap();
         assert!(path.join("nodes/eu-1").exists());
-        dir.delete_earlier_cluster().expect("the test owns the directory");
+        dir.delete_earlier_cluster().unwrap();
         assert!(!path.join("nodes").exists());
         assert!(path.join("notes").exists());
     }
 
     #[test]
     fn rejects_a_directory_that_others_can_read() {
-        let parent = StateDir::temporary().expect("the temporary directory is writable");
+        let parent = StateDir::temporary().unwrap();
         let path = parent.path().join("cluster");
-        fs::create_dir(&path).expect("the test owns the directory");
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("the test owns the directory");
+        fs::create_dir(&path).unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
         let error = StateDir::open(path).expect_err("it is open");
         assert!(format!("{error:#}").contains("accessible to other users"));
     }

@@ -96,7 +96,7 @@ mod tests {
     const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
     fn sleeper() -> Child {
-        Command::new("sleep").arg("600").kill_on_drop(true).spawn().expect("every system has sleep")
+        Command::new("sleep").arg("600").kill_on_drop(true).spawn().unwrap()
     }
 
     async fn exits(child: &mut Child) -> bool {
@@ -107,21 +107,21 @@ mod tests {
     async fn kills_only_watched_processes_when_its_owner_exits() {
         let mut watched = sleeper();
         let mut removed = sleeper();
-        let watchdog = Watchdog::start().expect("every system has a shell");
+        let watchdog = Watchdog::start().unwrap();
         for child in [&watched, &removed] {
-            watchdog.add(child.id().expect("it runs")).await.expect("the watchdog listens");
+            watchdog.add(child.id().unwrap()).await.unwrap();
         }
-        watchdog.remove(removed.id().expect("it runs")).await.expect("the watchdog listens");
+        watchdog.remove(removed.id().unwrap()).await.unwrap();
         drop(watchdog);
         assert!(exits(&mut watched).await);
-        assert!(removed.try_wait().expect("the process has a status").is_none());
+        assert!(removed.try_wait().unwrap().is_none());
     }
 
     #[tokio::test]
     async fn terminates_a_process() {
         let mut child = sleeper();
-        let watchdog = Watchdog::start().expect("every system has a shell");
-        watchdog.terminate(child.id().expect("it runs")).await.expect("the watchdog listens");
+        let watchdog = Watchdog::start().unwrap();
+        watchdog.terminate(child.id().unwrap()).await.unwrap();
         assert!(exits(&mut child).await);
     }
 }

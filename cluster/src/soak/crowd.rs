@@ -315,7 +315,7 @@ mod tests {
         let start = Instant::now();
         let [copied_at, sent_at, lost_at, later] =
             [1, 2, 3, 4].map(|seconds| start + Duration::from_secs(seconds));
-        let nodes = crate::topology::Topology::load("three-regions").expect("it is built in").nodes();
+        let nodes = crate::topology::Topology::load("three-regions").unwrap().nodes();
         let promises = Promises {
             lost_disks: vec![LostDisk { node: nodes[0].clone(), copied_at, lost_at }],
             ..Promises::default()

@@ -407,7 +407,7 @@ mod tests {
 
     #[test]
     fn partitions_take_every_shape() {
-        let topology = Topology::load("three-regions").expect("it is built in");
+        let topology = Topology::load("three-regions").unwrap();
         let mut shapes = BTreeSet::new();
         for partition in 0..64 {
             shapes.insert(format!("{:?}", partitioned_directions(partition, &topology)));

@@ -229,7 +229,7 @@ mod tests {
 
     fn answer(version: &str) -> OpenedSession {
         let body = serde_json::json!({"session": "s", "token": "t", "anchor_ms": 0, "version": version});
-        serde_json::from_value(body).expect("it has all required fields")
+        serde_json::from_value(body).unwrap()
     }
 
     fn rejection(status: StatusCode) -> ApiError {

@@ -315,14 +315,14 @@ mod tests {
         let stats = recorder.stats_in(1);
         assert_eq!((stats.watching, stats.acknowledged, stats.failed_over), (1, 101, 1));
         assert!((stats.heartbeats_per_s - 101.0).abs() < 0.01, "{}", stats.heartbeats_per_s);
-        let took = stats.ack_ms.expect("some were acknowledged");
+        let took = stats.ack_ms.unwrap();
         assert!((1.9..2.1).contains(&took.p50) && took.p999 > 900.0, "{took:?}");
         assert_eq!(stats.wrong_seconds, Some(Quantiles { p50: 3.0, p99: 3.0 }));
         assert!((49.0..51.0).contains(&stats.visible_ms[0].p50));
         assert_eq!(stats.acknowledged_lost, None, "no check has run");
         recorder.lost(0);
         assert_eq!(recorder.stats().acknowledged_lost, Some(0));
-        assert_eq!(recorder.newest_of(0).expect("one of them").1.dot, "dot 0");
+        assert_eq!(recorder.newest_of(0).unwrap().1.dot, "dot 0");
         recorder.remove(film(0));
         assert_eq!(recorder.last().len(), 98);
         assert_eq!(recorder.stats_in(59).ack_ms, Some(took), "until the next window is over");

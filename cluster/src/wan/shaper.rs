@@ -117,8 +117,7 @@ mod tests {
     use super::*;
 
     fn shaper(settings: &str, seed: u64) -> Shaper {
-        let link: LinkSpec =
-            toml::from_str(&format!("from = 'eu'\nto = 'us'\n{settings}")).expect("a link's keys and values");
+        let link: LinkSpec = toml::from_str(&format!("from = 'eu'\nto = 'us'\n{settings}")).unwrap();
         Shaper::new(Some(&link), seed)
     }
 

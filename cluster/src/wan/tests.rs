@@ -20,23 +20,23 @@ async fn start(settings: &str) -> TestWan {
     let text = format!(
         "cluster = 'demo'\n[[regions]]\nname = 'eu'\n[[regions]]\nname = 'us'\n[[links]]\nfrom = 'eu'\nto = 'us'\n{settings}"
     );
-    let topology = Topology::parse(&text).expect("a topology of two");
+    let topology = Topology::parse(&text).unwrap();
     let mut nodes = Vec::new();
     let mut listen = BTreeMap::new();
     for name in topology.nodes() {
-        let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("loopback has a free port");
-        listen.insert(name, socket.local_addr().expect("a bound socket has an address"));
+        let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        listen.insert(name, socket.local_addr().unwrap());
         nodes.push(socket);
     }
-    let wan = Wan::open(&topology, &listen).expect("loopback has free ports");
+    let wan = Wan::open(&topology, &listen).unwrap();
     TestWan { topology, wan, nodes }
 }
 
 impl TestWan {
     async fn send(&self, from: usize, to: usize, text: &str) {
         let names = self.topology.nodes();
-        let address = self.wan.address(&names[from], &names[to]).expect("the nodes are in different regions");
-        self.nodes[from].send_to(text.as_bytes(), address).await.expect("loopback accepts packets");
+        let address = self.wan.address(&names[from], &names[to]).unwrap();
+        self.nodes[from].send_to(text.as_bytes(), address).await.unwrap();
     }
 
     async fn receive(&self, at: usize, limit: Duration) -> Option<(String, SocketAddr)> {
@@ -55,14 +55,14 @@ async fn delays_packets_and_keeps_the_address_of_each_node() {
     let test = start("delay_ms = 30").await;
     let started_at = Instant::now();
     test.send(0, 1, "hello").await;
-    let (received, sender) = test.receive(1, RECEIVE_TIMEOUT).await.expect("the link loses no packets");
+    let (received, sender) = test.receive(1, RECEIVE_TIMEOUT).await.unwrap();
     assert!(started_at.elapsed() >= Duration::from_millis(30));
     assert_eq!(received, "hello");
     let names = test.topology.nodes();
     assert_eq!(Some(sender), test.wan.address(&names[1], &names[0]));
 
-    test.nodes[1].send_to(b"and back", sender).await.expect("loopback accepts packets");
-    let (received, sender) = test.receive(0, RECEIVE_TIMEOUT).await.expect("the link loses no packets");
+    test.nodes[1].send_to(b"and back", sender).await.unwrap();
+    let (received, sender) = test.receive(0, RECEIVE_TIMEOUT).await.unwrap();
     assert_eq!(received, "and back");
     assert_eq!(Some(sender), test.wan.address(&names[0], &names[1]));
 }
@@ -74,13 +74,13 @@ async fn a_one_way_partition_leaves_the_other_direction_open() {
     assert!(!test.wan.partition(&test.direction()), "the direction is already partitioned");
     test.send(0, 1, "never").await;
     test.send(1, 0, "still").await;
-    assert_eq!(test.receive(0, RECEIVE_TIMEOUT).await.expect("this direction is open").0, "still");
+    assert_eq!(test.receive(0, RECEIVE_TIMEOUT).await.unwrap().0, "still");
     assert_eq!(test.receive(1, SILENCE_TIMEOUT).await, None);
     assert!(test.wan.conditions()[&test.direction()].is_partitioned);
 
     assert!(test.wan.heal(&test.direction()));
     test.send(0, 1, "again").await;
-    assert_eq!(test.receive(1, RECEIVE_TIMEOUT).await.expect("the link is healed").0, "again");
+    assert_eq!(test.receive(1, RECEIVE_TIMEOUT).await.unwrap().0, "again");
     assert_eq!(
         test.wan.traffic()[&test.direction()],
         Traffic { passed: 1, dropped: 0, partitioned: 1, in_flight: 0 }
@@ -103,10 +103,10 @@ async fn a_partition_drops_packets_in_flight() {
 #[tokio::test]
 async fn drops_packets_from_unknown_senders() {
     let test = start("").await;
-    let unknown = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("loopback has a free port");
+    let unknown = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let names = test.topology.nodes();
-    let address = test.wan.address(&names[0], &names[1]).expect("the nodes are in different regions");
-    unknown.send_to(b"let me in", address).await.expect("loopback accepts packets");
+    let address = test.wan.address(&names[0], &names[1]).unwrap();
+    unknown.send_to(b"let me in", address).await.unwrap();
     test.send(0, 1, "known").await;
-    assert_eq!(test.receive(1, RECEIVE_TIMEOUT).await.expect("the link loses no packets").0, "known");
+    assert_eq!(test.receive(1, RECEIVE_TIMEOUT).await.unwrap().0, "known");
 }

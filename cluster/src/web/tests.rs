@@ -38,11 +38,8 @@ struct RecordingExecutor {
 
 impl Execute for RecordingExecutor {
     async fn execute(&self, command: Command, output: &OutputSender) -> Outcome {
-        self.permits.acquire().await.expect("the semaphore is never closed").forget();
-        self.executed
-            .lock()
-            .expect("no thread panics while it holds the lock")
-            .push(serde_json::to_string(&command).expect("text"));
+        self.permits.acquire().await.unwrap().forget();
+        self.executed.lock().unwrap().push(serde_json::to_string(&command).unwrap());
         output.send("first").await;
         output.send("second").await;
         Outcome::Done
@@ -76,7 +73,7 @@ impl TestConsole {
         );
         let mut tasks = JoinSet::new();
         let address = serve_on_free_port(&mut tasks, router).await;
-        let http = Client::builder().no_proxy().redirect(Policy::none()).build().expect("a client");
+        let http = Client::builder().no_proxy().redirect(Policy::none()).build().unwrap();
         Self { address, http, executor, publisher, tasks }
     }
 
@@ -91,27 +88,27 @@ impl TestConsole {
     }
 
     fn executed(&self) -> Vec<String> {
-        self.executor.executed.lock().expect("no thread panics while it holds the lock").clone()
+        self.executor.executed.lock().unwrap().clone()
     }
 }
 
 async fn serve_on_free_port(tasks: &mut JoinSet<()>, router: Router) -> SocketAddr {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a free port");
-    let address = listener.local_addr().expect("it listens");
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+    let address = listener.local_addr().unwrap();
     tasks.spawn(async move { serve(&listener, router).await });
     address
 }
 
 async fn send(request: RequestBuilder) -> Response {
-    request.send().await.expect("the server responds")
+    request.send().await.unwrap()
 }
 
 /// The next event of a stream.
 async fn next_event(stream: &mut Response) -> String {
     let mut text = String::new();
     while !text.ends_with("\n\n") {
-        let piece = stream.chunk().await.expect("the stream is open").expect("the stream is open");
-        text.push_str(str::from_utf8(&piece).expect("it is text"));
+        let piece = stream.chunk().await.unwrap().unwrap();
+        text.push_str(str::from_utf8(&piece).unwrap());
     }
     text
 }
@@ -221,7 +218,7 @@ async fn streams_the_output_of_a_command() {
     let command = r#"{"partition":{"from":"eu","to":"us","one_way":false}}"#;
     let response = send(console.post_command(command)).await;
     assert_eq!(response.headers()[header::CONTENT_TYPE], "application/x-ndjson");
-    let lines = response.text().await.expect("it ends");
+    let lines = response.text().await.unwrap();
     assert_eq!(lines, "{\"output\":\"first\"}\n{\"output\":\"second\"}\n{\"outcome\":\"done\"}\n");
     assert_eq!(console.executed(), [command]);
 }
@@ -232,7 +229,7 @@ async fn rejects_invalid_commands() {
     for body in ["", "{}", "\"dance\"", "{\"partition\":{\"from\":\"eu\"}}"] {
         let response = send(console.post_command(body)).await;
         assert_eq!(response.status(), StatusCode::BAD_REQUEST, "{body}");
-        let message = response.text().await.expect("it ends");
+        let message = response.text().await.unwrap();
         assert!(message.starts_with("invalid command: ") && message.lines().count() == 1, "{message}");
     }
     let long: &'static str = Box::leak(" ".repeat(5_000).into_boxed_str());
@@ -251,7 +248,7 @@ async fn limits_concurrent_commands() {
     assert_eq!(send(console.post_command(CHECK)).await.status(), StatusCode::SERVICE_UNAVAILABLE);
     console.executor.permits.add_permits(100);
     for response in running {
-        assert!(response.text().await.expect("it ends").ends_with("{\"outcome\":\"done\"}\n"));
+        assert!(response.text().await.unwrap().ends_with("{\"outcome\":\"done\"}\n"));
     }
     assert_eq!(send(console.post_command(CHECK)).await.status(), StatusCode::OK);
 }
@@ -264,7 +261,7 @@ async fn streams_the_current_overview_and_all_later_ones() {
     assert_eq!(next_event(&mut stream).await, "event: overview\ndata: {\"at_ms\":1}\n\n");
     console.publisher.send_replace(Some("{\"at_ms\":2}".into()));
     assert_eq!(next_event(&mut stream).await, "event: overview\ndata: {\"at_ms\":2}\n\n");
-    assert_eq!(send(console.get("/v1/admin/overview")).await.text().await.expect("it ends"), "{\"at_ms\":2}");
+    assert_eq!(send(console.get("/v1/admin/overview")).await.text().await.unwrap(), "{\"at_ms\":2}");
 }
 
 #[tokio::test]
@@ -305,15 +302,15 @@ async fn caches_the_page_of_a_node() {
     let online = serve_on_free_port(&mut tasks, node).await;
     let nodes = [offline, online].map(|node| format!("http://{node}")).to_vec();
     let mut console = TestConsole::with_nodes(nodes).await;
-    assert_eq!(send(console.get("/console")).await.text().await.expect("it ends"), "the page");
+    assert_eq!(send(console.get("/console")).await.text().await.unwrap(), "the page");
     let script = send(console.get("/console/main.js")).await;
     assert_eq!(script.headers()[header::CONTENT_TYPE], "text/javascript");
     assert_eq!(script.headers()[header::CONTENT_SECURITY_POLICY], "default-src 'self'");
     assert_eq!(send(console.get("/console/none")).await.status(), StatusCode::NOT_FOUND);
 
     tasks.shutdown().await;
-    assert_eq!(send(console.get("/console")).await.text().await.expect("it ends"), "the page");
-    assert_eq!(send(console.get("/console/main.js")).await.text().await.expect("it ends"), "0123456789");
+    assert_eq!(send(console.get("/console")).await.text().await.unwrap(), "the page");
+    assert_eq!(send(console.get("/console/main.js")).await.text().await.unwrap(), "0123456789");
     assert_eq!(send(console.get("/console/none")).await.status(), StatusCode::SERVICE_UNAVAILABLE);
     let film = send(console.get("/demo/film.webm")).await;
     assert_eq!(film.headers()[header::CONTENT_TYPE], "video/webm", "the film is not from a node");

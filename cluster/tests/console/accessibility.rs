@@ -49,8 +49,7 @@ impl ConsoleTest {
     async fn focused_element(&self) -> String {
         let tree = self.browser.send_devtools_command("Accessibility.getFullAXTree", json!({})).await;
         // The page itself comes first.
-        let node =
-            tree["nodes"].as_array().expect("a list").iter().rfind(|node| is_focused(node)).expect("a focus");
+        let node = tree["nodes"].as_array().unwrap().iter().rfind(|node| is_focused(node)).unwrap();
         [&node["role"], &node["name"]].map(|it| it["value"].as_str().unwrap_or_default()).join(" ")
     }
 }

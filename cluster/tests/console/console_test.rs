@@ -21,9 +21,9 @@ impl ConsoleTest {
     /// Starts a cluster from a named topology, and opens its console.
     pub(crate) async fn start(topology: (&str, &str), arguments: &[&str]) -> Self {
         let tool = Tool::start(topology, arguments).await;
-        let url = fs::read_to_string(tool.dir.join("console.url")).expect("the tool has written it");
+        let url = fs::read_to_string(tool.dir.join("console.url")).unwrap();
         let screenshots = Path::new(env!("CARGO_TARGET_TMPDIR")).join("console");
-        fs::create_dir_all(&screenshots).expect("the test owns the directory");
+        fs::create_dir_all(&screenshots).unwrap();
         let browser = Browser::start().await;
         browser.resize(1_280, 1_400).await;
         browser.open(url.trim()).await;
@@ -33,7 +33,7 @@ impl ConsoleTest {
 
     pub(crate) async fn save_screenshot(&self, name: &str) {
         let file = self.screenshots.join(format!("{name}.png"));
-        fs::write(file, self.browser.screenshot().await).expect("the test owns the directory");
+        fs::write(file, self.browser.screenshot().await).unwrap();
     }
 
     /// Saves a screenshot of the tour. If `UPDATE` is set, also saves it in `docs/guides/tour`.
@@ -44,8 +44,7 @@ impl ConsoleTest {
             directories.push(PathBuf::from("../docs/guides/tour"));
         }
         for directory in directories {
-            fs::write(directory.join(format!("{name}.png")), &screenshot)
-                .expect("the test owns the directory");
+            fs::write(directory.join(format!("{name}.png")), &screenshot).unwrap();
         }
     }
 
@@ -132,7 +131,7 @@ impl ConsoleTest {
     }
 
     async fn number(&self, script: &str) -> f64 {
-        self.browser.evaluate(script).await.as_f64().expect("a number")
+        self.browser.evaluate(script).await.as_f64().unwrap()
     }
 }
 

@@ -41,9 +41,8 @@ async fn marks_the_chosen_title_and_lists_changes_only_if_there_are_any() {
 #[tokio::test]
 async fn warns_while_an_answer_names_an_unreachable_region() {
     let test = ConsoleTest::start(("two-regions", TWO_REGIONS), &[]).await;
-    let address =
-        fs::read_to_string(test.tool.dir.join("nodes/eu-1/data/http.addr")).expect("the node wrote it");
-    let eu = HttpClient::new(address.trim().parse().expect("an address"));
+    let address = fs::read_to_string(test.tool.dir.join("nodes/eu-1/data/http.addr")).unwrap();
+    let eu = HttpClient::new(address.trim().parse().unwrap());
     eu.store_position("metropolis", 2_467_000).await;
     submit(&test.browser, "#inspect-profile", "ada").await;
     test.wait_for_text("[data-replica=us-1]", "41:07").await;
@@ -61,7 +60,7 @@ async fn warns_while_an_answer_names_an_unreachable_region() {
 
 #[tokio::test]
 async fn a_key_that_may_not_read_profiles_gets_the_reason_and_no_empty_list() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let mut entries = String::new();
     for flags in
         ["--name admin --out admin.key --scope admin", "--name tv --out tv.key --scope play --profile *"]
@@ -70,9 +69,8 @@ async fn a_key_that_may_not_read_profiles_gets_the_reason_and_no_empty_list() {
         entries += &playmark_in(home.path(), args).await.expect_success();
     }
     let keys = home.path().join("keys.toml");
-    fs::write(&keys, entries).expect("a file can be written");
-    let read_key =
-        |name| fs::read_to_string(home.path().join(name)).expect("it is written").trim().to_owned();
+    fs::write(&keys, entries).unwrap();
+    let read_key = |name| fs::read_to_string(home.path().join(name)).unwrap().trim().to_owned();
     let node = ServeCommand::new(home.path()).with_setting("auth.keys_file", keys).start().await;
     node.with_bearer(&read_key("tv.key")).store_position("metropolis", 2_467_000).await;
 

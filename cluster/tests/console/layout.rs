@@ -56,8 +56,7 @@ async fn the_consoles_of_a_cluster_fit_a_laptop_and_a_phone() {
     check_stage(browser).await;
     check_links(browser).await;
 
-    let address =
-        fs::read_to_string(test.tool.dir.join("nodes/eu-1/data/admin.addr")).expect("the node wrote it");
+    let address = fs::read_to_string(test.tool.dir.join("nodes/eu-1/data/admin.addr")).unwrap();
     browser.open(&format!("http://{}/console", address.trim())).await;
     browser.wait_until("document.querySelector('#links td')").await;
     check_layout(browser, "layout.outsideFirstScreen('#inspect')").await;
@@ -95,9 +94,9 @@ async fn a_node_without_data_shows_requests_that_work() {
 
 #[tokio::test]
 async fn a_node_with_authentication_asks_for_a_credential_first() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let keys = home.path().join("keys.toml");
-    fs::write(&keys, "").expect("a file can be written");
+    fs::write(&keys, "").unwrap();
     let node = ServeCommand::new(home.path()).with_setting("auth.keys_file", keys).start().await;
     let browser = Browser::start().await;
     browser.open(&first_page(&node)).await;
@@ -141,21 +140,21 @@ async fn check_sections(browser: &Browser, expected: &[&str]) {
 /// Checks that the page links the API and the SDK, and that all its links work.
 async fn check_links(browser: &Browser) {
     let urls = browser.evaluate("[...document.links].map((link) => link.href)").await;
-    let urls: Vec<String> = serde_json::from_value(urls).expect("a list of texts");
+    let urls: Vec<String> = serde_json::from_value(urls).unwrap();
     for path in ["/openapi.json", "/sdk/playmark.js"] {
         assert!(urls.iter().any(|url| url.ends_with(path)), "{path}: {urls:?}");
     }
     for url in urls {
-        assert_eq!(direct_client().get(&url).send().await.expect("the server runs").status(), 200, "{url}");
+        assert_eq!(direct_client().get(&url).send().await.unwrap().status(), 200, "{url}");
     }
 }
 
 /// Runs a command of the page in a shell, and returns its output.
 async fn paste(browser: &Browser, selector: &str, node: &Node) -> String {
     let command = browser.evaluate(&format!("document.querySelector('{selector}').textContent")).await;
-    let command = command.as_str().expect("it is text");
+    let command = command.as_str().unwrap();
     assert!(command.contains(&format!("http://{}/v1/", node.address)), "{command}");
-    let output = Command::new("sh").args(["-c", command]).output().await.expect("every system has a shell");
+    let output = Command::new("sh").args(["-c", command]).output().await.unwrap();
     assert!(output.status.success(), "{command}: {output:?}");
-    String::from_utf8(output.stdout).expect("it is text")
+    String::from_utf8(output.stdout).unwrap()
 }

@@ -68,10 +68,7 @@ async fn resumes_on_the_other_side_after_a_partition() {
     let rows = "document.querySelectorAll('.timeline tbody tr').length";
     test.browser.wait_until(&has_three_events("eu-1")).await;
     test.browser.wait_until(&has_three_events("us-1")).await;
-    assert!(
-        test.browser.evaluate(rows).await.as_f64().expect("a number") <= 30.0,
-        "the oldest rows are removed"
-    );
+    assert!(test.browser.evaluate(rows).await.as_f64().unwrap() <= 30.0, "the oldest rows are removed");
     test.browser.evaluate("void document.querySelector('#inspector-title').scrollIntoView()").await;
     test.save_screenshot("healed").await;
     assert_eq!(accessibility_violations(&test.browser).await, json!([]), "with an inspected viewer");

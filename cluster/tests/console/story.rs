@@ -62,8 +62,7 @@ async fn the_story_shows_the_fallback_read_the_warning_and_the_convergence() {
         test.browser.wait_until(&format!("window.steps.length >= {count}")).await;
     }
     let steps = test.browser.evaluate("window.steps").await;
-    let [_, fallback, warning, healed]: [Step; 4] =
-        serde_json::from_value(steps).expect("the script made it");
+    let [_, fallback, warning, healed]: [Step; 4] = serde_json::from_value(steps).unwrap();
 
     // The link is partitioned, and the television still resumes where the phone stopped.
     let phone_stop = fallback.other_s;
@@ -118,5 +117,5 @@ async fn save_recording(test: &ConsoleTest, file: &Path) {
         recorder.ondataavailable = ({ data }) => reader.readAsDataURL(data); \
         recorder.stop()";
     let recording = test.browser.run(script).await;
-    fs::write(file, recording.as_str().expect("it is text")).expect("the file is writable");
+    fs::write(file, recording.as_str().unwrap()).unwrap();
 }

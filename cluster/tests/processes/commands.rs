@@ -41,7 +41,7 @@ impl Tool {
     /// Reads a resume point as a page of this origin does.
     async fn read_as_page(&self, region: &str, origin: &str) -> reqwest::Response {
         let request = direct_client().get(self.film_url(region).await).header("origin", origin);
-        request.send().await.expect("the node runs")
+        request.send().await.unwrap()
     }
 }
 
@@ -60,7 +60,7 @@ async fn wait_until_exited(processes: &[String]) {
 /// its files are open and the store is locked.
 fn has_threads(pid: &str) -> bool {
     if !cfg!(target_os = "linux") {
-        let pid = pid.parse().ok().and_then(rustix::process::Pid::from_raw).expect("a process id");
+        let pid = pid.parse().ok().and_then(rustix::process::Pid::from_raw).unwrap();
         return rustix::process::test_kill_process(pid).is_ok();
     }
     let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
@@ -125,11 +125,11 @@ async fn reads_show_an_isolation_and_its_end_as_soon_as_the_command_returns() {
     let stdout = tool.run_successfully(&["partition", "eu"]).await;
     assert!(stdout.starts_with("partitioned eu→us, eu→ap, us→eu, ap→eu\n"), "{stdout}");
     for (region, silent) in [("us", "eu"), ("ap", "eu"), ("eu", "us"), ("eu", "ap")] {
-        let point = tool.read_as_page(region, DEV_SERVER).await.text().await.expect("it is text");
+        let point = tool.read_as_page(region, DEV_SERVER).await.text().await.unwrap();
         assert!(point.contains(&format!(r#"{{"region":"{silent}""#)), "{region}: {point}");
     }
     assert!(tool.run_successfully(&["heal", "eu"]).await.starts_with("healed eu→us, eu→ap, us→eu, ap→eu\n"));
-    let point = tool.read_as_page("us", DEV_SERVER).await.text().await.expect("it is text");
+    let point = tool.read_as_page("us", DEV_SERVER).await.text().await.unwrap();
     assert!(!point.contains(r#""region":"eu""#), "{point}");
 
     assert_eq!(tool.run(&["partition", "mars"]).await.status.code(), Some(1));
@@ -150,16 +150,15 @@ async fn only_pages_of_this_machine_may_use_the_nodes() {
     assert!(!response.headers().contains_key("access-control-allow-origin"));
 
     let request = direct_client().get(tool.film_url("eu").await).header("host", "evil.example");
-    assert_eq!(request.send().await.expect("the node runs").status(), 403, "DNS rebinding");
+    assert_eq!(request.send().await.unwrap().status(), 403, "DNS rebinding");
     tool.stop().await;
 }
 
 #[tokio::test]
 async fn settings_for_authentication_are_rejected() {
-    let state_dir = StateDir::temporary().expect("the temporary directory is writable");
+    let state_dir = StateDir::temporary().unwrap();
     let mut up = command(state_dir.path());
-    let output =
-        up.arg("up").env("PLAYMARK_AUTH__KEYS_FILE", "keys").output().await.expect("the tool starts");
+    let output = up.arg("up").env("PLAYMARK_AUTH__KEYS_FILE", "keys").output().await.unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(stderr.contains("does not check credentials: unset PLAYMARK_AUTH__KEYS_FILE"), "{stderr}");
 }
@@ -224,8 +223,8 @@ async fn pauses_wipes_skews_adds_and_removes_single_nodes() {
     assert_eq!(tool.run_successfully(&["remove", "eu-1"]).await, "removed eu-1\n");
     assert!(tool.run_successfully(&["check"]).await.contains("all regions converged"));
     let stdout = tool.run_successfully(&["diagnostics"]).await;
-    let file = stdout.trim().strip_prefix("diagnostics: ").expect("the output names the file");
-    let page = fs::read_to_string(file).expect("the file exists");
+    let file = stdout.trim().strip_prefix("diagnostics: ").unwrap();
+    let page = fs::read_to_string(file).unwrap();
     for expected in ["`pause us` | done", "`wipe ap` | done", "`remove eu-1` | done", "all regions converged"]
     {
         assert!(page.contains(expected), "{expected}: {page}");
@@ -239,7 +238,7 @@ async fn all_regions_converge_after_chaos() {
     let tool = start_tool().await;
     let stdout = tool.run_successfully(&["chaos", "--seed", "3", "--minutes", "0.2"]).await;
     assert!(stdout.starts_with("chaos with seed 3: ") && stdout.contains("chaos finished"), "{stdout}");
-    let end = stdout.rsplit_once("chaos finished").expect("the output contains the end").1;
+    let end = stdout.rsplit_once("chaos finished").unwrap().1;
     assert!(end.contains("all regions converged"), "{stdout}");
     tool.stop().await;
 }
@@ -247,7 +246,7 @@ async fn all_regions_converge_after_chaos() {
 #[tokio::test]
 async fn help_does_not_call_a_kill_a_power_failure() {
     let output = command(Path::new("unused")).args(["kill", "--help"]).output().await;
-    let help = String::from_utf8(output.expect("the tool starts").stdout).expect("it is text");
+    let help = String::from_utf8(output.unwrap().stdout).unwrap();
     assert!(help.contains("SIGKILL") && !help.contains("power"), "{help}");
 }
 
@@ -272,7 +271,7 @@ async fn nodes_exit_if_the_tool_is_killed_and_keep_their_data() {
 
     let topology = tool.dir.with_file_name("topology.toml");
     let restarted = command(&tool.dir).arg("up").arg(topology).arg("--keep").stdout(Stdio::null()).spawn();
-    tool.up = restarted.expect("the tool starts");
+    tool.up = restarted.unwrap();
     tool.wait_until_responsive().await;
     assert_eq!(created_at(&identity), before, "the node continues with its data");
     assert!(tool.run_successfully(&["check"]).await.contains("all regions converged"));
@@ -280,5 +279,5 @@ async fn nodes_exit_if_the_tool_is_killed_and_keep_their_data() {
 }
 
 fn created_at(file: &Path) -> SystemTime {
-    fs::metadata(file).and_then(|metadata| metadata.created()).expect("the store remains")
+    fs::metadata(file).and_then(|metadata| metadata.created()).unwrap()
 }

@@ -27,8 +27,8 @@ pub(crate) const LOW_LATENCY: &str = "
 pub(crate) const REGIONS: [&str; 3] = ["eu", "us", "ap"];
 
 pub(crate) async fn start_cluster() -> LocalCluster {
-    let topology = Topology::parse(LOW_LATENCY).expect("a topology of three");
-    LocalCluster::start_temporary(topology).await.expect("three nodes start")
+    let topology = Topology::parse(LOW_LATENCY).unwrap();
+    LocalCluster::start_temporary(topology).await.unwrap()
 }
 
 pub(crate) fn title(content: &str) -> Title {
@@ -42,11 +42,10 @@ pub(crate) async fn report_position(
     title: &Title,
     position_ms: u64,
 ) -> String {
-    let url = cluster.url(region).expect("a region of the cluster");
+    let url = cluster.url(region).unwrap();
     let started_at = Instant::now();
-    let opened =
-        cluster.api().open(&url, &title.profile, &title.content, "phone").await.expect("the node runs");
-    let elapsed_ms = u64::try_from(started_at.elapsed().as_millis()).expect("the time fits into 64 bits");
+    let opened = cluster.api().open(&url, &title.profile, &title.content, "phone").await.unwrap();
+    let elapsed_ms = u64::try_from(started_at.elapsed().as_millis()).unwrap();
     let heartbeat = Heartbeat {
         token: opened.token,
         seq: 1,
@@ -58,15 +57,15 @@ pub(crate) async fn report_position(
         played_ms: 0,
         deliberate: true,
     };
-    let response = cluster.api().heartbeat(&url, &heartbeat).await.expect("the node runs");
-    response.dot.expect("an acknowledgement has a dot")
+    let response = cluster.api().heartbeat(&url, &heartbeat).await.unwrap();
+    response.dot.unwrap()
 }
 
 /// The position of a title in a region.
 pub(crate) async fn resume_position(cluster: &LocalCluster, region: &str, title: &Title) -> Option<u64> {
-    let url = cluster.url(region).expect("a region of the cluster");
+    let url = cluster.url(region).unwrap();
     let point = cluster.api().resume_point(&url, &title.profile, &title.content, None).await;
-    point.expect("the node runs").position_ms
+    point.unwrap().position_ms
 }
 
 /// The position of a title in a region that has received the write `dot`.
@@ -76,14 +75,14 @@ pub(crate) async fn resume_position_after(
     title: &Title,
     dot: &str,
 ) -> u64 {
-    let url = cluster.url(region).expect("a region of the cluster");
+    let url = cluster.url(region).unwrap();
     let deadline = Instant::now() + TIMEOUT;
     loop {
         // The node holds the request for up to 2 s.
         let response = cluster.api().resume_point(&url, &title.profile, &title.content, Some(dot)).await;
-        let point = response.expect("the node runs");
+        let point = response.unwrap();
         if !point.stale {
-            return point.position_ms.expect("the title was played");
+            return point.position_ms.unwrap();
         }
         assert!(Instant::now() < deadline, "{region} did not receive the write of {title}");
     }

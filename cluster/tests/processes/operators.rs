@@ -20,10 +20,10 @@ async fn removed_region_that_was_only_isolated_hands_over_its_writes() {
     report_position(&cluster, "eu", &erased, 61_000).await;
     wait_until_replicated(&cluster).await;
     isolate_ap(&cluster).await;
-    let ap = cluster.url("ap").expect("a region of the cluster");
-    cluster.api().erase(&ap, "ada/titles/erased").await.expect("the node runs");
+    let ap = cluster.url("ap").unwrap();
+    cluster.api().erase(&ap, "ada/titles/erased").await.unwrap();
     let dot = report_position(&cluster, "ap", &played, 62_000).await;
-    cluster.run_remove("eu", &["ap-1"]).await.expect("it seems dead");
+    cluster.run_remove("eu", &["ap-1"]).await.unwrap();
 
     cluster.heal_all();
     for region in REGIONS {
@@ -40,7 +40,7 @@ async fn isolated_node_removes_others_only_by_force_and_they_return() {
     let error = cluster.run_remove("ap", &["eu-1"]).await.expect_err("it reaches no majority").to_string();
     assert!(error.contains("only 1 of 3 members") && error.contains("--force"), "{error}");
     for name in ["eu-1", "us-1"] {
-        cluster.run_remove("ap", &[name, "--force"]).await.expect("the operator insists");
+        cluster.run_remove("ap", &[name, "--force"]).await.unwrap();
     }
     let titles = REGIONS.map(title);
     for region in REGIONS {
@@ -64,19 +64,19 @@ async fn rolled_back_node_gets_its_later_writes_although_it_served_alone() {
     report_position(&cluster, "ap", &moved, 61_000).await;
     report_position(&cluster, "ap", &erased, 61_000).await;
     wait_for_links(&cluster, [2, 2, 2]).await;
-    cluster.take_snapshot("ap").await.expect("the directory can be copied");
-    cluster.start_nodes("ap").await.expect("the node starts");
+    cluster.take_snapshot("ap").await.unwrap();
+    cluster.start_nodes("ap").await.unwrap();
     wait_for_links(&cluster, [2, 2, 2]).await;
-    let ap = cluster.url("ap").expect("a region of the cluster");
-    cluster.api().erase(&ap, "ada/titles/erased").await.expect("the node runs");
+    let ap = cluster.url("ap").unwrap();
+    cluster.api().erase(&ap, "ada/titles/erased").await.unwrap();
     let dot = report_position(&cluster, "ap", &moved, 62_000).await;
     wait_until_replicated(&cluster).await;
 
-    cluster.roll_back("ap").await.expect("it has a snapshot");
+    cluster.roll_back("ap").await.unwrap();
     partition_ap(&cluster);
     cluster.start_nodes("ap").await.expect("it serves without peers");
     report_position(&cluster, "ap", &alone, 63_000).await;
-    let point = cluster.api().resume_point(&ap, "ada", "moved", Some(&dot)).await.expect("the node runs");
+    let point = cluster.api().resume_point(&ap, "ada", "moved", Some(&dot)).await.unwrap();
     assert!(point.stale, "the node claims to have a write that its snapshot lacks");
 
     cluster.heal_all();
@@ -87,7 +87,7 @@ async fn rolled_back_node_gets_its_later_writes_although_it_served_alone() {
 
 fn partition_ap(cluster: &LocalCluster) {
     for other in ["eu", "us"] {
-        cluster.partition("ap", other, Directions::Both).expect("two regions of the cluster");
+        cluster.partition("ap", other, Directions::Both).unwrap();
     }
 }
 
@@ -104,7 +104,7 @@ async fn wait_for_links(cluster: &LocalCluster, expected: [usize; 3]) {
     loop {
         let mut links = Vec::new();
         for status in cluster.statuses().await.into_values() {
-            let peers = status.expect("the node runs").peers;
+            let peers = status.unwrap().peers;
             links.push(peers.iter().filter(|peer| peer.state == "up").count());
         }
         if links == expected {

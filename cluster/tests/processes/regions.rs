@@ -14,8 +14,8 @@ use crate::harness::{
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_heal_connects_a_region_that_was_isolated_from_the_start() {
-    let topology = Topology::load("one-region-dark").expect("the topology is built in");
-    let cluster = LocalCluster::start_temporary(topology).await.expect("three nodes start");
+    let topology = Topology::load("one-region-dark").unwrap();
+    let cluster = LocalCluster::start_temporary(topology).await.unwrap();
     assert_eq!(cluster.wan().partitions().len(), 4, "both links of ap, both ways");
     let film = title("film");
     let dot = report_position(&cluster, "eu", &film, 61_000).await;
@@ -45,7 +45,7 @@ async fn the_last_activity_wins_in_every_region() {
 #[tokio::test]
 async fn writes_are_relayed_around_a_partitioned_link() {
     let cluster = start_cluster().await;
-    cluster.partition("eu", "us", Directions::Both).expect("two regions of the cluster");
+    cluster.partition("eu", "us", Directions::Both).unwrap();
     let film = title("film");
     let dot = report_position(&cluster, "eu", &film, 61_000).await;
     assert_eq!(resume_position_after(&cluster, "us", &film, &dot).await, 61_000);
@@ -64,7 +64,7 @@ async fn an_isolated_region_serves_requests_and_converges_after_the_heal() {
     wait_until_replicated(&cluster).await;
 
     for other in ["us", "ap"] {
-        cluster.partition("eu", other, Directions::Both).expect("two regions of the cluster");
+        cluster.partition("eu", other, Directions::Both).unwrap();
     }
     report_position(&cluster, "us", &shared, 20_000).await;
     report_position(&cluster, "ap", &outside, 40_000).await;
@@ -88,14 +88,14 @@ async fn a_killed_region_keeps_all_acknowledged_writes() {
     let cluster = start_cluster().await;
     // Isolate the region first, so that its peers cannot restore lost writes.
     for other in ["us", "ap"] {
-        cluster.partition("eu", other, Directions::Both).expect("two regions of the cluster");
+        cluster.partition("eu", other, Directions::Both).unwrap();
     }
     let titles: Vec<_> = (0..20).map(|number| title(&format!("film-{number}"))).collect();
     for (position, title) in (0..).zip(&titles) {
         report_position(&cluster, "eu", title, 60_000 + position).await;
     }
-    cluster.kill("eu").await.expect("a region of the cluster");
-    cluster.start_nodes("eu").await.expect("the nodes restart");
+    cluster.kill("eu").await.unwrap();
+    cluster.start_nodes("eu").await.unwrap();
     for (position, title) in (0..).zip(&titles) {
         assert_eq!(resume_position(&cluster, "eu", title).await, Some(60_000 + position), "{title}");
     }
@@ -107,7 +107,7 @@ async fn a_killed_region_keeps_all_acknowledged_writes() {
 #[tokio::test]
 async fn replicated_write_survives_the_loss_of_its_disk() {
     let cluster = start_cluster().await;
-    let url = cluster.url("eu").expect("a region of the cluster");
+    let url = cluster.url("eu").unwrap();
     let heartbeat = r#"{"profile":"ada","content":"film","position_ms":610000,"played_ms":60000}"#;
     let deadline = Instant::now() + TIMEOUT;
     loop {
@@ -120,9 +120,9 @@ async fn replicated_write_survives_the_loss_of_its_disk() {
     }
     // Also drops what is still on its way.
     for other in ["us", "ap"] {
-        cluster.partition("eu", other, Directions::Both).expect("two regions of the cluster");
+        cluster.partition("eu", other, Directions::Both).unwrap();
     }
-    cluster.kill("eu").await.expect("a region of the cluster");
+    cluster.kill("eu").await.unwrap();
     cluster.heal_all();
     cluster.wipe("eu").await.expect("the node starts without its data");
     wait_until_replicated(&cluster).await;

@@ -33,14 +33,14 @@ pub(crate) fn command(dir: &Path) -> Command {
 impl Tool {
     /// Starts a cluster from a named topology, and waits until it accepts commands.
     pub(crate) async fn start((name, topology): (&str, &str), arguments: &[&str]) -> Self {
-        let state_dir = StateDir::temporary().expect("the temporary directory is writable");
+        let state_dir = StateDir::temporary().unwrap();
         let dir = state_dir.path().join("cluster");
         let file = state_dir.path().join(format!("{name}.toml"));
-        fs::write(&file, topology).expect("the test owns the directory");
+        fs::write(&file, topology).unwrap();
         let mut command = command(&dir);
         command.arg("up").arg(&file).args(arguments);
-        command.arg("--binary").arg(local::binary().expect("the binary is built"));
-        let up = command.stdout(Stdio::null()).spawn().expect("the tool starts");
+        command.arg("--binary").arg(local::binary().unwrap());
+        let up = command.stdout(Stdio::null()).spawn().unwrap();
         let tool = Self { up, dir, _state_dir: state_dir };
         tool.wait_until_responsive().await;
         tool
@@ -52,7 +52,7 @@ impl Tool {
     }
 
     pub(crate) async fn run(&self, arguments: &[&str]) -> Output {
-        command(&self.dir).args(arguments).output().await.expect("the tool starts")
+        command(&self.dir).args(arguments).output().await.unwrap()
     }
 
     /// Runs a subcommand that must succeed, and returns its output.
@@ -70,10 +70,10 @@ impl Tool {
 
     /// Sends a signal, and waits until the tool has exited.
     pub(crate) async fn stop_with(&mut self, signal: &str) -> ExitStatus {
-        let pid = self.up.id().expect("the tool runs").to_string();
+        let pid = self.up.id().unwrap().to_string();
         let sent =
             Command::new("sh").args(["-c", "kill -s \"$1\" \"$2\"", "sh", signal, &pid]).status().await;
-        assert!(sent.expect("every system has a shell").success());
-        timeout(TIMEOUT, self.up.wait()).await.expect("the tool exits").expect("it is a child of the test")
+        assert!(sent.unwrap().success());
+        timeout(TIMEOUT, self.up.wait()).await.unwrap().unwrap()
     }
 }

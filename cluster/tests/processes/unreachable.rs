@@ -30,14 +30,14 @@ async fn reads_name_an_isolated_region_until_its_writes_have_arrived() {
     assert!(in_us["stale"].is_null() && in_us["unreachable"][0]["since_ms"].is_u64(), "{in_us}");
     assert!(in_us["version"].as_str() < in_eu["version"].as_str(), "{in_us}, {in_eu}");
     for path in ["continue-watching", "history", "plays", "series/dark"] {
-        let list: Value = get(&cluster, "us", path).await.json().await.expect("it is JSON");
+        let list: Value = get(&cluster, "us", path).await.json().await.unwrap();
         assert!(named(&list).contains(&"eu"), "{path}: {list}");
     }
     let export = get(&cluster, "us", "export").await;
-    let header = export.headers()["playmark-unreachable"].to_str().expect("it is ASCII");
+    let header = export.headers()["playmark-unreachable"].to_str().unwrap();
     assert!(header.contains("\"eu\";since_ms="), "{header}");
-    let readiness = direct_client().get(cluster.url("us").expect("a region") + "/readyz").send().await;
-    assert!(readiness.expect("the node runs").status().is_success());
+    let readiness = direct_client().get(cluster.url("us").unwrap() + "/readyz").send().await;
+    assert!(readiness.unwrap().status().is_success());
 
     cluster.heal_all();
     let healed = wait_until_named(&cluster, "us", &[]).await;
@@ -49,10 +49,10 @@ async fn reads_name_an_isolated_region_until_its_writes_have_arrived() {
 #[tokio::test]
 async fn relayed_region_and_dead_member_of_a_region_are_not_named() {
     let text = LOW_LATENCY.replace("{ name = 'eu' }", "{ name = 'eu', nodes = 2 }, { name = 'sa' }");
-    let cluster = LocalCluster::start_temporary(Topology::parse(&text).expect("a topology")).await;
-    let cluster = cluster.expect("five nodes start");
+    let cluster = LocalCluster::start_temporary(Topology::parse(&text).unwrap()).await;
+    let cluster = cluster.unwrap();
     wait_until_named(&cluster, "us", &[]).await;
-    cluster.kill("eu-2").await.expect("a node of the cluster");
+    cluster.kill("eu-2").await.unwrap();
     isolate(&cluster, "ap", &["us"]);
     isolate(&cluster, "sa", &["us", "eu", "ap"]);
     wait_until_named(&cluster, "us", &["sa"]).await;
@@ -71,17 +71,10 @@ async fn relayed_link_is_one_warning_and_no_lag() {
     for node in cluster.running() {
         loop {
             let url = cluster.admin_url(&node) + "/v1/admin/status";
-            let status: Value = direct_client()
-                .get(url)
-                .send()
-                .await
-                .expect("the node runs")
-                .json()
-                .await
-                .expect("it is JSON");
+            let status: Value = direct_client().get(url).send().await.unwrap().json().await.unwrap();
             let mut alarms = Vec::new();
-            for member in status["members"].as_array().expect("a list") {
-                for alarm in member["health"]["alarms"].as_array().expect("a list") {
+            for member in status["members"].as_array().unwrap() {
+                for alarm in member["health"]["alarms"].as_array().unwrap() {
                     alarms.push(json!([member["name"], alarm["text"], alarm["is_critical"]]));
                 }
             }
@@ -98,7 +91,7 @@ async fn relayed_link_is_one_warning_and_no_lag() {
 
 fn isolate(cluster: &LocalCluster, region: &str, others: &[&str]) {
     for other in others {
-        cluster.partition(region, other, Directions::Both).expect("two regions of the cluster");
+        cluster.partition(region, other, Directions::Both).unwrap();
     }
 }
 
@@ -106,7 +99,7 @@ fn isolate(cluster: &LocalCluster, region: &str, others: &[&str]) {
 async fn wait_until_named(cluster: &LocalCluster, region: &str, expected: &[&str]) -> Value {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        let point: Value = get(cluster, region, RESUME_POINT).await.json().await.expect("it is JSON");
+        let point: Value = get(cluster, region, RESUME_POINT).await.json().await.unwrap();
         // A busy machine pauses nodes.
         if named(&point) == expected && point["stale"].is_null() {
             return point;
@@ -118,10 +111,10 @@ async fn wait_until_named(cluster: &LocalCluster, region: &str, expected: &[&str
 
 fn named(answer: &Value) -> Vec<&str> {
     let regions = answer["unreachable"].as_array().into_iter().flatten();
-    regions.map(|item| item["region"].as_str().expect("a name")).collect()
+    regions.map(|item| item["region"].as_str().unwrap()).collect()
 }
 
 async fn get(cluster: &LocalCluster, region: &str, path: &str) -> reqwest::Response {
-    let url = cluster.url(region).expect("a region of the cluster");
-    direct_client().get(format!("{url}/v1/profiles/ada/{path}")).send().await.expect("the node runs")
+    let url = cluster.url(region).unwrap();
+    direct_client().get(format!("{url}/v1/profiles/ada/{path}")).send().await.unwrap()
 }

@@ -98,7 +98,7 @@ async fn run_experiments(is_included: impl Fn(&Experiment) -> bool) {
 }
 
 fn read_table() -> Vec<Experiment> {
-    let (_, table) = PAGE.split_once("\n| fault |").expect("the page has the table");
+    let (_, table) = PAGE.split_once("\n| fault |").unwrap();
     let mut experiments = Vec::new();
     // The rest of the heading, and the line below it.
     for row in table.lines().skip(2).take_while(|line| line.starts_with('|')) {
@@ -107,7 +107,7 @@ fn read_table() -> Vec<Experiment> {
         experiments.push(Experiment {
             faults: code_spans(faults),
             verdict: code_spans(verdict),
-            exit_code: exit_code.trim().parse().expect("a number"),
+            exit_code: exit_code.trim().parse().unwrap(),
             repairs: code_spans(repairs),
         });
     }
@@ -168,12 +168,12 @@ impl Tool {
     /// The URL of a path at a node, for the address in one of its files.
     fn url(&self, node: &str, file: &str, path: &str) -> String {
         let address = fs::read_to_string(self.dir.join(format!("nodes/{node}/data/{file}")));
-        format!("http://{}{path}", address.expect("the node has written it").trim())
+        format!("http://{}{path}", address.unwrap().trim())
     }
 
     /// The figures of the simulated viewers, as the console shows them after its next update.
     async fn viewer_figures(&self) -> Value {
-        let console = fs::read_to_string(self.dir.join("console.url")).expect("the tool has written it");
+        let console = fs::read_to_string(self.dir.join("console.url")).unwrap();
         let url = console.trim().replace("/console", "/v1/admin/overview");
         let old = wait_for_json(&url, |_| true).await;
         wait_for_json(&url, |overview| overview["at_ms"] != old["at_ms"]).await["viewers"].take()
@@ -188,8 +188,7 @@ fn is_too_slow(output: &str) -> bool {
 async fn wait_for_json(url: &str, is_wanted: impl Fn(&Value) -> bool) -> Value {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        let body =
-            direct_client().get(url).send().await.expect("the server runs").json().await.expect("it is JSON");
+        let body = direct_client().get(url).send().await.unwrap().json().await.unwrap();
         if is_wanted(&body) {
             return body;
         }

@@ -20,9 +20,7 @@ const OPERATIONS_MAX: usize = 200_000;
 async fn start_busy_cluster() -> LocalCluster {
     let text =
         format!("{LOW_LATENCY}\nviewers = {{ count = 30, heartbeat_interval_ms = 100, haste = 10.0 }}");
-    LocalCluster::start_temporary(Topology::parse(&text).expect("a topology of three"))
-        .await
-        .expect("three nodes start")
+    LocalCluster::start_temporary(Topology::parse(&text).unwrap()).await.unwrap()
 }
 
 /// Waits until the viewers' statistics satisfy `condition`.
@@ -56,16 +54,16 @@ async fn never_returns_a_wrong_position_during_partitions_and_crashes() {
     wait_until(&viewers, |stats| right(stats) >= 5).await;
 
     for other in ["us", "ap"] {
-        cluster.partition("eu", other, Directions::Both).expect("two regions of the cluster");
+        cluster.partition("eu", other, Directions::Both).unwrap();
     }
     // A region that lacks the latest heartbeat marks its answer as stale.
     wait_until(&viewers, |stats| stats.stale_resumes >= 3).await;
     cluster.heal_all();
 
-    cluster.kill("us").await.expect("a region of the cluster");
+    cluster.kill("us").await.unwrap();
     let before = right(&viewers.stats());
     wait_until(&viewers, |stats| right(stats) >= before + 5).await;
-    cluster.start_nodes("us").await.expect("the nodes restart");
+    cluster.start_nodes("us").await.unwrap();
 
     let before = right(&viewers.stats());
     wait_until(&viewers, |stats| right(stats) >= before + 10).await;
@@ -80,14 +78,14 @@ async fn fallback_reads_find_the_position_until_the_region_is_isolated_from_the_
     let cluster = start_busy_cluster().await;
     let viewers = Viewers::start_recorded(&cluster, Recorder::new(OPERATIONS_MAX));
     for other in ["us", "ap"] {
-        cluster.partition("eu", other, Directions::Both).expect("two regions of the cluster");
+        cluster.partition("eu", other, Directions::Both).unwrap();
     }
     wait_until(&viewers, |stats| stats.found_by_fallback_reads >= 5).await;
 
     let (mut history, before) = {
         // No request is in flight during the partition.
         let _paused = viewers.pause().await;
-        cluster.isolate_from_players("eu").expect("a region of the cluster");
+        cluster.isolate_from_players("eu").unwrap();
         (viewers.recorder().take(), viewers.stats())
     };
     wait_until(&viewers, |stats| stats.failed_fallback_reads >= before.failed_fallback_reads + 5).await;

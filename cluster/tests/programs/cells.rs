@@ -55,14 +55,14 @@ fn is_playing(status: &str, cell: &str, nodes: &str) -> bool {
 /// Number of right resume points on the board.
 fn right_resumes(status: &str) -> u64 {
     let Some((_, counts)) = status.split_once("after a device switch: ") else { return 0 };
-    let (right, _) = counts.split_once(" right").expect("it is the first count");
-    right.parse().expect("a number")
+    let (right, _) = counts.split_once(" right").unwrap();
+    right.parse().unwrap()
 }
 
 /// Reads profiles at the address of a region, until each cell has answered.
 async fn wait_until_all_cells_answer(status: &str, region: &str) {
     let find_url = |line| str::strip_suffix(line, "HAProxy")?.strip_prefix(region);
-    let url = status.lines().find_map(find_url).expect("the status names it").trim();
+    let url = status.lines().find_map(find_url).unwrap().trim();
     let client = direct_client();
     let mut cells = BTreeSet::new();
     let deadline = Instant::now() + TIMEOUT;
@@ -73,9 +73,9 @@ async fn wait_until_all_cells_answer(status: &str, region: &str) {
         assert!(Instant::now() < deadline, "only {cells:?} answer");
         // The hint is wrong for most of them.
         let request = client.get(format!("{url}/v1/profiles/viewer-{number}/resume-points/film-0?cell=a"));
-        let response = request.send().await.expect("HAProxy answers");
+        let response = request.send().await.unwrap();
         if response.status() == 200 {
-            cells.insert(response.headers()["playmark-cell"].to_str().expect("it is text").to_owned());
+            cells.insert(response.headers()["playmark-cell"].to_str().unwrap().to_owned());
         }
     }
 }
@@ -83,8 +83,7 @@ async fn wait_until_all_cells_answer(status: &str, region: &str) {
 async fn wait_until_body_contains(url: &str, part: &str) {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        let body =
-            direct_client().get(url).send().await.expect("the server runs").text().await.expect("it is text");
+        let body = direct_client().get(url).send().await.unwrap().text().await.unwrap();
         if body.contains(part) {
             return;
         }
@@ -101,8 +100,7 @@ async fn viewers_of_four_cells_get_no_wrong_position_also_if_one_fails() {
     let status = wait_for_status(&tool, |status| right_resumes(status) >= 5).await;
     wait_until_all_cells_answer(&status, "eu").await;
 
-    let console =
-        status.lines().find_map(|line| line.strip_prefix("console: ")).expect("the status names it");
+    let console = status.lines().find_map(|line| line.strip_prefix("console: ")).unwrap();
     let cells = console.replace("/console", "/v1/admin/cells");
     wait_until_body_contains(&cells, r#""shards":"3072-4095""#).await;
 

@@ -28,18 +28,18 @@ curl() { command curl -fsS "$@" && echo; }
 
 /// Packs the programs of this build, and unpacks them in a folder.
 async fn unpack_release(home: &Path) -> PathBuf {
-    let programs = Path::new(env!("CARGO_BIN_EXE_cluster")).parent().expect("a program is in a folder");
+    let programs = Path::new(env!("CARGO_BIN_EXE_cluster")).parent().unwrap();
     let packages = home.join("packages");
     let mut pack = Command::new("scripts/release");
     // The test does not use the Debian package, whose compression takes longest.
     pack.arg("--pack").arg(programs).arg(&packages).env("DPKG_DEB_COMPRESSOR_LEVEL", "0");
-    assert!(pack.status().await.expect("bash is installed").success());
+    assert!(pack.status().await.unwrap().success());
     let mut unpack = Command::new("sh");
     unpack.args(["-c", "tar -xzf packages/*.tar.gz"]).current_dir(home);
-    assert!(unpack.status().await.expect("every system has a shell").success());
-    fs::remove_dir_all(&packages).expect("it was just written");
-    let mut entries = fs::read_dir(home).expect("it was just written").flatten();
-    entries.next().expect("a tarball has one folder").path()
+    assert!(unpack.status().await.unwrap().success());
+    fs::remove_dir_all(&packages).unwrap();
+    let mut entries = fs::read_dir(home).unwrap().flatten();
+    entries.next().unwrap().path()
 }
 
 /// A command of the release, without the environment of the test.
@@ -52,7 +52,7 @@ fn command(release: &Path, name: &str, state: &Path) -> Command {
 
 #[tokio::test]
 async fn unpacked_release_runs_the_local_cluster() {
-    let home = tempfile::tempdir().expect("the temporary directory is writable");
+    let home = tempfile::tempdir().unwrap();
     let release = unpack_release(home.path()).await;
     check_console(&release).await;
     tokio::join!(run_script_of_the_guide(&release), run_script_of_the_guide(&release));
@@ -81,7 +81,7 @@ async fn run_examples_of_the_readme(release: &Path) {
     let responses: Vec<_> = output.lines().filter(|line| line.starts_with('{')).collect();
     assert!(!responses.is_empty() && responses.len() == excerpts.len(), "{output}");
     for pair in excerpts.into_iter().zip(responses) {
-        let [excerpt, response] = <[&str; 2]>::from(pair).map(|text| text.parse().expect("it is JSON"));
+        let [excerpt, response] = <[&str; 2]>::from(pair).map(|text| text.parse().unwrap());
         assert!(is_excerpt(&excerpt, &response), "the README shows {excerpt} for {response}");
     }
 }
@@ -105,40 +105,32 @@ async fn run_script_of_the_guide(release: &Path) {
 
 /// Runs a script in the unpacked release, and returns its output.
 async fn run_script(release: &Path, script: &str) -> String {
-    let folder = StateDir::temporary().expect("the temporary directory is writable");
+    let folder = StateDir::temporary().unwrap();
     let mut shell = Command::new("sh");
     shell.args(["-xc", script]).current_dir(release).stdin(Stdio::null());
     shell.env_clear().env("PATH", "/usr/bin:/bin").env("TMPDIR", folder.path());
-    let output = shell.output().await.expect("every system has a shell");
+    let output = shell.output().await.unwrap();
     let [stdout, stderr] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
     assert!(output.status.success(), "{stdout}\n{stderr}");
     stdout.into_owned()
 }
 
 async fn check_console(release: &Path) {
-    let state_dir = StateDir::temporary().expect("the temporary directory is writable");
+    let state_dir = StateDir::temporary().unwrap();
     let state = state_dir.path().join("cluster");
     let topology = state_dir.path().join("topology.toml");
-    fs::write(&topology, LOW_LATENCY).expect("the test owns the directory");
+    fs::write(&topology, LOW_LATENCY).unwrap();
     let mut up = command(release, "cluster/up", &state);
     up.arg(&topology).args(["--viewers", "3"]).stdout(Stdio::null());
     let _running = up.spawn().expect("the release has this command");
     let status = command(release, "cluster/ctl", &state).arg("status").output().await;
-    let status = String::from_utf8(status.expect("the release has this command").stdout).expect("it is text");
-    let console =
-        status.lines().find_map(|line| line.strip_prefix("console: ")).expect("it names the console");
+    let status = String::from_utf8(status.expect("the release has this command").stdout).unwrap();
+    let console = status.lines().find_map(|line| line.strip_prefix("console: ")).unwrap();
     let origin = console.trim_end_matches("/console");
     for page in ["/console", "/demo/main.js", "/demo/stage.css", "/demo/film.webm", "/problems/invalid"] {
-        let response = direct_client().get(format!("{origin}{page}")).send().await.expect("the console runs");
+        let response = direct_client().get(format!("{origin}{page}")).send().await.unwrap();
         assert_eq!(response.status(), 200, "{page}");
     }
-    let page = direct_client()
-        .get(console)
-        .send()
-        .await
-        .expect("the console runs")
-        .text()
-        .await
-        .expect("it is text");
+    let page = direct_client().get(console).send().await.unwrap().text().await.unwrap();
     assert!(page.contains("Watch the demo"), "{page}");
 }

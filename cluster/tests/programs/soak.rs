@@ -14,16 +14,16 @@ use crate::harness::{LOW_LATENCY, TIMEOUT};
 
 #[tokio::test]
 async fn soak_continues_with_the_same_data_and_finds_only_a_crash() {
-    let state_dir = StateDir::temporary().expect("the temporary directory is writable");
+    let state_dir = StateDir::temporary().unwrap();
     let dir = state_dir.path();
     let topology = LOW_LATENCY.replace("{ name = 'eu' }", "{ name = 'eu', nodes = 2 }");
-    fs::write(dir.join("topology.toml"), topology).expect("the test owns the directory");
-    let output = timeout(TIMEOUT * 3, soak(dir).output()).await.expect("it stops").expect("it starts");
+    fs::write(dir.join("topology.toml"), topology).unwrap();
+    let output = timeout(TIMEOUT * 3, soak(dir).output()).await.unwrap().unwrap();
     let report = read_report(dir);
     assert!(output.status.success(), "{report}\n{}", String::from_utf8_lossy(&output.stderr));
     assert!(count(&report, "heartbeats acknowledged") > 0, "{report}");
 
-    timeout(TIMEOUT * 3, soak_and_kill_first_node(dir)).await.expect("it stops");
+    timeout(TIMEOUT * 3, soak_and_kill_first_node(dir)).await.unwrap();
     let report = read_report(dir);
     assert!(report.contains("| runs | 2 |"), "{report}");
     assert!(report.contains("| **wrong positions, leaks and crashes** | **1** |"), "{report}");
@@ -41,7 +41,7 @@ async fn soak_continues_with_the_same_data_and_finds_only_a_crash() {
 fn soak(dir: &Path) -> Command {
     let mut soak = Command::new(env!("CARGO_BIN_EXE_cluster"));
     soak.current_dir(dir).args(["soak", "data", "--topology", "topology.toml"]);
-    soak.arg("--binary").arg(local::binary().expect("the binary is built"));
+    soak.arg("--binary").arg(local::binary().unwrap());
     soak.args(["--viewers", "12", "--crowd", "600", "--old-titles", "50"]);
     soak.args(["--phase-s", "5", "--checks", "1"]).kill_on_drop(true);
     soak
@@ -54,7 +54,7 @@ async fn soak_and_kill_first_node(dir: &Path) {
     fs::write(&procs, "").unwrap();
     let mut soak = soak(dir).arg("--cgroup").arg(dir).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(soak.stdout.take().unwrap()).lines();
-    while !lines.next_line().await.unwrap().expect("it checks at its start").contains("positions compared") {}
+    while !lines.next_line().await.unwrap().unwrap().contains("positions compared") {}
     let pid = fs::read_to_string(procs).unwrap().trim().parse().unwrap();
     kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
     assert!(!soak.wait().await.unwrap().success());
@@ -68,5 +68,5 @@ fn read_report(dir: &Path) -> String {
 fn count(report: &str, row: &str) -> u64 {
     let row = format!("| {row} | ");
     let Some(row) = report.lines().find_map(|line| line.strip_prefix(&row)) else { return 0 };
-    row.trim_end_matches([' ', '|']).parse().expect("it is a number")
+    row.trim_end_matches([' ', '|']).parse().unwrap()
 }

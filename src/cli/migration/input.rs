@@ -71,10 +71,10 @@ mod tests {
     fn compressed_text_is_read_and_must_be_complete() {
         let text = "\u{feff}profile,content\n".as_bytes();
         let mut gzip = Vec::new();
-        GzEncoder::new(text, Compression::fast()).read_to_end(&mut gzip).expect("it is in memory");
-        let zstd = zstd::encode_all(text, 1).expect("it is in memory");
+        GzEncoder::new(text, Compression::fast()).read_to_end(&mut gzip).unwrap();
+        let zstd = zstd::encode_all(text, 1).unwrap();
         for bytes in [text, &gzip, &zstd] {
-            assert_eq!(read(bytes).expect("it is complete"), "profile,content\n");
+            assert_eq!(read(bytes).unwrap(), "profile,content\n");
         }
         for bytes in [gzip, zstd] {
             assert!(read(&bytes[..bytes.len() - 3]).is_err(), "it was cut");

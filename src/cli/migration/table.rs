@@ -264,7 +264,7 @@ mod tests {
 
     #[test]
     fn csv_has_a_header_quotes_and_line_numbers() {
-        let records = read("Profile, time_ms\nada,5\n\"a\"\"\nb\",6\nada\nbo,7\n").expect("a header");
+        let records = read("Profile, time_ms\nada,5\n\"a\"\"\nb\",6\nada\nbo,7\n").unwrap();
         assert_eq!(records[0], (2, json!({"profile": "ada", "time_ms": "5"})));
         assert_eq!(records[1], (3, json!({"profile": "a\"\nb", "time_ms": "6"})));
         assert_eq!(records[2], (5, json!("the line has 1 value, but the header has 2")));
@@ -281,7 +281,7 @@ mod tests {
             "\n",
             r#""{""title"":""\""M\""""}",7" disc"#,
         );
-        let records = read(text).expect("a header");
+        let records = read(text).unwrap();
         for (_, error) in &records[..2] {
             assert!(error.as_str().is_some_and(|error| error.contains("invalid CSV")), "{records:?}");
         }
@@ -291,7 +291,7 @@ mod tests {
     #[test]
     fn line_numbers_count_empty_lines_and_any_line_end() {
         for text in ["a\n1\n\n2\n3", "a\r\n1\r\n\r\n2\r\n3"] {
-            let lines: Vec<_> = read(text).expect("a header").into_iter().map(|(line, _)| line).collect();
+            let lines: Vec<_> = read(text).unwrap().into_iter().map(|(line, _)| line).collect();
             assert_eq!(lines, [2, 4, 5], "{text:?}");
         }
     }
@@ -299,20 +299,20 @@ mod tests {
     #[test]
     fn header_decides_the_separator() {
         for text in ["a;b\n1,5;2\n", "a|b\r\n1,5|2\r\n", "a\tb\n1,5\t2\n", "\"a\"\t\"b\"\n\"1,5\"\t2\n"] {
-            assert_eq!(read(text).expect("a header"), [(2, json!({"a": "1,5", "b": "2"}))], "{text}");
+            assert_eq!(read(text).unwrap(), [(2, json!({"a": "1,5", "b": "2"}))], "{text}");
         }
     }
 
     #[test]
     fn table_with_tabs_has_backslashes_instead_of_quotes() {
-        let records = read("a\tb\n\"M\" (1931\tc:\\\\new\\tx\n\\N\t2\n").expect("a header");
+        let records = read("a\tb\n\"M\" (1931\tc:\\\\new\\tx\n\\N\t2\n").unwrap();
         assert_eq!(records[0].1, json!({"a": "\"M\" (1931", "b": "c:\\new\tx"}));
         assert_eq!(records[1].1, json!({"a": "\\N", "b": "2"}));
     }
 
     #[test]
     fn json_lines_have_line_numbers() {
-        let records = read("\n{\"a\": 1}\n\n{\"a\": \n{}").expect("JSON lines");
+        let records = read("\n{\"a\": 1}\n\n{\"a\": \n{}").unwrap();
         assert_eq!((&records[0], &records[2]), (&(2, json!({"a": 1})), &(5, json!({}))));
         assert!(records[1].0 == 4 && records[1].1.is_string(), "{records:?}");
     }

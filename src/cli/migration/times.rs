@@ -131,11 +131,11 @@ mod tests {
         let value = json!("2014-05-13 18:53:20");
         assert!(parse_time(&value, None).expect_err("no zone").to_string().contains("--zone"));
         // Berlin's rule, which needs no files of the system.
-        let berlin = parse_zone("CET-1CEST,M3.5.0,M10.5.0/3").expect("a zone");
-        for zone in [&berlin, &parse_zone("+02:00").expect("a zone")] {
+        let berlin = parse_zone("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+        for zone in [&berlin, &parse_zone("+02:00").unwrap()] {
             assert_eq!(parse_time(&value, Some(zone)).ok(), Some(TIME));
         }
-        let winter = parse_time(&json!("2014-01-13 18:53:20"), Some(&berlin)).expect("a time");
+        let winter = parse_time(&json!("2014-01-13 18:53:20"), Some(&berlin)).unwrap();
         assert_eq!(format_time(winter), "2014-01-13T17:53:20Z");
         assert!(parse_time(&json!("2014-03-30 02:30:00"), Some(&berlin)).is_err(), "it was skipped");
         assert_eq!(parse_time(&json!("2014-05-13T16:53:20Z"), Some(&berlin)).ok(), Some(TIME));

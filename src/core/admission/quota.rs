@@ -144,22 +144,22 @@ mod tests {
 
     #[test]
     fn title_that_is_stored_during_the_count_counts_once() {
-        let [old, new] = ["old", "new"].map(|id| ContentId::parse(id).expect("an id"));
-        let mut room = Room::new(Quota(NonZeroUsize::new(2).expect("it is not zero")));
+        let [old, new] = ["old", "new"].map(|id| ContentId::parse(id).unwrap());
+        let mut room = Room::new(Quota(NonZeroUsize::new(2).unwrap()));
         room.set_count(2);
         assert_eq!(room.add(&new, Stamp::default()), Fit::Full);
         let stored = [(old, Stamp::default()), (new, Stamp::default())].into();
-        assert_eq!(room.erase_oldest(&ProfileId::parse("ada").expect("an id"), stored), None);
+        assert_eq!(room.erase_oldest(&ProfileId::parse("ada").unwrap(), stored), None);
     }
 
     #[test]
     fn rare_counts_keep_a_profile_near_its_quota() {
-        let quota = Quota(NonZeroUsize::new(10_000).expect("it is not zero"));
+        let quota = Quota(NonZeroUsize::new(10_000).unwrap());
         let mut stored = 0;
         let mut counts = 0;
         // Each title comes in its own request, so nothing remembers an earlier count.
         for number in 0..100_000_u64 {
-            let content = ContentId::parse(&format!("film {number}")).expect("an id");
+            let content = ContentId::parse(&format!("film {number}")).unwrap();
             let mut room = Room::new(quota);
             if room.needs_count(&content, xxh3_64(&number.to_le_bytes())) {
                 counts += 1;

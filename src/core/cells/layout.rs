@@ -178,8 +178,8 @@ pub(super) mod tests {
     pub(in crate::cells) fn layout(text: &str) -> Result<Layout, LayoutError> {
         let mut cells = Vec::new();
         for entry in text.split_whitespace() {
-            let (name, shards) = entry.split_once('=').expect("a name and shards");
-            cells.push(Cell { name: name.to_owned(), shards: shards.parse().expect("shards") });
+            let (name, shards) = entry.split_once('=').unwrap();
+            cells.push(Cell { name: name.to_owned(), shards: shards.parse().unwrap() });
         }
         Layout::new(cells)
     }
@@ -217,7 +217,7 @@ pub(super) mod tests {
 
     #[test]
     fn earlier_cells_are_replaced_by_later_ones() {
-        let layout = layout("a=0-2047 b=2048-4095 a1=0-1023 a2=1024-2047").expect("it is valid");
+        let layout = layout("a=0-2047 b=2048-4095 a1=0-1023 a2=1024-2047").unwrap();
         let [a, b, a1, _] = layout.cells() else { panic!("there are four") };
         assert_eq!(names(layout.successors(a)), ["a1", "a2"]);
         assert_eq!(names(layout.predecessors(a1)), ["a"]);

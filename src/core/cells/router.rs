@@ -143,9 +143,9 @@ mod tests {
 
     #[test]
     fn requests_follow_the_switch_within_two_hops() {
-        let layout = layout(SPLIT).expect("it is valid");
+        let layout = layout(SPLIT).unwrap();
         let [demo, a, b] = layout.cells() else { panic!("there are three") };
-        let filling = [a, b].map(|cell| CellDescriptor::for_new_cell(&layout, cell).expect("it needs one"));
+        let filling = [a, b].map(|cell| CellDescriptor::for_new_cell(&layout, cell).unwrap());
         let serving = filling.clone().map(|descriptor| descriptor.serving());
         let retired = CellDescriptor::default().retired(&layout, demo);
         for (old, [descriptor_a, descriptor_b], expected) in [
@@ -163,10 +163,9 @@ mod tests {
         let mut path = vec![entry];
         let mut hop = Hop::Client;
         loop {
-            let (name, descriptor) =
-                descriptors.iter().find(|(name, _)| Some(name) == path.last()).expect("it exists");
-            let router = CellRouter::new(layout, name, descriptor).expect("they agree");
-            let Destination::Cell(next, next_hop) = router.route(0, hop).expect("all have one layout") else {
+            let (name, descriptor) = descriptors.iter().find(|(name, _)| Some(name) == path.last()).unwrap();
+            let router = CellRouter::new(layout, name, descriptor).unwrap();
+            let Destination::Cell(next, next_hop) = router.route(0, hop).unwrap() else {
                 return path.join(" ");
             };
             path.push(&next.name);
@@ -176,23 +175,23 @@ mod tests {
 
     #[test]
     fn forwarded_request_is_never_sent_back() {
-        let layout = layout(SPLIT).expect("it is valid");
+        let layout = layout(SPLIT).unwrap();
         let [demo, a, _] = layout.cells() else { panic!("there are three") };
-        let filling = CellDescriptor::for_new_cell(&layout, a).expect("it needs one");
-        let router = CellRouter::new(&layout, "a", &filling).expect("they agree");
+        let filling = CellDescriptor::for_new_cell(&layout, a).unwrap();
+        let router = CellRouter::new(&layout, "a", &filling).unwrap();
         assert_eq!(router.route(0, Hop::Forwarded), Err(Misrouted::StillFilling));
         assert_eq!(router.route(4_000, Hop::PassedOn), Err(Misrouted::OtherShard(4_000)));
         let retired = CellDescriptor::default().retired(&layout, demo);
-        let router = CellRouter::new(&layout, "demo", &retired).expect("they agree");
+        let router = CellRouter::new(&layout, "demo", &retired).unwrap();
         assert_eq!(router.route(0, Hop::PassedOn), Err(Misrouted::RetiredAgain));
     }
 
     #[test]
     fn layout_must_agree_with_the_descriptor() {
-        let split = layout(SPLIT).expect("it is valid");
+        let split = layout(SPLIT).unwrap();
         let [demo, a, _] = split.cells() else { panic!("there are three") };
         let whole = CellDescriptor::default();
-        let filling = CellDescriptor::for_new_cell(&split, a).expect("it needs one");
+        let filling = CellDescriptor::for_new_cell(&split, a).unwrap();
         let retired = whole.retired(&split, demo);
         for (text, name, descriptor, reason) in [
             ("a=0-2047 b=2048-4095", "demo", &whole, "no cell matches"),
@@ -202,7 +201,7 @@ mod tests {
             ("demo=0-4095", "demo", &retired, "this cell is retired"),
             ("demo=0-4095 x=0-4095", "demo", &retired, "this cell is retired"),
         ] {
-            let layout = layout(text).expect("it is valid");
+            let layout = layout(text).unwrap();
             let error = CellRouter::new(&layout, name, descriptor).expect_err(text).to_string();
             assert!(error.starts_with(reason), "{text}: {error}");
         }

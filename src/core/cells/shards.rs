@@ -97,15 +97,15 @@ mod tests {
 
     #[test]
     fn all_spellings_of_a_profile_have_one_shard() {
-        let composed = ProfileId::parse_normalized("zo\u{eb}").expect("an id");
-        let decomposed = ProfileId::parse_normalized("zoe\u{308}").expect("an id");
+        let composed = ProfileId::parse_normalized("zo\u{eb}").unwrap();
+        let decomposed = ProfileId::parse_normalized("zoe\u{308}").unwrap();
         assert_eq!(composed.shard(), decomposed.shard());
     }
 
     /// The shard function must never change: existing cells have placed their profiles by it.
     #[test]
     fn shard_of_a_profile_never_changes() {
-        assert_eq!(ProfileId::parse("ada").expect("an id").shard(), 47);
+        assert_eq!(ProfileId::parse("ada").unwrap().shard(), 47);
     }
 
     #[test]

@@ -251,7 +251,7 @@ fn defer(table: &Table, writes: &[Write], state: &TitleState) -> Option<Deferred
 }
 
 fn only_entry(table: &Table) -> Entry {
-    let [entry] = table.of_profile(&title().profile).try_into().expect("it has one entry");
+    let [entry] = table.of_profile(&title().profile).try_into().unwrap();
     entry
 }
 
@@ -283,7 +283,7 @@ fn write(slot: Slot, seconds: u64, value: &[u8]) -> Write {
 }
 
 fn title() -> TitleId {
-    TitleId::parse("ada", "e1").expect("they are ids")
+    TitleId::parse("ada", "e1").unwrap()
 }
 
 fn at(seconds: u64) -> Monotonic {

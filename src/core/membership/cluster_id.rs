@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn empty_node_does_not_carry_a_backup_into_another_cluster() {
-        let mut relay = identity(3, New).linked_to(identity(1, Copy)).expect("it adopts any ID");
+        let mut relay = identity(3, New).linked_to(identity(1, Copy)).unwrap();
         relay.record_serving(0);
         assert_eq!(relay.linked_to(identity(2, Member)), None);
         assert_eq!(relay.linked_to(identity(2, Solo)), None);

@@ -296,9 +296,9 @@ mod tests {
         if known {
             let metadata = [(CAUGHT_UP_KEY.to_owned(), CAUGHT_UP_VALUE.to_vec())].into();
             let batch = Batch { metadata, ..Batch::default() };
-            store.commit(&batch, CommitMode::Synced).expect("memory can be written");
+            store.commit(&batch, CommitMode::Synced).unwrap();
         }
-        CatchUp::open(start_mode, SOLO_TIMEOUT, &store, at(0)).expect("memory can be read")
+        CatchUp::open(start_mode, SOLO_TIMEOUT, &store, at(0)).unwrap()
     }
 
     #[test]
@@ -313,9 +313,9 @@ mod tests {
         let mut store = MemoryStore::default();
         let mut restored = Batch::default();
         mark_restored(&mut restored);
-        store.commit(&restored, CommitMode::Synced).expect("memory can be written");
+        store.commit(&restored, CommitMode::Synced).unwrap();
         let restored = CatchUp::open(StartMode::Join, SOLO_TIMEOUT, &store, at(0));
-        assert!(!restored.expect("memory can be read").init_cluster(), "peers may have newer data");
+        assert!(!restored.unwrap().init_cluster(), "peers may have newer data");
     }
 
     #[test]

@@ -78,7 +78,7 @@ mod tests {
         let bytes_max = 100_000;
         let mut recent = RecentEntries::new(bytes_max);
         let hash = |origin, number| {
-            let title = TitleId::parse("ada", &format!("film {number}")).expect("ids");
+            let title = TitleId::parse("ada", &format!("film {number}")).unwrap();
             EntryHash::new(Origin::from_random(origin), &title.entry(EntryKind::FilteredTitle))
         };
         for number in 1..=10_000 {

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     fn title(number: u16) -> TitleId {
-        TitleId::parse("ada", &format!("film {number}")).expect("both are ids")
+        TitleId::parse("ada", &format!("film {number}")).unwrap()
     }
 
     #[test]

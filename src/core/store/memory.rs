@@ -365,17 +365,17 @@ mod tests {
     }
 
     fn read_metadata(store: &MemoryStore) -> Option<String> {
-        let value = store.metadata("value").expect("memory does not fail");
-        value.map(|bytes| String::from_utf8(bytes).expect("the tests write text"))
+        let value = store.metadata("value").unwrap();
+        value.map(|bytes| String::from_utf8(bytes).unwrap())
     }
 
     #[test]
     fn power_cut_keeps_synced_batches_and_the_given_number_of_others() {
         for (keep, lost, stored) in [(0, 3, "synced"), (1, 2, "a"), (2, 1, "b"), (3, 0, "c"), (9, 0, "c")] {
             let mut store = MemoryStore::default();
-            store.commit(&metadata_batch("synced"), CommitMode::Synced).expect("memory does not fail");
+            store.commit(&metadata_batch("synced"), CommitMode::Synced).unwrap();
             for text in ["a", "b", "c"] {
-                store.commit(&metadata_batch(text), CommitMode::Buffered).expect("memory does not fail");
+                store.commit(&metadata_batch(text), CommitMode::Buffered).unwrap();
             }
             assert_eq!(store.unsynced(), 3);
             assert_eq!(store.lose_unsynced(keep), lost);
@@ -386,7 +386,7 @@ mod tests {
 
     #[test]
     fn power_cut_restores_the_data_that_a_lost_batch_replaced() {
-        let title = TitleId::parse("ann", "film").expect("both are ids");
+        let title = TitleId::parse("ann", "film").unwrap();
         let key = title.key(Slot::FIRST);
         let origin = Origin::from_random(1);
         let first = Dot { origin, version: Version::from_u64(1) };
@@ -397,19 +397,19 @@ mod tests {
         batch.registers.insert(key.clone(), Some(register.clone()));
         batch.changes.push((first, Some(key.clone().into())));
         batch.vector.advance(origin, first.version);
-        store.commit(&batch, CommitMode::Synced).expect("memory does not fail");
+        store.commit(&batch, CommitMode::Synced).unwrap();
 
         let mut lost = Batch::default();
         lost.registers.insert(key.clone(), None);
         lost.changes.push((first, None));
         lost.changes.push((second, Some(key.clone().into())));
         lost.vector.advance(origin, second.version);
-        store.commit(&lost, CommitMode::Buffered).expect("memory does not fail");
+        store.commit(&lost, CommitMode::Buffered).unwrap();
         assert_eq!(store.lose_unsynced(0), 1);
 
         assert_eq!(store.registers().collect::<Vec<_>>(), [(&key, &register)]);
         assert_eq!(store.entries().collect::<Vec<_>>(), [(origin, first.version, &key.into())]);
-        assert_eq!(store.vector().expect("memory does not fail"), batch.vector);
+        assert_eq!(store.vector().unwrap(), batch.vector);
     }
 
     #[test]
@@ -428,8 +428,8 @@ mod tests {
     #[test]
     fn concurrent_sync_leaves_later_batches_unsynced() {
         let mut store = MemoryStore::default();
-        store.commit(&metadata_batch("a"), CommitMode::Buffered).expect("memory does not fail");
-        store.commit(&metadata_batch("b"), CommitMode::Buffered).expect("memory does not fail");
+        store.commit(&metadata_batch("a"), CommitMode::Buffered).unwrap();
+        store.commit(&metadata_batch("b"), CommitMode::Buffered).unwrap();
         store.sync_oldest(1);
         assert_eq!(store.lose_unsynced(0), 1);
         assert_eq!(read_metadata(&store).as_deref(), Some("a"));
@@ -439,9 +439,7 @@ mod tests {
     fn oldest_batch_counts_as_synced_beyond_the_limit() {
         let mut store = MemoryStore::default();
         for n in 0..=UNSYNCED_BATCHES_MAX {
-            store
-                .commit(&metadata_batch(&n.to_string()), CommitMode::Buffered)
-                .expect("memory does not fail");
+            store.commit(&metadata_batch(&n.to_string()), CommitMode::Buffered).unwrap();
         }
         assert_eq!(store.lose_unsynced(0), UNSYNCED_BATCHES_MAX);
         assert_eq!(read_metadata(&store).as_deref(), Some("0"));

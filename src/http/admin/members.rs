@@ -396,7 +396,7 @@ mod tests {
     #[test]
     fn health_of_another_release_can_have_more_or_fewer_fields() {
         let text = r#"{"version": "9.0.0", "new": [], "alarms": [{"text": "is too hot", "new": 1}]}"#;
-        let health: HealthView = serde_json::from_str(text).expect("it is compatible");
+        let health: HealthView = serde_json::from_str(text).unwrap();
         assert_eq!(health.alarms[0].text, "is too hot");
     }
 }

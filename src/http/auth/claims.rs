@@ -330,7 +330,7 @@ mod tests {
             ("playmark/", json!("admin shop/admin playmark/play"), vec![Play]),
         ] {
             let options = ClaimOptions { scope_prefix: prefix.into(), ..options() };
-            let scopes = check_with(options, "scope", &value).expect("it is valid").scopes;
+            let scopes = check_with(options, "scope", &value).unwrap().scopes;
             assert_eq!(Vec::from_iter(scopes), expected, "{value}");
         }
     }
@@ -345,7 +345,7 @@ mod tests {
             (json!(["*"]), vec!["*"]),
             (json!(null), vec![]),
         ] {
-            let profiles = check_with(options(), "profiles", &value).expect("it is valid").profiles;
+            let profiles = check_with(options(), "profiles", &value).unwrap().profiles;
             assert_eq!(Ok(profiles), Profiles::parse(expected), "{value}");
         }
     }
@@ -354,7 +354,7 @@ mod tests {
     fn services_do_not_get_the_scopes_of_viewers() {
         let options = ClaimOptions { viewer_scopes: [Scope::Write].into(), ..options() };
         for (profile, expected) in [("ada", true), ("*", false)] {
-            let credential = check_with(options.clone(), "profiles", &json!([profile])).expect("it is valid");
+            let credential = check_with(options.clone(), "profiles", &json!([profile])).unwrap();
             assert_eq!(credential.scopes.contains(&Scope::Write), expected, "{profile}");
         }
     }

@@ -148,7 +148,7 @@ mod tests {
     fn candidates_match_by_key_type_and_id() {
         let one = format!("{EC},\"kid\":\"one\"");
         let two = format!("{ED},\"kid\":\"two\"");
-        let set = set(&[&one, &two]).expect("two keys");
+        let set = set(&[&one, &two]).unwrap();
         assert_eq!(set.candidates(Algorithm::ES256, None).len(), 1);
         assert_eq!(set.candidates(Algorithm::ES256, Some("one")).len(), 1);
         assert_eq!(set.candidates(Algorithm::EdDSA, Some("one")).len(), 0);
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn key_that_names_its_algorithm_verifies_no_other() {
-        let set = set(&[r#""kty":"RSA","n":"AQAB","e":"AQAB","alg":"PS256""#]).expect("one key");
+        let set = set(&[r#""kty":"RSA","n":"AQAB","e":"AQAB","alg":"PS256""#]).unwrap();
         assert_eq!(set.candidates(Algorithm::PS256, None).len(), 1);
         assert_eq!(set.candidates(Algorithm::RS256, None).len(), 0);
     }
@@ -188,8 +188,8 @@ mod tests {
 
     #[test]
     fn set_without_usable_keys_withdraws_all() {
-        assert!(set(&[]).expect("an empty list is valid").keys.is_empty());
-        let fetched = KeySet::parse(br#"{"keys":[{"kty":"of the future"}]}"#).expect("it is a key set");
+        assert!(set(&[]).unwrap().keys.is_empty());
+        let fetched = KeySet::parse(br#"{"keys":[{"kty":"of the future"}]}"#).unwrap();
         assert!(fetched.keys.is_empty() && fetched.is_unusable);
     }
 }

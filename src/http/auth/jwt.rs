@@ -207,7 +207,7 @@ mod tests {
     #[test]
     fn the_key_determines_the_algorithm_not_the_token() {
         signatures::install();
-        let secrets = Some(Reloaded::fixed(Secrets::parse(SECRET).expect("long enough")));
+        let secrets = Some(Reloaded::fixed(Secrets::parse(SECRET).unwrap()));
         let tokens = TokenVerifier { secrets, keys: None, keys_setting: "", claims: Arc::default() };
         assert_eq!(tokens.decode(&signed(&json!({"alg": "HS256"}))), Ok(claims()));
         for alg in ["HS512", "RS256", "PS256", "ES384", "EdDSA", "none", "None", ""] {
@@ -225,12 +225,12 @@ mod tests {
     #[test]
     fn modified_tokens_are_rejected() {
         signatures::install();
-        let secret = Secrets::parse(SECRET).expect("long enough");
+        let secret = Secrets::parse(SECRET).unwrap();
         let token = signed(&json!({"alg": "HS256"}));
         let other = token.replacen(&token[30..31], if &token[30..31] == "A" { "B" } else { "A" }, 1);
         assert!(decode_with(&other, Algorithm::HS256, &secret.keys, "").is_err());
         assert!(Secrets::parse(&[7; 31]).is_err());
-        let other = Secrets::parse(&[8; 32]).expect("long enough");
+        let other = Secrets::parse(&[8; 32]).unwrap();
         assert!(decode_with(&token, Algorithm::HS256, &other.keys, "").is_err());
         assert!(decode_with(&token, Algorithm::HS256, [&other.keys[0], &secret.keys[0]], "").is_ok());
     }

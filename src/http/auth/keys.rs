@@ -159,8 +159,8 @@ mod tests {
         let one = NewKey::from_random([1; 32]);
         let other = NewKey::from_random([2; 32]);
         let parsed = Keys::parse((file("one", &one, ALL) + &file("other", &other, ALL)).as_bytes());
-        let keys = parsed.expect("both are keys");
-        let found = keys.find(&other.key).expect("it is there");
+        let keys = parsed.unwrap();
+        let found = keys.find(&other.key).unwrap();
         assert_eq!(found.subject, Subject::Key("other".into()));
         assert_eq!(found.scopes, BTreeSet::from([Scope::Play]));
         for wrong in ["", KEY_PREFIX, &one.sha256, &one.key[..one.key.len() - 1], &one.key.to_lowercase()] {
@@ -181,7 +181,7 @@ mod tests {
         check_error(&file("", &key, ALL), "1 to 64");
         check_error(&file("one", &key, "scopes = []"), "profiles");
         check_error(&file("one", &key, &format!("{ALL}\nkey = \"{}\"", key.key)), "unknown field");
-        assert!(Keys::parse(b"").expect("an empty list is valid").find(&key.key).is_err());
+        assert!(Keys::parse(b"").unwrap().find(&key.key).is_err());
     }
 
     #[test]

@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     fn profile(id: &str) -> ProfileId {
-        ProfileId::parse_normalized(id).expect("an id")
+        ProfileId::parse_normalized(id).unwrap()
     }
 
     #[test]
@@ -162,9 +162,9 @@ mod tests {
         assert_eq!(Profiles::parse(["*"]), Ok(Profiles::All));
         assert!(Profiles::parse(["ada", "*"]).is_err());
         assert!(Profiles::parse([""]).is_err());
-        let some = Profiles::parse(["ada", "a*"]).expect("both are ids");
+        let some = Profiles::parse(["ada", "a*"]).unwrap();
         assert!(some.contains(&profile("ada")) && some.contains(&profile("a*")));
         assert!(!some.contains(&profile("abe")), "a star inside an id is no wildcard");
-        assert!(!Profiles::parse([]).expect("an empty list is valid").contains(&profile("ada")));
+        assert!(!Profiles::parse([]).unwrap().contains(&profile("ada")));
     }
 }

@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn exceptions_cover_subdomains_and_networks() {
-        let proxy = ForwardProxy::new("proxy.example:3128", "corp.example, 10.0.0.0/8").expect("it is valid");
+        let proxy = ForwardProxy::new("proxy.example:3128", "corp.example, 10.0.0.0/8").unwrap();
         for (url, is_proxied) in [
             ("https://id.example/keys", true),
             ("https://notcorp.example/keys", true),

@@ -154,7 +154,7 @@ mod tests {
     fn authenticated(scope: Scope, profile: &str) -> Principal {
         let subject = Subject::Token("ada".into());
         let scopes = [scope].into();
-        let profiles = Profiles::parse([profile]).expect("an id");
+        let profiles = Profiles::parse([profile]).unwrap();
         Principal::Authenticated(Arc::new(Credential {
             subject,
             scopes,

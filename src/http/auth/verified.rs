@@ -119,7 +119,7 @@ mod tests {
     fn rejected_token_is_not_remembered() {
         let tokens = VerifiedTokens::new(1024 * 1024);
         let now = WallTime::from_ms(0);
-        tokens.get_or_verify("a", Revision(1), now, || Ok(credential())).expect("it is valid");
+        tokens.get_or_verify("a", Revision(1), now, || Ok(credential())).unwrap();
         for keys in [2, 1] {
             let found = tokens.get_or_verify("a", Revision(keys), now, || Err(Problem::UNAUTHENTICATED));
             assert_eq!(found, Err(Problem::UNAUTHENTICATED));

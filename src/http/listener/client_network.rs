@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn the_client_is_the_last_untrusted_forwarded_address() {
-        let trusted = ["10.0.0.0/8".parse().expect("a network"), "127.0.0.1/32".parse().expect("a network")];
+        let trusted = ["10.0.0.0/8".parse().unwrap(), "127.0.0.1/32".parse().unwrap()];
         let cases: [(&str, &[&str], Option<&str>); _] = [
             ("192.0.2.1", &[], Some("192.0.2.1")),
             ("192.0.2.1", &["203.0.113.9"], Some("192.0.2.1")),
@@ -94,10 +94,10 @@ mod tests {
         for (peer, forwarded, expected) in cases {
             let mut headers = HeaderMap::new();
             for value in forwarded {
-                headers.append("x-forwarded-for", value.parse().expect("a value"));
+                headers.append("x-forwarded-for", value.parse().unwrap());
             }
-            let found = ClientNetwork::from_request(peer.parse().expect("an address"), &headers, &trusted);
-            let expected = expected.map(|text| ClientNetwork::from_ip(text.parse().expect("an address")));
+            let found = ClientNetwork::from_request(peer.parse().unwrap(), &headers, &trusted);
+            let expected = expected.map(|text| ClientNetwork::from_ip(text.parse().unwrap()));
             assert_eq!(found, expected, "{peer} {forwarded:?}");
         }
     }

@@ -330,7 +330,7 @@ mod tests {
     use super::*;
 
     fn connect(connections: &Connections, peer: &str) -> ConnectionGuard {
-        connections.register(peer.parse().expect("an address"))
+        connections.register(peer.parse().unwrap())
     }
 
     fn is_open(connections: &Connections, guard: &ConnectionGuard) -> bool {
@@ -359,7 +359,7 @@ mod tests {
     fn a_trusted_proxy_and_loopback_have_no_limit_by_address() {
         for (peer, trusted) in [("10.0.0.1", true), ("10.0.0.1", false), ("127.0.0.1", false), ("::1", false)]
         {
-            let networks = trusted.then(|| "10.0.0.0/8".parse().expect("a network"));
+            let networks = trusted.then(|| "10.0.0.0/8".parse().unwrap());
             let connections = Connections::new(8, networks.into_iter().collect());
             let guards: Vec<_> = (0..8).map(|_| connect(&connections, peer)).collect();
             let open = guards.iter().filter(|guard| is_open(&connections, guard)).count();
@@ -370,7 +370,7 @@ mod tests {
 
     #[test]
     fn a_full_server_closes_the_quietest_connection_of_the_largest_client() {
-        let connections = Connections::new(8, vec!["10.0.0.0/8".parse().expect("a network")]);
+        let connections = Connections::new(8, vec!["10.0.0.0/8".parse().unwrap()]);
         let viewer = connect(&connections, "192.0.2.1");
         let proxied: Vec<_> = (0..5).map(|_| connect(&connections, "10.0.0.1")).collect();
         let greedy: Vec<_> = (0..2).map(|_| connect(&connections, "198.51.100.1")).collect();

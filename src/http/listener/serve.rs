@@ -280,7 +280,7 @@ mod tests {
     async fn long_bodies_are_sent_in_pieces() {
         let sent: Vec<_> = (0..=3 * PIECE_BYTES).map(|index| index.to_le_bytes()[0]).collect();
         let stream = unfold((Body::from(sent.clone()), Bytes::new()), next_piece);
-        let pieces: Vec<_> = stream.map(|piece| piece.expect("it is in memory")).collect().await;
+        let pieces: Vec<_> = stream.map(|piece| piece.unwrap()).collect().await;
         assert_eq!(
             pieces.iter().map(Bytes::len).collect::<Vec<_>>(),
             [PIECE_BYTES, PIECE_BYTES, PIECE_BYTES, 1]

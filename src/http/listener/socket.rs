@@ -140,7 +140,7 @@ mod tests {
         let (client, server) = duplex(4);
         let mut socket = Socket::new(server, Activity::for_test());
         socket.write_timeout = Duration::from_millis(1);
-        socket.write_all(b"four").await.expect("there is space");
+        socket.write_all(b"four").await.unwrap();
         let error = socket.write_all(b"more").await.expect_err("the buffer is full");
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
         assert_eq!(socket.activity.stall_count(), 1);
@@ -151,17 +151,17 @@ mod tests {
     async fn a_socket_lingers_until_the_client_has_sent_everything() {
         let (mut client, server) = duplex(1_024);
         let mut socket = Socket::new(server, Activity::for_test());
-        socket.write_all(b"last").await.expect("there is space");
+        socket.write_all(b"last").await.unwrap();
         let sending = async {
             client.write_all(&vec![0; 64 * 1024]).await.expect("the server continues to read");
             let mut received = String::new();
-            client.read_to_string(&mut received).await.expect("it is text");
+            client.read_to_string(&mut received).await.unwrap();
             drop(client);
             received
         };
         // The client is sending when the server closes.
         let (received, closed) = tokio::join!(sending, socket.shutdown());
-        closed.expect("it is shut down");
+        closed.unwrap();
         assert_eq!(received, "last");
     }
 }

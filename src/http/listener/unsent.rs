@@ -144,10 +144,10 @@ mod tests {
         );
         let mut builder = client::conn::http2::Builder::new(TokioExecutor::new());
         let connected = builder.initial_stream_window_size(window).handshake(TokioIo::new(client)).await;
-        let (mut client, connection) = connected.expect("both speak HTTP/2");
+        let (mut client, connection) = connected.unwrap();
         spawn(connection);
         let request = Request::new(Empty::<Bytes>::new());
-        (unsent, client.send_request(request).await.expect("it answers"))
+        (unsent, client.send_request(request).await.unwrap())
     }
 
     #[tokio::test]
@@ -162,7 +162,7 @@ mod tests {
     #[tokio::test]
     async fn a_response_that_the_client_accepts_does_not_stall() {
         let (unsent, response) = exchange(1_024).await;
-        assert_eq!(response.into_body().collect().await.expect("it is complete").to_bytes(), "four");
+        assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "four");
         while !unsent.0.lock().ready_at.is_empty() {
             tokio::task::yield_now().await;
         }

@@ -153,7 +153,7 @@ mod tests {
 
     #[tokio::test]
     async fn connections_go_to_the_worker_with_the_fewest_and_stay() {
-        let workers = Workers((0..2).map(|number| Worker::start(number).expect("a thread")).collect());
+        let workers = Workers((0..2).map(|number| Worker::start(number).unwrap()).collect());
         let (sender, mut receiver) = mpsc::channel(8);
         let mut stops = Vec::new();
         let mut threads_at_start = Vec::new();
@@ -161,14 +161,14 @@ mod tests {
             let (stop, stopped) = oneshot::channel();
             workers.spawn(|_| connection(sender.clone(), stopped));
             stops.push(stop);
-            threads_at_start.push(receiver.recv().await.flatten().expect("a name"));
+            threads_at_start.push(receiver.recv().await.flatten().unwrap());
         }
         threads_at_start.sort();
         assert_eq!(threads_at_start, ["http_worker 0", "http_worker 0", "http_worker 1", "http_worker 1"]);
         drop(stops);
         let mut threads_at_end = Vec::new();
         for _ in 0..4 {
-            threads_at_end.push(receiver.recv().await.flatten().expect("a name"));
+            threads_at_end.push(receiver.recv().await.flatten().unwrap());
         }
         threads_at_end.sort();
         assert_eq!(threads_at_end, threads_at_start);
@@ -176,7 +176,7 @@ mod tests {
 
     #[tokio::test]
     async fn shutdown_ends_open_connections() {
-        let workers = Workers(vec![Worker::start(0).expect("a thread")]);
+        let workers = Workers(vec![Worker::start(0).unwrap()]);
         let (guard, stopped) = oneshot::channel::<()>();
         workers.spawn(|_| async move {
             let _guard = guard;
@@ -188,7 +188,7 @@ mod tests {
 
     #[tokio::test]
     async fn load_of_a_worker_rises_with_its_work_and_falls_after_it() {
-        let workers = Workers(vec![Worker::start(0).expect("a thread")]);
+        let workers = Workers(vec![Worker::start(0).unwrap()]);
         let (done, is_done) = oneshot::channel();
         workers.spawn(|_| async move {
             while load_percent() < 60 {

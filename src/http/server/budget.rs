@@ -123,7 +123,7 @@ mod tests {
     async fn large_response_counts_until_its_last_piece_is_dropped() {
         let budget = MemoryBudget::new(100_000);
         let respond = async || budget.count_response(None, vec![0; 60_000].into_response()).await;
-        let mut unsent = body::to_bytes(respond().await.into_body(), usize::MAX).await.expect("a body");
+        let mut unsent = body::to_bytes(respond().await.into_body(), usize::MAX).await.unwrap();
         let last_piece = unsent.split_off(50_000);
         drop(unsent);
         assert_eq!(respond().await.status(), StatusCode::SERVICE_UNAVAILABLE);

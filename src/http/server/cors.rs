@@ -153,7 +153,7 @@ mod tests {
     fn origins_must_have_the_form_that_browsers_send() {
         assert_eq!(parse(&["*"]), Ok(Origins::Any));
         assert_eq!(parse(&[]), Ok(Origins::None));
-        let some = parse(&["https://tv.example", "http://localhost:3000"]).expect("both are origins");
+        let some = parse(&["https://tv.example", "http://localhost:3000"]).unwrap();
         assert!(some.allows(&HeaderValue::from_static("http://localhost:3000")));
         assert!(!some.allows(&HeaderValue::from_static("http://localhost")));
         for bad in [
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn loopback_allows_only_pages_of_this_machine() {
-        let origins = parse(&["loopback", "https://tv.example"]).expect("both are valid");
+        let origins = parse(&["loopback", "https://tv.example"]).unwrap();
         for (texts, expected) in [
             ("http://localhost:5173 https://localhost http://app.localhost:3000 https://tv.example", true),
             ("http://127.0.0.1:8000 http://[::1]:4200", true),

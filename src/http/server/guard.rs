@@ -271,7 +271,7 @@ mod tests {
     #[test]
     fn only_loopback_and_configured_hosts_are_allowed() {
         let hosts = AllowedHosts::Only(vec!["tv.example".into()]);
-        let origins = Origins::parse(&["https://cors.example".into()]).expect("it is an origin");
+        let origins = Origins::parse(&["https://cors.example".into()]).unwrap();
         let uri = Uri::from_static("/v1");
         for (name, texts, expected) in [
             (header::HOST, "localhost LOCALHOST:7080 a.localhost 127.0.0.1:7080 127.9.9.9 [::1]:7080", true),
@@ -285,7 +285,7 @@ mod tests {
             (header::ORIGIN, "null https://evil.example localhost http://127.0.0.1.evil.example", false),
         ] {
             for text in texts.split(' ') {
-                let headers = HeaderMap::from_iter([(name.clone(), text.parse().expect("a value"))]);
+                let headers = HeaderMap::from_iter([(name.clone(), text.parse().unwrap())]);
                 let is_allowed = hosts.allows(&headers, &uri) && hosts.allows_origin(&headers, &origins);
                 assert_eq!(is_allowed, expected, "{name}: {text}");
             }

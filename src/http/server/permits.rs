@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn viewer_without_a_permit_is_forgotten() {
         let permits = Permits::default();
-        drop(permits.acquire(Viewer::Subject(Subject::Token("ada".into())), 1, 1).expect("there is space"));
+        drop(permits.acquire(Viewer::Subject(Subject::Token("ada".into())), 1, 1).unwrap());
         assert!(permits.0.lock().by_viewer.is_empty());
     }
 }

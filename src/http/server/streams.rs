@@ -106,11 +106,11 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn stream_ends_after_its_lifetime_and_frees_its_permit() {
         let streams = Streams::new(1);
-        let ada = Viewer::Profile { profile: ProfileId::parse("ada").expect("an id"), service: None };
+        let ada = Viewer::Profile { profile: ProfileId::parse("ada").unwrap(), service: None };
         let acquire = || streams.open.acquire(ada.clone(), 1, streams.max);
-        let response = respond(Some(acquire().expect("there is space")), Silence);
+        let response = respond(Some(acquire().unwrap()), Silence);
         assert!(acquire().is_err());
-        let body = axum::body::to_bytes(response.into_body(), 1).await.expect("it ends in order");
+        let body = axum::body::to_bytes(response.into_body(), 1).await.unwrap();
         assert!(body.is_empty() && acquire().is_ok());
     }
 }

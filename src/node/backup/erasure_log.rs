@@ -562,9 +562,9 @@ mod tests {
     use super::*;
 
     fn tombstone(profile: &str, content: Option<&str>, time: u64) -> Write {
-        let profile = ProfileId::parse(profile).expect("an id");
+        let profile = ProfileId::parse(profile).unwrap();
         let title = match content {
-            Some(content) => TitleId { profile, content: ContentId::parse(content).expect("an id") },
+            Some(content) => TitleId { profile, content: ContentId::parse(content).unwrap() },
             None => profile.profile_entry(),
         };
         let stamp = Stamp { time: WallTime::from_ms(time), counter: 2, writer: [7; 16] };
@@ -573,7 +573,7 @@ mod tests {
 
     fn series_erasure(profile: &str) -> Write {
         let Write { key, stamp, .. } = tombstone(profile, None, 7);
-        let scope = PartialScope::Series(Series::parse("a").expect("a key"));
+        let scope = PartialScope::Series(Series::parse("a").unwrap());
         PartialErasure { scope, tombstone: Tombstone::at(stamp) }.to_write(&key.title.profile)
     }
 
@@ -622,10 +622,10 @@ mod tests {
         ];
         for (write, golden) in table {
             let golden = golden.replace('W', &writer);
-            let erasure = LogRecord::new(&write.key, &register(&write, Dot::default())).expect("an erasure");
-            assert_eq!(serde_json::to_string(&erasure).expect("it can be encoded as JSON"), golden);
+            let erasure = LogRecord::new(&write.key, &register(&write, Dot::default())).unwrap();
+            assert_eq!(serde_json::to_string(&erasure).unwrap(), golden);
             let later = golden.replace("{\"profile", "{\"reason\":[\"asked\"],\"profile");
-            let read: LogRecord = serde_json::from_str(&later).expect("a line with another field");
+            let read: LogRecord = serde_json::from_str(&later).unwrap();
             assert_eq!(read.into_write(), Some(write));
         }
         let up_to = [(Origin::from_random(1), Version::from_u64(258))].into_iter().collect();
@@ -636,13 +636,13 @@ mod tests {
 
     #[test]
     fn log_does_not_grow_with_the_repetitions_of_an_erasure() {
-        let directory = tempfile::TempDir::new().expect("a directory can be made");
+        let directory = tempfile::TempDir::new().unwrap();
         let log = ErasureLog::new(directory.path(), "eu-1", "demo", Clock::start());
         let mut store = new_store();
-        let (file, _) = log.file(&Arc::downgrade(&store)).expect("memory can be read");
+        let (file, _) = log.file(&Arc::downgrade(&store)).unwrap();
         let mut compacted_bytes = 0;
         let content = "x".repeat(256);
-        let profile = ProfileId::parse(&"y".repeat(100)).expect("it is an id");
+        let profile = ProfileId::parse(&"y".repeat(100)).unwrap();
         for time in 1..400 {
             let now = WallTime::from_ms(time);
             let range = PartialErasure {
@@ -652,13 +652,10 @@ mod tests {
             let write =
                 if time < 200 { tombstone("ada", Some(&content), time) } else { range.to_write(&profile) };
             let up_to = commit(&mut store, &write, time);
-            log.update(&Arc::downgrade(&store), &up_to, Watermarking::Never)
-                .expect("the disk can be written");
-            compacted_bytes = log
-                .compact_if_doubled(&Arc::downgrade(&store), compacted_bytes)
-                .expect("the disk can be written");
-            assert!(log.bytes(&Arc::downgrade(&store)).expect("memory can be read") < COMPACTED_BYTES_MIN);
-            assert_eq!(read(&file).expect("it is there").last(), Some(&write));
+            log.update(&Arc::downgrade(&store), &up_to, Watermarking::Never).unwrap();
+            compacted_bytes = log.compact_if_doubled(&Arc::downgrade(&store), compacted_bytes).unwrap();
+            assert!(log.bytes(&Arc::downgrade(&store)).unwrap() < COMPACTED_BYTES_MIN);
+            assert_eq!(read(&file).unwrap().last(), Some(&write));
         }
     }
 
@@ -720,10 +717,10 @@ mod tests {
 
     #[test]
     fn log_has_each_tombstone_once_and_ignores_a_torn_line() {
-        let directory = tempfile::TempDir::new().expect("a directory can be made");
+        let directory = tempfile::TempDir::new().unwrap();
         let log = ErasureLog::new(&directory.path().join("backups"), "eu-1", "demo", Clock::start());
         let mut store = new_store();
-        let (file, _) = log.file(&Arc::downgrade(&store)).expect("memory can be read");
+        let (file, _) = log.file(&Arc::downgrade(&store)).unwrap();
         let tombstones =
             [tombstone("ada", Some("film"), 5), tombstone("bob", None, 6), series_erasure("bob")];
         for (version, write) in (1..).zip(&tombstones) {
@@ -737,25 +734,24 @@ mod tests {
             batch.changes.push((dot, Some(write.key.clone().into())));
             batch.vector.advance(dot.origin, dot.version);
             Arc::get_mut(&mut store).unwrap().commit(&batch, CommitMode::Synced).unwrap();
-            let up_to = store.vector().expect("memory can be read");
-            log.update(&Arc::downgrade(&store), &up_to, Watermarking::Never)
-                .expect("the disk can be written");
+            let up_to = store.vector().unwrap();
+            log.update(&Arc::downgrade(&store), &up_to, Watermarking::Never).unwrap();
         }
-        assert_eq!(read(&file).expect("it is there"), tombstones, "each of them once");
-        fs::remove_file(&file).expect("it is ours");
-        let up_to = store.vector().expect("memory can be read");
-        log.update(&Arc::downgrade(&store), &up_to, Watermarking::Never).expect("the disk can be written");
-        assert_eq!(read(&file).expect("it is there"), tombstones, "a log that was moved away starts again");
+        assert_eq!(read(&file).unwrap(), tombstones, "each of them once");
+        fs::remove_file(&file).unwrap();
+        let up_to = store.vector().unwrap();
+        log.update(&Arc::downgrade(&store), &up_to, Watermarking::Never).unwrap();
+        assert_eq!(read(&file).unwrap(), tombstones, "a log that was moved away starts again");
 
-        let torn = fs::read_to_string(&file).expect("it is there") + "{\"profile\":\"ada\",\"time";
-        fs::write(&file, &torn).expect("the file can be written");
-        assert_eq!(read(&file).expect("it is there"), tombstones, "an incomplete line is ignored");
+        let torn = fs::read_to_string(&file).unwrap() + "{\"profile\":\"ada\",\"time";
+        fs::write(&file, &torn).unwrap();
+        assert_eq!(read(&file).unwrap(), tombstones, "an incomplete line is ignored");
         let record = LogRecord::new(&tombstones[0].key, &register(&tombstones[0], Dot::default()));
-        let duplicate = serde_json::to_string(&record).expect("it can be encoded as JSON");
+        let duplicate = serde_json::to_string(&record).unwrap();
         let log = open_log(&file).and_then(|mut log| log.write_all((duplicate + "\n").as_bytes()));
-        log.expect("the file can be written");
-        assert_eq!(read(&file).expect("it is there").len(), 4, "it does not affect later lines");
-        fs::write(&file, torn + "\n").expect("the file can be written");
+        log.unwrap();
+        assert_eq!(read(&file).unwrap().len(), 4, "it does not affect later lines");
+        fs::write(&file, torn + "\n").unwrap();
         let error = read(&file).expect_err("a complete line that is invalid").to_string();
         assert!(error.contains("line 4"), "{error}");
     }

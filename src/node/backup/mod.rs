@@ -344,11 +344,11 @@ mod tests {
             made_at_ms: 1_700_000_000_000,
             files: vec![ManifestEntry { name: "CURRENT".into(), bytes: 16, sha256: "00ff".into() }],
         };
-        assert_eq!(serde_json::to_string_pretty(&manifest).expect("it can be encoded as JSON"), GOLDEN);
-        let directory = tempfile::TempDir::new().expect("a directory can be made");
+        assert_eq!(serde_json::to_string_pretty(&manifest).unwrap(), GOLDEN);
+        let directory = tempfile::TempDir::new().unwrap();
         let later =
             GOLDEN.replace("\"bytes\"", "\"mode\": 7, \"bytes\"").replacen('{', "{\"encrypted\": false,", 1);
-        fs::write(directory.path().join(MANIFEST), later).expect("the file can be written");
-        assert_eq!(read_manifest(directory.path()).expect("a backup"), manifest);
+        fs::write(directory.path().join(MANIFEST), later).unwrap();
+        assert_eq!(read_manifest(directory.path()).unwrap(), manifest);
     }
 }

@@ -131,8 +131,8 @@ mod tests {
 
         /// Stages a write of `profile` to `content`.
         fn write(&mut self, origin: u128, version: u64, profile: &str, content: &str) {
-            let session = SessionId::from_bytes([u8::try_from(version % 2).expect("a bit"); 16]);
-            let title = TitleId::parse(profile, content).expect("both are ids");
+            let session = SessionId::from_bytes([u8::try_from(version % 2).unwrap(); 16]);
+            let title = TitleId::parse(profile, content).unwrap();
             self.write_key(origin, version, &title.key(slot::session(session)));
         }
 
@@ -152,13 +152,13 @@ mod tests {
         /// Commits the staged writes, and returns the vector.
         fn commit(&mut self) -> VersionVector {
             let batch = std::mem::take(&mut self.batch);
-            self.store.commit(&batch, CommitMode::Buffered).expect("memory does not fail");
-            self.store.vector().expect("memory does not fail")
+            self.store.commit(&batch, CommitMode::Buffered).unwrap();
+            self.store.vector().unwrap()
         }
 
         async fn round(&self, up_to: VersionVector) {
             for span in self.subscribers.start_round(up_to) {
-                notify_subscribers(&self.subscribers, &self.store, span).await.expect("memory does not fail");
+                notify_subscribers(&self.subscribers, &self.store, span).await.unwrap();
             }
             self.subscribers.end_round();
         }
@@ -172,7 +172,7 @@ mod tests {
         fn subscribe(&self, profile: &str) -> Subscription {
             Subscribers::subscribe(
                 &self.subscribers,
-                playmark_core::crdt::ProfileId::parse(profile).expect("an id"),
+                playmark_core::crdt::ProfileId::parse(profile).unwrap(),
                 None,
             )
         }
@@ -195,7 +195,7 @@ mod tests {
             fixture.write(1, version, "ann", "film");
         }
         fixture.write(2, 7, "ann", "other film");
-        let entry = TitleId::parse("ann", "film").expect("both are ids").profile.profile_entry();
+        let entry = TitleId::parse("ann", "film").unwrap().profile.profile_entry();
         fixture.write_key(2, 8, &entry.key(slot::TOMBSTONE));
         fixture.committed_round().await;
         assert_eq!(names(&ann), ["film", "other film"]);

@@ -114,8 +114,8 @@ mod tests {
     #[test]
     fn replica_id_stays_with_the_store_and_keeps_its_encoding() {
         let mut store = MemoryStore::default();
-        let id = load_replica_id(&mut store).expect("memory can be written");
-        assert_eq!(load_replica_id(&mut store).expect("memory can be read"), id);
+        let id = load_replica_id(&mut store).unwrap();
+        assert_eq!(load_replica_id(&mut store).unwrap(), id);
         let golden = metadata(b"00000000-0000-4000-8000-000000000001");
         assert_eq!(replica_id_metadata(ReplicaId::from_random(1)), golden);
     }
@@ -130,9 +130,9 @@ mod tests {
             (Standing::Copy, b"\xa4copy"),
             (Standing::Member, b"\xa6member"),
         ] {
-            save_cluster(&mut store, ClusterIdentity { id, standing }).expect("memory can be written");
+            save_cluster(&mut store, ClusterIdentity { id, standing }).unwrap();
             let golden = [b"\x01\x92\xc4\x10\0\0\0\0\x01\x02\x70\0\x80\0\0\0\0\0\0\0", name].concat();
-            assert_eq!(store.reader().metadata("cluster").expect("memory can be read"), Some(golden));
+            assert_eq!(store.reader().metadata("cluster").unwrap(), Some(golden));
         }
     }
 
@@ -140,9 +140,9 @@ mod tests {
     fn invalid_replica_id_is_an_error_and_not_replaced() {
         let mut store = MemoryStore::default();
         let batch = Batch { metadata: metadata(b"eu-1"), ..Batch::default() };
-        store.commit(&batch, CommitMode::Synced).expect("memory can be written");
+        store.commit(&batch, CommitMode::Synced).unwrap();
         assert!(load_replica_id(&mut store).is_err());
-        let stored = store.reader().metadata(REPLICA_ID_KEY).expect("memory can be read");
+        let stored = store.reader().metadata(REPLICA_ID_KEY).unwrap();
         assert_eq!(stored.as_deref(), Some(&b"eu-1"[..]));
     }
 }

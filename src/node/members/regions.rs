@@ -258,7 +258,7 @@ mod tests {
         is_named(&mut outages, Contact::Lost, 0);
         assert!(is_named(&mut outages, Contact::Lost, NAMED_MS_MAX / 2));
 
-        let folder = tempfile::tempdir().expect("there is space");
+        let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("start_times");
         save_start_times(&file, &outages.start_times());
         let mut restarted = Outages::from_start_times(&read_start_times(&file), at(NAMED_MS_MAX / 2).mono);
@@ -286,7 +286,7 @@ mod tests {
     /// Runs a check at a node that never catches up.
     fn is_named(outages: &mut Outages, contact: Contact, ms: u64) -> bool {
         let now = at(ms);
-        outages.update(&BTreeMap::from([("eu".parse().expect("a name"), contact)]), now);
+        outages.update(&BTreeMap::from([("eu".parse().unwrap(), contact)]), now);
         outages.remove_caught_up(|_| false, now.mono);
         !outages.named(now.wall).is_empty()
     }

@@ -62,7 +62,7 @@ mod tests {
 
     #[test]
     fn large_reads_wait_for_each_other_and_small_ones_do_not() {
-        let key = TitleId::parse("ada", "film").expect("ids").key(Slot::FIRST);
+        let key = TitleId::parse("ada", "film").unwrap().key(Slot::FIRST);
         let register = Register::new(&key, Stamp::default(), Dot::default(), vec![0; 1_000].into());
         let title = TitleState { registers: [(key.slot, register)].into(), ..TitleState::default() };
         let budget = LargeReads::new(0);

@@ -130,7 +130,7 @@ mod tests {
 
     fn start(store: &mut MemoryStore, now: Now) -> PurgeSchedule {
         let schedule = PurgeSchedule::default();
-        schedule.load(store, now).expect("memory can be read");
+        schedule.load(store, now).unwrap();
         schedule
     }
 

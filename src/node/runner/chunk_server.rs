@@ -76,7 +76,7 @@ mod tests {
         let (queue, requests) = sync_channel(REQUESTS_MAX);
         for (number, is_closed) in [(1, true), (2, false), (3, true)] {
             let range = ChunkRange::Titles { first: 0, end: SHARDS, after: None };
-            queue.send((is_closed, ChunkRequest { number, range })).expect("the queue has space");
+            queue.send((is_closed, ChunkRequest { number, range })).unwrap();
         }
         drop(queue);
         let mut numbers = Vec::new();

@@ -88,7 +88,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn corruption_stays_corruption_if_the_sync_fails_too() {
         let (syncer, finished) = running_sync();
-        finished.try_send(Err(StoreError::Io("bad disk".into()))).expect("the channel is empty");
+        finished.try_send(Err(StoreError::Io("bad disk".into()))).unwrap();
         let error = syncer.add_sync_error(StoreError::Corrupt("bad checksum".into())).await;
         assert!(matches!(error, StoreError::Corrupt(_)), "{error}");
     }

@@ -290,8 +290,8 @@ mod tests {
 
     #[test]
     fn only_tls_alerts_have_a_description() {
-        assert!(tls_alert(0x130).expect("alert 48").contains("unknown authority"));
-        assert!(tls_alert(0x100 + 40).expect("alert 40").contains("alert 40"));
+        assert!(tls_alert(0x130).unwrap().contains("unknown authority"));
+        assert!(tls_alert(0x100 + 40).unwrap().contains("alert 40"));
         assert_eq!(tls_alert(0xff), None);
         assert_eq!(tls_alert(0x200), None);
     }

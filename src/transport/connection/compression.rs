@@ -139,7 +139,7 @@ mod tests {
     fn decompress(decompressor: &mut Decompressor, compressed: Bytes) -> BytesMut {
         let mut buffer = BytesMut::new();
         decompressor.set_input(compressed);
-        while decompressor.decompress(&mut buffer).expect("it was compressed") > 0 {}
+        while decompressor.decompress(&mut buffer).unwrap() > 0 {}
         buffer
     }
 
@@ -183,7 +183,7 @@ mod tests {
         let mut decompressor = Decompressor::new();
         decompressor.set_input(compress(&mut compressor, &vec![0; 1024 * 1024]));
         let mut buffer = BytesMut::new();
-        assert_eq!(decompressor.decompress(&mut buffer).expect("it was compressed"), CHUNK_BYTES);
+        assert_eq!(decompressor.decompress(&mut buffer).unwrap(), CHUNK_BYTES);
         assert_eq!(buffer.len(), CHUNK_BYTES);
     }
 

@@ -168,7 +168,7 @@ mod tests {
             let mut out = Vec::new();
             for part in bytes.chunks(step) {
                 buffer.extend_from_slice(part);
-                while let Some(frame) = split_frame(&mut buffer, 5).expect("no frame is too large") {
+                while let Some(frame) = split_frame(&mut buffer, 5).unwrap() {
                     out.push(frame);
                 }
             }

@@ -29,7 +29,7 @@ async fn console_shows_the_cells_and_their_problems() {
             .some((box) => box.scrollWidth > box.clientWidth)";
         assert_eq!(browser.evaluate(overflow).await, false, "{width}");
         let file = format!("{}/cells-{width}-{theme}.png", env!("CARGO_TARGET_TMPDIR"));
-        fs::write(file, browser.screenshot().await).expect("a file can be written");
+        fs::write(file, browser.screenshot().await).unwrap();
     }
     assert_eq!(browser.console_errors().await, Vec::<String>::new());
 

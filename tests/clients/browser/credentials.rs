@@ -12,7 +12,7 @@ use super::{
 
 #[tokio::test]
 async fn page_with_a_rejected_credential_keeps_its_samples() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let issuer = Issuer::new();
     let node = issuer.serve(home.path()).start().await;
     let mut reader = ada_claims();

@@ -30,7 +30,7 @@ async fn start_regions() -> (Authority, Node, Node) {
 /// Writes a configuration that accepts pages of any origin.
 fn allow_all_origins(authority: &Authority) -> PathBuf {
     let file = authority.certs_dir().join("pages.toml");
-    fs::write(&file, "[http]\ncors_origins = [\"*\"]\n").expect("a file can be written");
+    fs::write(&file, "[http]\ncors_origins = [\"*\"]\n").unwrap();
     file
 }
 
@@ -43,7 +43,7 @@ async fn emulate_wan(socket: UdpSocket, node: SocketAddr) {
             peer = sender;
         }
         let receiver = if sender == node { peer } else { node };
-        socket.send_to(&datagram[..length], receiver).await.expect("the loopback works");
+        socket.send_to(&datagram[..length], receiver).await.unwrap();
     }
 }
 
@@ -66,8 +66,8 @@ async fn closed_tab_resumes_in_another_browser_and_region() {
     let left = tv.position_ms().await;
     tv.close_tab().await;
     let point = us.wait_for_resume_point("film", |point| point["event"] == "stopped").await;
-    let closing_ms = u64::try_from(before.elapsed().as_millis()).expect("a test is short");
-    let position = point["position_ms"].as_u64().expect("a number");
+    let closing_ms = u64::try_from(before.elapsed().as_millis()).unwrap();
+    let position = point["position_ms"].as_u64().unwrap();
     assert!(
         position + 50 >= left && position <= left + closing_ms + POSITION_TOLERANCE_MS,
         "left at {left}: {point}"
@@ -127,8 +127,8 @@ async fn start_partitioned_regions() -> (Authority, Node, Node) {
     let file = allow_all_origins(&authority);
     let serve_eu = authority.prepare_node("eu", &[]).await.with_flag("--config", &file);
     let eu = serve_eu.start().await;
-    let socket = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
-    let serve_us = authority.prepare_node("us", &[("eu", socket.local_addr().expect("it is bound"))]).await;
+    let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let serve_us = authority.prepare_node("us", &[("eu", socket.local_addr().unwrap())]).await;
     let mut link = JoinSet::new();
     link.spawn(emulate_wan(socket, serve_eu.replication_address()));
     // Without an address, `eu` cannot dial past the WAN emulator.
@@ -202,9 +202,9 @@ async fn page_asks_a_region_that_its_node_cannot_reach() {
 #[tokio::test]
 async fn documentation_example_plays_without_a_node() {
     let TestPlayer { browser, site, .. } = &TestPlayer::start().await;
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let hanging = listener.local_addr().expect("it listens");
-    for node in [hanging, "127.0.0.1:1".parse().expect("an address")] {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let hanging = listener.local_addr().unwrap();
+    for node in [hanging, "127.0.0.1:1".parse().unwrap()] {
         browser.open(&site.example(node)).await;
         browser.wait_until("video.readyState > 2").await;
         browser.play_until(1_000).await;

@@ -30,7 +30,7 @@ fn overloaded(status: u16, retry_after_s: u64) -> CannedResponse {
 
 #[tokio::test]
 async fn page_uses_the_nearest_node_and_the_next_if_it_is_overloaded() {
-    let home = tempfile::TempDir::new().expect("a directory can be made");
+    let home = tempfile::TempDir::new().unwrap();
     let (_node, slow, fast) = two_routes(&home).await;
     let tv = Browser::start().await;
     tv.play(&fast.page("tv", Some("film"), &[slow.address, fast.address]), 1_000).await;
@@ -64,10 +64,10 @@ async fn page_respects_retry_after_and_loses_no_event() {
     browser.pause().await;
     let paused = player.wait_for_event("paused").await;
     let later: Vec<_> = site.heartbeat_requests().into_iter().filter(|item| item.at > rejected.at).collect();
-    let waited = later.iter().map(|item| item.at - rejected.at).min().expect("there are some");
+    let waited = later.iter().map(|item| item.at - rejected.at).min().unwrap();
     assert!(waited >= Duration::from_secs(3), "{waited:?}");
     let sent_seqs: Vec<_> = later.iter().flat_map(seqs).collect();
-    let last = paused["stamp"]["counter"].as_u64().expect("a count");
+    let last = paused["stamp"]["counter"].as_u64().unwrap();
     // The last `playing` has replaced those before it, and the pause has replaced nothing.
     assert!(sent_seqs.ends_with(&[last - 1, last]), "{last}: {sent_seqs:?}");
 }

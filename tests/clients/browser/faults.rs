@@ -34,7 +34,7 @@ async fn everything_played_arrives_whichever_request_fails() {
     browser.open(&format!("http://{}/faults", site.address)).await;
     browser.play_until(10_000).await;
     let keys = browser.evaluate("Object.keys(players)").await;
-    let profiles: Vec<String> = serde_json::from_value(keys).expect("a list");
+    let profiles: Vec<String> = serde_json::from_value(keys).unwrap();
     assert_eq!(profiles.len(), 24);
     for profile in &profiles {
         let path = title_path("resume-points", profile, "film");

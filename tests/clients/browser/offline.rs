@@ -20,7 +20,7 @@ async fn play_on_other_device(player: &TestPlayer, minutes_ago: u64, position_ms
 
 /// Age of a position in minutes.
 fn minutes_ago(point: &Value) -> u64 {
-    let stamp_ms = point["stamp"]["time_ms"].as_u64().expect("a time");
+    let stamp_ms = point["stamp"]["time_ms"].as_u64().unwrap();
     (Clock::wall().as_ms() - stamp_ms) / MINUTE_MS
 }
 
@@ -268,7 +268,7 @@ async fn offline_commands_take_effect_at_their_own_time() {
     assert_eq!((&point["watched"], &point["dismissed"]), (&json!(true), &json!(true)), "{point}");
     assert_eq!(node.resume_point("nosferatu").await["watched"], false, "the later mark wins");
     let kinds = browser.problems().await;
-    assert!(kinds.as_array().expect("a list").iter().all(|kind| kind == "unreachable"), "{kinds}");
+    assert!(kinds.as_array().unwrap().iter().all(|kind| kind == "unreachable"), "{kinds}");
 }
 
 #[tokio::test]

@@ -28,8 +28,8 @@ async fn package_plays_in_chromium_53() {
 #[test]
 fn installed_package_has_its_texts_and_no_install_script() {
     let installed = app_folder().join("node_modules/playmark");
-    let manifest = std::fs::read(installed.join("package.json")).expect("it is installed");
-    let manifest: Value = serde_json::from_slice(&manifest).expect("it is JSON");
+    let manifest = std::fs::read(installed.join("package.json")).unwrap();
+    let manifest: Value = serde_json::from_slice(&manifest).unwrap();
     for script in ["preinstall", "install", "postinstall", "prepare"] {
         assert_eq!(manifest["scripts"][script], Value::Null, "{script}");
     }

@@ -37,7 +37,7 @@ async fn is_deliberate(test: &TestPlayer) -> bool {
 async fn reopen_stream(test: &TestPlayer, player: &str, stream: &str) -> u64 {
     test.wait_until_engaged().await; // or the node would not store the pause
     test.browser.evaluate("void video.pause()").await;
-    let position_ms = test.wait_for_event("paused").await["position_ms"].as_u64().expect("a position");
+    let position_ms = test.wait_for_event("paused").await["position_ms"].as_u64().unwrap();
     open_stream(test, player, stream).await;
     position_ms
 }
@@ -72,7 +72,7 @@ async fn session_continues_after_hls_js_reloads_the_media_element() {
 
     // Another title is not reported as this one.
     let load_event = "[Math.ceil(video.currentTime * 1000), hls.loadSource('/streams/event.m3u8')][0]";
-    let left_ms = test.browser.evaluate(load_event).await.as_u64().expect("a position");
+    let left_ms = test.browser.evaluate(load_event).await.as_u64().unwrap();
     test.browser.wait_until("video.duration < 119 && video.readyState >= 2 && !video.seeking").await;
     play_for(&test, 2.0).await;
     test.browser.evaluate("void session.detach()").await;

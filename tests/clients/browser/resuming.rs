@@ -216,7 +216,7 @@ async fn next_title_is_offered_from_the_credits_on() {
     browser.evaluate("void playmark.markWatched('nosferatu', true, { next: 'faust' })").await;
     wait_until(async || {
         let list = node.get_profile_path("continue-watching").await["titles"].clone();
-        let titles = list.as_array().expect("a list");
+        let titles = list.as_array().unwrap();
         titles.iter().any(|title| title["content"] == "faust")
     })
     .await;

@@ -62,7 +62,7 @@ async fn page_repeats_the_cell_of_its_profile_without_another_preflight() {
 
 #[tokio::test]
 async fn page_sends_no_hint_to_a_service_without_cells() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     // A node with the name of its cluster stays alone, even if other tests run through the wrong cell.
     let node =
         ServeCommand::with_config(home.path(), ANY_ORIGIN).with_setting("cluster", "demo").start().await;

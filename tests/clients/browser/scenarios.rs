@@ -142,14 +142,14 @@ async fn tell(scenarios: &[&str]) {
 pub(super) fn router() -> Router {
     let script = async || {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/browser/scenarios.js");
-        ([(header::CONTENT_TYPE, "text/javascript")], std::fs::read(path).expect("it is there"))
+        ([(header::CONTENT_TYPE, "text/javascript")], std::fs::read(path).unwrap())
     };
     let guide = async || {
         let code = pages::first_block(include_str!("../../../docs/guides/shows.md"), "js");
         ([(header::CONTENT_TYPE, "text/javascript")], code)
     };
     let film = async || {
-        let file = std::fs::read(media().await.path().join("film.mp4")).expect("it was made");
+        let file = std::fs::read(media().await.path().join("film.mp4")).unwrap();
         ([(header::CONTENT_TYPE, "video/mp4")], file)
     };
     Router::new()

@@ -87,7 +87,7 @@ impl LiveStreams {
             segments.start
         );
         for segment in segments {
-            writeln!(playlist, "#EXTINF:1.0,\n{segment}.ts").expect("text accepts everything");
+            writeln!(playlist, "#EXTINF:1.0,\n{segment}.ts").unwrap();
         }
         playlist.push_str(if has_ended { "#EXT-X-ENDLIST\n" } else { "" });
         Some(playlist)
@@ -97,7 +97,7 @@ impl LiveStreams {
     fn live_end(&self) -> usize {
         let start = *self.start.get_or_init(Instant::now);
         let growth_s = (self.end.get().copied().unwrap_or_else(Instant::now) - start).as_secs();
-        let growth = usize::try_from(growth_s).expect("a test is short");
+        let growth = usize::try_from(growth_s).unwrap();
         (LIVE_SEGMENTS + growth).min(SEGMENTS_MAX)
     }
 }
@@ -157,12 +157,12 @@ async fn segments() -> &'static [Bytes] {
 }
 
 async fn encode_segments() -> Vec<Bytes> {
-    let home = tempfile::TempDir::new().expect("a directory can be made");
+    let home = tempfile::TempDir::new().unwrap();
     let hls = "-g 10 -f hls -hls_time 1 -hls_list_size 0 -hls_segment_filename %d.ts index.m3u8";
     ffmpeg(home.path(), &[PATTERN, H264_WITH_SOUND, &format!("-t {SEGMENTS_MAX}"), hls]).await;
     let mut segments = Vec::new();
     for index in 0..SEGMENTS_MAX {
-        segments.push(std::fs::read(home.path().join(format!("{index}.ts"))).expect("it was made").into());
+        segments.push(std::fs::read(home.path().join(format!("{index}.ts"))).unwrap().into());
     }
     segments
 }

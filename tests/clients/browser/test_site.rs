@@ -178,8 +178,8 @@ impl TestSite {
 
     /// Starts a site with this latency to its node.
     pub(super) async fn start_with_latency(node: Option<SocketAddr>, latency: Duration) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("it listens");
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
         let (mode, mode_receiver) = watch::channel(ProxyMode::Forward);
         let canned_responses = Mutex::default();
         let incoming = Mutex::default();
@@ -244,12 +244,12 @@ impl TestSite {
 
     /// Sends this response to the next request for the path.
     pub(super) fn respond_once(&self, path: &'static str, response: CannedResponse) {
-        self.state.canned_responses.lock().expect("nobody panics here").push((path, response));
+        self.state.canned_responses.lock().unwrap().push((path, response));
     }
 
     /// All requests for a path, whatever their outcome.
     pub(super) fn requests(&self, path: &str) -> Vec<ReceivedRequest> {
-        let incoming = self.state.requests.lock().expect("nobody panics here");
+        let incoming = self.state.requests.lock().unwrap();
         incoming.iter().filter(|entry| entry.path == path).cloned().collect()
     }
 
@@ -321,7 +321,7 @@ pub(super) fn serve_range(headers: &HeaderMap, kind: &str, file: &Bytes) -> Resp
 
 /// Serves the copy of the module that the example page imports.
 async fn forward_module(state: State<Arc<ProxyState>>, mut request: Request) -> Response {
-    *request.uri_mut() = "/sdk/playmark.js".parse().expect("a path");
+    *request.uri_mut() = "/sdk/playmark.js".parse().unwrap();
     forward_request(state, request).await
 }
 
@@ -333,14 +333,14 @@ async fn forward_with_fault(
     mut request: Request,
 ) -> Response {
     let index = {
-        let mut counts = state.faulty.lock().expect("nobody panics here");
+        let mut counts = state.faulty.lock().unwrap();
         let count = counts.entry(fault.clone()).or_default();
         *count += 1;
         *count - 1
     };
     let parts: Vec<_> = fault.split('-').collect();
     let [kind, first, last] = parts[..] else { return StatusCode::NOT_FOUND.into_response() };
-    let range = first.parse().expect("a number")..=last.parse().expect("a number");
+    let range = first.parse().unwrap()..=last.parse().unwrap();
     if range.contains(&index) {
         match kind {
             "slow" => tokio::time::sleep(SLOW_RESPONSE).await,
@@ -349,7 +349,7 @@ async fn forward_with_fault(
             _ => return axum::Json(json!({"hello": 1})).into_response(),
         }
     }
-    *request.uri_mut() = format!("/{path}").parse().expect("a path");
+    *request.uri_mut() = format!("/{path}").parse().unwrap();
     forward_request(State(state), request).await
 }
 
@@ -360,7 +360,7 @@ async fn forward_request(State(state): State<Arc<ProxyState>>, request: Request)
     let is_module = path.starts_with("/sdk/");
     let Some(node) = state.node else { return StatusCode::NOT_FOUND.into_response() };
     let (parts, body) = request.into_parts();
-    let body = axum::body::to_bytes(body, 1 << 20).await.expect("the page sends it whole");
+    let body = axum::body::to_bytes(body, 1 << 20).await.unwrap();
     let mode = *state.mode.borrow();
     let content: Value = serde_json::from_slice(&body).unwrap_or_default();
     let incoming = ReceivedRequest {
@@ -376,7 +376,7 @@ async fn forward_request(State(state): State<Arc<ProxyState>>, request: Request)
         return StatusCode::BAD_GATEWAY.into_response();
     }
     if let Some(response) = state.take_canned_response(&path) {
-        state.requests.lock().expect("nobody panics here")[index].is_canned = true;
+        state.requests.lock().unwrap()[index].is_canned = true;
         return response;
     }
     let is_heartbeat = path == "/v1/heartbeats";
@@ -391,19 +391,18 @@ async fn forward_request(State(state): State<Arc<ProxyState>>, request: Request)
     let forwarded = tokio::spawn(async move {
         tokio::time::sleep(state.latency).await;
         state.delay(late).await;
-        let response = forward.send().await.expect("the node answers");
+        let response = forward.send().await.unwrap();
         let status = response.status();
         let headers = response.headers().clone();
-        let body = response.bytes().await.expect("the answer is whole");
-        state.requests.lock().expect("nobody panics here")[index].response =
-            serde_json::from_slice(&body).unwrap_or_default();
+        let body = response.bytes().await.unwrap();
+        state.requests.lock().unwrap()[index].response = serde_json::from_slice(&body).unwrap_or_default();
         state.delay(slow).await;
         if late || slow {
             state.late.fetch_add(1, Ordering::SeqCst);
         }
         (status, headers, Body::from(body)).into_response()
     });
-    let response = forwarded.await.expect("it does not panic");
+    let response = forwarded.await.unwrap();
     if mode == ProxyMode::DropResponses && !is_module {
         StatusCode::BAD_GATEWAY.into_response()
     } else {
@@ -414,7 +413,7 @@ async fn forward_request(State(state): State<Arc<ProxyState>>, request: Request)
 impl ProxyState {
     /// Records a request, and returns its index.
     fn record(&self, incoming: ReceivedRequest) -> usize {
-        let mut all = self.requests.lock().expect("nobody panics here");
+        let mut all = self.requests.lock().unwrap();
         all.push(incoming);
         all.len() - 1
     }
@@ -428,7 +427,7 @@ impl ProxyState {
     }
 
     fn take_canned_response(&self, path: &str) -> Option<Response> {
-        let mut canned_responses = self.canned_responses.lock().expect("nobody panics here");
+        let mut canned_responses = self.canned_responses.lock().unwrap();
         let next = canned_responses.iter().position(|(canned_path, _)| *canned_path == path)?;
         let (_, CannedResponse { status, retry_after_s, body }) = canned_responses.remove(next);
         let mut headers = HeaderMap::new();
@@ -436,7 +435,7 @@ impl ProxyState {
         let exposed = HeaderValue::from_static("retry-after, playmark-heartbeat-interval-ms");
         headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, exposed);
         headers.extend(retry_after_s.map(|wait_s| (header::RETRY_AFTER, wait_s.into())));
-        let status = StatusCode::from_u16(status).expect("a status");
+        let status = StatusCode::from_u16(status).unwrap();
         Some((status, headers, axum::Json(body)).into_response())
     }
 }
@@ -448,10 +447,10 @@ async fn film() -> Bytes {
 }
 
 async fn encode_film() -> Bytes {
-    let home = tempfile::TempDir::new().expect("a directory can be made");
+    let home = tempfile::TempDir::new().unwrap();
     let codec = "-c:v libvpx -deadline realtime -cpu-used 8 -g 10 -b:v 60k";
     ffmpeg(home.path(), &[PATTERN, codec, "-t 120 -cues_to_front 1 -f webm film.webm"]).await;
-    std::fs::read(home.path().join("film.webm")).expect("it was made").into()
+    std::fs::read(home.path().join("film.webm")).unwrap().into()
 }
 
 /// The film for HLS, with all segments in one file.

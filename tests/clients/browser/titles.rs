@@ -61,7 +61,7 @@ async fn every_player_resumes_and_reports_only_the_title() {
 /// Checks that there are samples, and that all positions are in this range of seconds.
 #[track_caller]
 pub(super) fn check_positions(reported: &Value, from: f64, to: f64) {
-    let positions: Vec<f64> = serde_json::from_value(reported.clone()).expect("a list of numbers");
+    let positions: Vec<f64> = serde_json::from_value(reported.clone()).unwrap();
     // While a request is slow, samples replace each other.
     assert!(positions.len() >= 2, "{positions:?}");
     assert!(positions.iter().all(|position| (from..to).contains(position)), "{positions:?}");
@@ -120,7 +120,7 @@ async fn serve_media(Path(path): Path<String>, RawQuery(query): RawQuery, header
     let path = media().await.path().join(path);
     let Ok(mut content) = std::fs::read(&path) else { return StatusCode::NOT_FOUND.into_response() };
     if query.as_deref() == Some("advertisement") {
-        content = add_advertisement(&String::from_utf8(content).expect("a playlist is text")).into();
+        content = add_advertisement(&String::from_utf8(content).unwrap()).into();
     }
     let kind = match path.extension().and_then(OsStr::to_str) {
         Some("m3u8") => "application/vnd.apple.mpegurl",
@@ -149,9 +149,9 @@ pub(super) async fn media() -> &'static TempDir {
 }
 
 async fn encode_media() -> TempDir {
-    let folder = TempDir::new().expect("a directory can be made");
+    let folder = TempDir::new().unwrap();
     for (name, length_s) in MEDIA {
-        std::fs::create_dir(folder.path().join(name)).expect("a directory can be made");
+        std::fs::create_dir(folder.path().join(name)).unwrap();
         let mp4 = format!("-t {length_s} -g 20 -movflags +faststart {name}.mp4");
         ffmpeg(folder.path(), &[PATTERN, H264_WITH_SOUND, &mp4]).await;
         let dash =

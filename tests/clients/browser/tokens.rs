@@ -19,7 +19,7 @@ async fn erased_title_continues_in_a_new_session() {
     let point = player.wait_for_resume_point(|point| point["session"].is_string()).await;
     assert_ne!(point["session"], erased, "{point}");
     assert_eq!(point["session"], browser.evaluate("session.id").await);
-    assert!(browser.problems().await.as_array().expect("a list").contains(&json!("erased")));
+    assert!(browser.problems().await.as_array().unwrap().contains(&json!("erased")));
 }
 
 #[tokio::test]
@@ -36,7 +36,7 @@ async fn expired_session_continues_in_a_new_one_without_losing_samples() {
     browser.seek(60).await;
     // One script, so that the first session certainly takes a sample after its token has expired.
     let expire = "[Math.round(video.currentTime * 1000), sleepOnWindows(120_000), session.observe()][0]";
-    let expired_at_ms = browser.evaluate(expire).await.as_u64().expect("a position");
+    let expired_at_ms = browser.evaluate(expire).await.as_u64().unwrap();
     browser.wait_until(&format!("session.id !== {first}")).await;
     player.wait_until_acknowledged().await;
     // The new session must count, and be later than the samples that had to wait for another token.
@@ -49,7 +49,7 @@ async fn expired_session_continues_in_a_new_one_without_losing_samples() {
     let before = &point["alternatives"][0];
     assert_eq!(before["session"], first, "{point}");
     assert!(before["position_ms"].as_u64() >= Some(expired_at_ms), "expired at {expired_at_ms}: {point}");
-    assert!(browser.problems().await.as_array().expect("a list").contains(&json!("invalid-token")));
+    assert!(browser.problems().await.as_array().unwrap().contains(&json!("invalid-token")));
 }
 
 #[tokio::test]
@@ -93,7 +93,7 @@ async fn late_response_does_not_replace_a_newer_timeline() {
     let requests = site.heartbeat_requests();
     let latest =
         requests.iter().flat_map(ReceivedRequest::heartbeats).max_by_key(|sample| sample["seq"].as_u64());
-    let token = &latest.expect("there are some")["token"];
+    let token = &latest.unwrap()["token"];
     assert_ne!(*token, older);
     assert_eq!(browser.evaluate("session.id").await, session);
 }

@@ -8,7 +8,7 @@ use super::{TestPlayer, TestSite, test_site::ProxyMode};
 
 #[tokio::test]
 async fn page_of_another_origin_sends_one_heartbeat_in_each_interval_and_gets_no_body() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let lines = "[http]\ncors_origins = [\"*\"]\n[playback]\nheartbeat_interval_ms = 3000\n";
     let node = ServeCommand::with_config(home.path(), lines).start().await;
     let pages = TestSite::start(None).await;
@@ -60,7 +60,7 @@ async fn drag_of_the_slider_makes_few_requests() {
     browser.evaluate(&format!("void (() => {{ {drag} }})()")).await;
     wait_until(async || node.position("film").await == Some(90_000)).await;
 
-    let drags = browser.evaluate("window.drags").await.as_u64().expect("a count");
+    let drags = browser.evaluate("window.drags").await.as_u64().unwrap();
     let requests = (site.heartbeat_requests().len() - before) as u64;
     assert!(requests <= 2 * drags, "{requests} requests for 41 seeks in {drags} drags");
 }

@@ -24,7 +24,7 @@ struct Field {
 
 #[test]
 fn types_name_what_nodes_send() {
-    let document: Value = serde_json::from_str(OPENAPI).expect("it is JSON");
+    let document: Value = serde_json::from_str(OPENAPI).unwrap();
     let schemas = &document["components"]["schemas"];
     for name in RESPONSES {
         let mut sent = schema_fields(schemas, &schemas[name]);
@@ -39,22 +39,22 @@ fn types_name_what_nodes_send() {
         }
     }
 
-    let events = schemas["Event"]["enum"].as_array().expect("a list");
+    let events = schemas["Event"]["enum"].as_array().unwrap();
     let events: Vec<_> = events.iter().map(Value::to_string).collect();
     assert!(TYPES.contains(&format!("type PlayerEvent = {};", events.join(" | "))), "{events:?}");
 }
 
 /// The fields of an interface, with those that it inherits.
 fn interface_fields(name: &str) -> BTreeMap<String, Field> {
-    let (_, rest) = TYPES.split_once(&format!("interface {name} ")).expect("it is declared");
-    let (head, rest) = rest.split_once("{\n").expect("it has a body");
-    let (body, _) = rest.split_once("\n}").expect("its body ends");
+    let (_, rest) = TYPES.split_once(&format!("interface {name} ")).unwrap();
+    let (head, rest) = rest.split_once("{\n").unwrap();
+    let (body, _) = rest.split_once("\n}").unwrap();
     let mut fields = BTreeMap::new();
     if let Some(parents) = head.trim().strip_prefix("extends ") {
         fields.extend(parents.split(", ").flat_map(interface_fields));
     }
     for line in body.lines().map(str::trim).filter(|line| !line.starts_with("/**")) {
-        let (name, kind) = line.split_once(": ").expect("a line has a field");
+        let (name, kind) = line.split_once(": ").unwrap();
         let field = Field { kind: kind.trim_end_matches(';').to_owned(), is_required: !name.ends_with('?') };
         fields.insert(name.trim_end_matches('?').to_owned(), field);
     }
@@ -71,7 +71,7 @@ fn schema_fields(schemas: &Value, schema: &Value) -> BTreeMap<String, Field> {
     }
     let required = schema["required"].as_array().map_or(&[][..], Vec::as_slice);
     let mut fields = BTreeMap::new();
-    for (name, property) in schema["properties"].as_object().expect("it is an object") {
+    for (name, property) in schema["properties"].as_object().unwrap() {
         let is_required = required.iter().any(|each| each == name);
         fields.insert(name.clone(), Field { kind: to_typescript(property), is_required });
     }

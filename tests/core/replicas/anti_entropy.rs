@@ -27,20 +27,16 @@ fn measure_comparisons(_: usize, _: usize, message: &Message) -> bool {
 }
 
 fn viewer(number: usize) -> Key {
-    TitleId::parse(&format!("viewer {number}"), "metropolis").expect("both are ids").key(slot(1))
+    TitleId::parse(&format!("viewer {number}"), "metropolis").unwrap().key(slot(1))
 }
 
 /// Changes a store behind the back of its replica.
 fn tamper(net: &Net, index: usize, batch: &Batch) {
-    net.replicas[index]
-        .store()
-        .memory_mut()
-        .commit(batch, CommitMode::Synced)
-        .expect("memory can be written");
+    net.replicas[index].store().memory_mut().commit(batch, CommitMode::Synced).unwrap();
 }
 
 fn register(net: &Net, index: usize, key: &Key) -> Option<Register> {
-    net.replicas[index].store().register(key).expect("memory can be read")
+    net.replicas[index].store().register(key).unwrap()
 }
 
 fn mismatches(net: &Net) -> u64 {
@@ -83,7 +79,7 @@ fn lost_row_is_detected_and_restored() {
 fn corrupt_value_is_detected_and_replaced() {
     let mut net = three_converged(50);
     let key = viewer(8);
-    let valid = register(&net, 2, &key).expect("it is stored");
+    let valid = register(&net, 2, &key).unwrap();
     let corrupt = Register { value: b"an other place".as_slice().into(), ..valid.clone() };
     tamper(&net, 2, &Batch { registers: [(key.clone(), Some(corrupt))].into(), ..Batch::default() });
     assert_eq!(register(&net, 2, &key), None, "corrupt registers are not served");
@@ -169,7 +165,7 @@ fn many_lost_registers_are_restored_by_few_comparisons() {
 fn comparisons_begin_before_the_first_scrub_is_complete() {
     const VIEWERS: usize = 10_000;
     let mut net = three_converged(VIEWERS);
-    let key = (0..VIEWERS).map(viewer).min_by_key(|key| key.title.profile.shard()).expect("there are some");
+    let key = (0..VIEWERS).map(viewer).min_by_key(|key| key.title.profile.shard()).unwrap();
     tamper(&net, 0, &Batch { registers: [(key.clone(), None)].into(), ..Batch::default() });
     net.restart(0, |_| ());
     // Ten steps, in which the scrub reads at most three quarters of the registers.
@@ -196,10 +192,8 @@ fn invalid_comparison_steps_change_nothing() {
             let begin = Step::Begin { hash: 0, total: None, vector: Some(net.replicas[1].vector().clone()) };
             for step in [begin, step.clone()] {
                 let comparison = Comparison { round: 5, is_initiator, step };
-                net.replicas[1]
-                    .handle_message(id(from), Message::Comparison(comparison), now)
-                    .expect("it is ignored");
-                net.replicas[1].commit(CommitMode::Buffered, now).expect("memory can be written");
+                net.replicas[1].handle_message(id(from), Message::Comparison(comparison), now).unwrap();
+                net.replicas[1].commit(CommitMode::Buffered, now).unwrap();
             }
         }
         net.deliver_all();
@@ -225,9 +219,9 @@ fn leaf_that_a_peer_repeats_is_compared_once() {
 fn answer(net: &mut Net, now: Now, step: Step) -> Step {
     let comparison = Comparison { round: 5, is_initiator: true, step };
     let replica = &mut net.replicas[1];
-    replica.handle_message(id(0), Message::Comparison(comparison), now).expect("it is valid");
-    replica.commit(CommitMode::Buffered, now).expect("memory can be written");
-    while let Some(transmit) = replica.poll_transmit(now).expect("memory can be read") {
+    replica.handle_message(id(0), Message::Comparison(comparison), now).unwrap();
+    replica.commit(CommitMode::Buffered, now).unwrap();
+    while let Some(transmit) = replica.poll_transmit(now).unwrap() {
         if let Message::Comparison(Comparison { step, .. }) = transmit.message {
             return step;
         }

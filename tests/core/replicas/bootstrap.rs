@@ -15,7 +15,7 @@ const TITLES: usize = 1_200;
 
 fn viewer_key(number: usize) -> Key {
     let title = TitleId::parse(&format!("viewer {number}"), "metropolis");
-    title.expect("both are ids").key(slot(1))
+    title.unwrap().key(slot(1))
 }
 
 impl Net {
@@ -34,8 +34,8 @@ impl Net {
     fn deliver_next(&mut self) -> Option<Message> {
         self.enqueue_transmits();
         let (from, to, frame) = self.queue.pop_front()?;
-        let message = wire::decode(&frame).expect("it was encoded");
-        self.replicas[to].handle_message(id(from), message.clone(), self.now).expect("peers are correct");
+        let message = wire::decode(&frame).unwrap();
+        self.replicas[to].handle_message(id(from), message.clone(), self.now).unwrap();
         self.commit(to);
         Some(message)
     }
@@ -123,7 +123,7 @@ fn tombstone_written_during_a_bootstrap_comes_with_the_next_chunk() {
     let tombstone = film(0).profile.profile_entry().key(TOMBSTONE);
     for _ in 0..2 {
         assert_eq!(net.value(1, &tombstone), None);
-        while !is_title_chunk(net.deliver_next().expect("there is more to copy")) {}
+        while !is_title_chunk(net.deliver_next().unwrap()) {}
         if net.value(0, &tombstone).is_none() {
             net.write(0, &tombstone, 20, b"");
         }
@@ -188,7 +188,7 @@ fn replica_recovers_after_a_restore_to_its_empty_state() {
 }
 
 fn film(number: usize) -> TitleId {
-    TitleId::parse("ann", &format!("film-{number}")).expect("both are ids")
+    TitleId::parse("ann", &format!("film-{number}")).unwrap()
 }
 
 fn is_title_chunk(message: Message) -> bool {
@@ -201,6 +201,6 @@ fn all_titles(net: &Net, index: usize) -> Vec<TitleRegisters> {
         titles.push(title);
         ControlFlow::Continue(())
     });
-    visited.expect("memory can be read");
+    visited.unwrap();
     titles
 }

@@ -10,7 +10,7 @@ use playmark_core::{
 fn fresh_replica_is_caught_up_once_it_has_the_data_of_a_peer() {
     let mut net = Net::new(1);
     for title in 0..600u16 {
-        let title = TitleId::parse("ada", &format!("film {title}")).expect("an id");
+        let title = TitleId::parse("ada", &format!("film {title}")).unwrap();
         net.write(0, &title.key(slot(1)), 10, &[1; 200]);
     }
     net.join(1);
@@ -134,9 +134,9 @@ fn start_mode_and_earlier_state_decide_the_initial_readiness() {
         let mut store = SharedStore::default();
         let now = Now::at_ms(1_000);
         let metadata = state.iter().map(|value| ("caught-up".to_owned(), value.clone())).collect();
-        store.commit(&Batch { metadata, ..Batch::default() }, CommitMode::Synced).expect("memory");
+        store.commit(&Batch { metadata, ..Batch::default() }, CommitMode::Synced).unwrap();
         let options = ReplicaOptions { start_mode, ..options(0, 100) };
-        let mut replica = Replica::open(options, store, now).expect("memory can be read");
+        let mut replica = Replica::open(options, store, now).unwrap();
         assert_eq!(replica.readiness(), readiness, "{start_mode:?} {state:?}");
         replica.init_cluster();
         assert_eq!(replica.readiness().is_caught_up(), can_init, "{start_mode:?} {state:?}");
@@ -160,7 +160,7 @@ impl Net {
     /// Adds a fresh replica.
     pub(super) fn join(&mut self, index: usize) {
         let replica = Replica::open(joining_options(index), SharedStore::default(), self.now);
-        self.replicas.push(replica.expect("memory can be read"));
+        self.replicas.push(replica.unwrap());
         self.link_all(index);
     }
 }

@@ -44,14 +44,14 @@ fn restore(sign: Sign, late: Duration, early: Duration) -> (Net, ForkDetected) {
         Sign::ClockCorrected => {
             let corrected = Now { mono: later(taken, early).mono, ..present };
             assert_eq!(net.replicas[0].check_clock(later(taken, early)), None);
-            net.replicas[0].check_clock(corrected).expect("the clock jumped ahead")
+            net.replicas[0].check_clock(corrected).unwrap()
         }
     };
     (net, fork)
 }
 
 fn later(now: Now, by: Duration) -> Now {
-    let by_ms = u64::try_from(by.as_millis()).expect("it is short");
+    let by_ms = u64::try_from(by.as_millis()).unwrap();
     Now { wall: now.wall.plus_ms(by_ms), mono: now.mono.plus(by) }
 }
 
@@ -96,7 +96,7 @@ fn peer_repairs_a_tombstone_that_a_fork_has_hidden_from_feeds() {
 
     net.is_lost = |_, _, message| matches!(message, Message::Comparison(_));
     net.open(0, options(0, 100), snapshot);
-    net.write(0, &TitleId::parse("bob", "faust").expect("ids").key(slot(1)), 40, b"after the restore");
+    net.write(0, &TitleId::parse("bob", "faust").unwrap().key(slot(1)), 40, b"after the restore");
     net.advance_time(STALL_TIMEOUT + 3 * STATUS_INTERVAL);
     assert!(net.replicas[0].vector().covers(hidden));
     assert!(net.value(0, &key(1)).is_some() && net.value(0, &key(2)).is_none(), "this is the exception");
@@ -117,7 +117,7 @@ fn versions_start_above_the_reissued_writes_if_the_clock_is_set_back() {
     let reissued = net.replicas[0].vector().get(origin(300));
     assert!(reissued.wall() >= ahead.wall, "{reissued} is in the vector");
     let store = net.replicas[0].store().snapshot();
-    let second = Replica::open(options(0, 300), store, present).expect("memory can be read");
+    let second = Replica::open(options(0, 300), store, present).unwrap();
     assert!(second.clock() >= reissued, "{} is below {reissued}", second.clock());
 }
 
@@ -135,7 +135,7 @@ fn a_clock_that_is_set_back_or_advances_with_the_monotonic_clock_is_no_fork() {
 fn an_interrupted_recovery_continues_after_a_restart() {
     let (mut net, _) = restore(Sign::ClaimOfPeer, Duration::from_millis(2), Duration::from_millis(1));
     net.replicas[0].start_origin(origin(300), net.now);
-    net.replicas[0].commit(CommitMode::Buffered, net.now).expect("memory can be written");
+    net.replicas[0].commit(CommitMode::Buffered, net.now).unwrap();
     net.restart(0, |_| ());
     net.advance_time(STALL_TIMEOUT + 3 * STATUS_INTERVAL);
     for replica in 0..3 {

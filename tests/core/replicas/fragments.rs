@@ -18,7 +18,7 @@ fn reassemble(reassembler: &mut Reassembler, frames: &[Bytes]) -> Vec<Bytes> {
 fn split_messages_are_reassembled_unchanged() {
     let mut reassembler = Reassembler::default();
     for bytes in [0, 3, FRAME_BYTES_MAX, FRAME_BYTES_MAX + 1, MESSAGE_BYTES_MAX] {
-        let frames = split(message(bytes)).expect("it can be sent");
+        let frames = split(message(bytes)).unwrap();
         assert!(frames.iter().all(|frame| frame.len() <= FRAME_BYTES_MAX));
         assert_eq!(reassemble(&mut reassembler, &frames), [message(bytes)], "{bytes}");
     }
@@ -29,7 +29,7 @@ fn split_messages_are_reassembled_unchanged() {
 fn lost_fragment_drops_only_its_own_message() {
     let long = message(3 * FRAME_BYTES_MAX);
     let short = message(9);
-    let frames = split(long.clone()).expect("it can be sent");
+    let frames = split(long.clone()).unwrap();
     for lost in 0..frames.len() {
         let mut received = frames.clone();
         received.remove(lost);

@@ -66,7 +66,7 @@ fn long_span_removes_all_entries_that_it_replaces() {
     let mut net = Net::new(2);
     for time in [10, 20] {
         for viewer in 0..10_000 {
-            let title = TitleId::parse(&format!("viewer {viewer}"), "film").expect("both are ids");
+            let title = TitleId::parse(&format!("viewer {viewer}"), "film").unwrap();
             net.stage(0, &title.key(slot(1)), time, b"here");
         }
         net.commit(0);
@@ -95,7 +95,7 @@ fn one_purge_merges_the_entry_of_a_pruned_register_with_that_of_its_whole_title(
         let dot = Dot { origin: net.replicas[0].origin(), version: Version::from_u64(version) };
         repairs.changes.push((dot, Some(title().entry(kind).into())));
     }
-    net.replicas[0].store().clone().commit(&repairs, CommitMode::Synced).expect("memory can be written");
+    net.replicas[0].store().clone().commit(&repairs, CommitMode::Synced).unwrap();
     net.purge(0);
     assert_eq!(
         net.index_keys(0),
@@ -166,8 +166,7 @@ fn filtered_entry_is_sent_only_with_the_registers_that_the_receiver_lacks() {
 fn few_small_writes_to_large_titles_fill_a_batch() {
     let mut net = Net::new(1);
     net.restart(0, |options| options.retain_rule.select_removed = retain);
-    let titles: Vec<_> =
-        (0..500).map(|number| TitleId::parse("ada", &number.to_string()).expect("ids")).collect();
+    let titles: Vec<_> = (0..500).map(|number| TitleId::parse("ada", &number.to_string()).unwrap()).collect();
     for title in &titles {
         (1..=8).for_each(|session| net.stage(0, &title.key(slot(session)), 10, &[7; 1_024]));
     }

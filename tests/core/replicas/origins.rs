@@ -14,7 +14,7 @@ fn store_with_origins() -> SharedStore {
     let batch = Batch { vector: (0..ORIGINS).map(vector_entry).collect(), ..Batch::default() };
     assert!(encode(1, &batch.vector).len() > wire::FRAME_BYTES_MAX);
     let mut store = SharedStore::default();
-    store.commit(&batch, CommitMode::Synced).expect("memory can be written");
+    store.commit(&batch, CommitMode::Synced).unwrap();
     store
 }
 
@@ -37,9 +37,9 @@ fn thousands_of_restarts_add_no_origin_unless_the_machine_was_down() {
 
     let closed = net.replicas.remove(0);
     let store = closed.store().clone();
-    closed.close(net.now).expect("memory can be written");
+    closed.close(net.now).unwrap();
     let reopened = ReplicaOptions { boot_id: Some(3), ..options(0, 900) };
-    net.replicas.insert(0, Replica::open(reopened, store, net.now).expect("memory can be read"));
+    net.replicas.insert(0, Replica::open(reopened, store, net.now).unwrap());
     net.link_all(0);
     net.write(0, &key(1), 4_000, b"after a clean shutdown");
     net.deliver_all();
@@ -65,13 +65,13 @@ fn writes_are_replicated_after_thousands_of_origins() {
     let mut net = Net::new(0);
     for index in 0..2 {
         let replica = Replica::open(options(index, 100 + index as u128), store_with_origins(), net.now);
-        net.replicas.push(replica.expect("memory can be read"));
+        net.replicas.push(replica.unwrap());
     }
     net.link_all(0);
     net.write(0, &key(1), 10, b"here");
     net.advance_time(2 * STATUS_INTERVAL);
     net.assert_converged();
-    net.replicas[1].commit(CommitMode::Synced, net.now).expect("memory syncs");
+    net.replicas[1].commit(CommitMode::Synced, net.now).unwrap();
     net.advance_time(2 * STATUS_INTERVAL);
     let [vector, synced] = [net.replicas[1].vector(), &net.replicas[0].peers()[&id(1)].synced];
     assert!(
@@ -89,11 +89,11 @@ fn origins_that_have_ended_cost_no_traffic() {
     // The second replica subscribes to all these origins, and stays subscribed.
     for (index, store) in [(0, store_with_origins()), (1, SharedStore::default())] {
         let replica = Replica::open(options(index, 100 + index as u128), store, net.now);
-        net.replicas.push(replica.expect("memory can be read"));
+        net.replicas.push(replica.unwrap());
     }
     net.link_all(0);
     net.advance_time(2 * STATUS_INTERVAL);
-    net.replicas[1].commit(CommitMode::Synced, net.now).expect("memory syncs");
+    net.replicas[1].commit(CommitMode::Synced, net.now).unwrap();
     net.advance_time(5 * STATUS_INTERVAL);
     net.is_lost = |_, _, message| {
         let is_periodic = matches!(message, Message::Status(_) | Message::Ack(_));
@@ -102,7 +102,7 @@ fn origins_that_have_ended_cost_no_traffic() {
     };
     for second in 0..5 {
         net.write(0, &key(1), 10 + second, b"here");
-        net.replicas[1].commit(CommitMode::Synced, net.now).expect("memory syncs");
+        net.replicas[1].commit(CommitMode::Synced, net.now).unwrap();
         net.advance_time(STATUS_INTERVAL);
     }
     net.assert_converged();

@@ -25,7 +25,7 @@ impl Pair {
         let now = Now::at_ms(1_000);
         let mut replicas = [0, 1].map(|index| {
             let options = options(index, 100 + index as u128);
-            Replica::open(options, SharedStore::default(), now).expect("memory can be read")
+            Replica::open(options, SharedStore::default(), now).unwrap()
         });
         for (local, remote) in [(0, 1), (1, 0)] {
             let origin = replicas[remote].origin();
@@ -35,14 +35,12 @@ impl Pair {
     }
 
     fn write(&mut self, index: usize, number: usize, time: u64) {
-        self.replicas[index]
-            .write(&film_key(number), stamp(time), b"here"[..].into(), self.now)
-            .expect("staged");
+        self.replicas[index].write(&film_key(number), stamp(time), b"here"[..].into(), self.now).unwrap();
     }
 
     /// Runs a turn of each replica every 10 ms, and `before` each time.
     fn advance_time(&mut self, time: Duration, mut before: impl FnMut(&mut Self, usize)) {
-        let turns = usize::try_from(time.as_millis() / 10).expect("it is short");
+        let turns = usize::try_from(time.as_millis() / 10).unwrap();
         for turn in 0..turns {
             self.now.wall = self.now.wall.plus_ms(10);
             self.now.mono = self.now.mono.plus(Duration::from_millis(10));
@@ -56,12 +54,12 @@ impl Pair {
         let now = self.now;
         let replica = &mut self.replicas[index];
         replica.handle_timeout(now);
-        replica.commit(CommitMode::Buffered, now).expect("memory can be written");
+        replica.commit(CommitMode::Buffered, now).unwrap();
         let mut sent = Vec::new();
         let mut reads = 0;
         loop {
             replica.store().reads.set(0);
-            let transmit = replica.poll_transmit(now).expect("memory can be read");
+            let transmit = replica.poll_transmit(now).unwrap();
             if !matches!(transmit, Some(Transmit { message: Message::Part(_), .. })) {
                 reads += replica.store().reads.get();
             }
@@ -71,7 +69,7 @@ impl Pair {
         assert!(reads <= READS_MAX, "{reads} reads in a turn");
         for message in sent {
             if !(self.drops_parts && matches!(message, Message::Part(_))) {
-                self.replicas[1 - index].handle_message(id(index), message, now).expect("peers are correct");
+                self.replicas[1 - index].handle_message(id(index), message, now).unwrap();
             }
         }
     }
@@ -89,7 +87,7 @@ impl Pair {
 }
 
 fn film_key(number: usize) -> Key {
-    TitleId::parse("ada", &format!("film {number}")).expect("both are ids").key(slot(1))
+    TitleId::parse("ada", &format!("film {number}")).unwrap().key(slot(1))
 }
 
 fn converged_pair() -> Pair {
@@ -120,11 +118,7 @@ fn many_lost_registers_of_one_shard_are_restored() {
         for number in (0..REGISTERS).step_by(2) {
             batch.registers.insert(film_key(number), None);
         }
-        pair.replicas[index]
-            .store()
-            .memory_mut()
-            .commit(&batch, CommitMode::Synced)
-            .expect("memory can be written");
+        pair.replicas[index].store().memory_mut().commit(&batch, CommitMode::Synced).unwrap();
         pair.advance_time(Duration::from_mins(1), |_, _| ());
         assert_eq!(pair.registers(), [REGISTERS; 2], "after {index} had lost some");
     }

@@ -19,12 +19,12 @@ impl Net {
     }
 
     fn register(&self, index: usize, key: &Key) -> Option<Register> {
-        self.replicas[index].store().register(key).expect("memory can be read")
+        self.replicas[index].store().register(key).unwrap()
     }
 
     fn deliver(&mut self, to: usize, message: Message) {
         let from = id(1 - to);
-        self.replicas[to].handle_message(from, message, self.now).expect("peers are correct");
+        self.replicas[to].handle_message(from, message, self.now).unwrap();
         self.commit(to);
     }
 
@@ -33,7 +33,7 @@ impl Net {
         loop {
             self.enqueue_transmits();
             let Some((_, to, frame)) = self.queue.pop_front() else { return };
-            let message = wire::decode(&frame).expect("it was encoded");
+            let message = wire::decode(&frame).unwrap();
             if matches!(message, Message::Part(_)) {
                 delayed.push_back(message);
             } else {
@@ -89,10 +89,10 @@ fn backlog_longer_than_the_list_is_replicated() {
     net.rewrite(&keys, 1);
     net.deliver_all();
     assert_eq!(net.replicas[1].vector(), net.replicas[0].vector());
-    let last = keys.last().expect("there are many");
+    let last = keys.last().unwrap();
     assert_eq!(net.register(1, last), net.register(0, last));
 }
 
 fn film(number: usize) -> Key {
-    TitleId::parse("ada", &format!("film {number}")).expect("both are ids").key(slot(1))
+    TitleId::parse("ada", &format!("film {number}")).unwrap().key(slot(1))
 }

@@ -10,7 +10,7 @@ fn tombstone() -> Key {
 }
 
 fn other_title() -> TitleId {
-    TitleId::parse("ada", "nosferatu").expect("both are ids")
+    TitleId::parse("ada", "nosferatu").unwrap()
 }
 
 impl Net {
@@ -40,7 +40,7 @@ fn a_write_is_stored_or_superseded() {
 fn purge_keeps_one_index_entry_of_each_origin_for_a_tombstone() {
     let mut net = Net::new(2);
     for content in 0..5 {
-        let title = TitleId::parse("ada", &format!("film {content}")).expect("both are ids");
+        let title = TitleId::parse("ada", &format!("film {content}")).unwrap();
         net.write_now(0, &title.key(slot(1)));
     }
     net.deliver_all();
@@ -65,7 +65,7 @@ fn purge_keeps_one_index_entry_of_each_origin_for_a_tombstone() {
 fn tombstone_of_a_large_profile_deletes_in_bounded_batches_also_after_a_restart() {
     let mut net = Net::new(1);
     for content in 0..STAGED_REGISTERS_MAX {
-        let title = TitleId::parse("ada", &format!("film {content}")).expect("both are ids");
+        let title = TitleId::parse("ada", &format!("film {content}")).unwrap();
         for session in 0..3 {
             net.stage(0, &title.key(slot(session)), 10, b"here");
         }
@@ -90,7 +90,7 @@ fn tombstone_of_a_large_profile_deletes_in_bounded_batches_also_after_a_restart(
 #[test]
 fn tombstone_that_deletes_little_reads_a_large_profile_in_several_commits() {
     let mut net = Net::new(1);
-    let film = |content: &str| TitleId::parse("ada", content).expect("both are ids").key(slot(0));
+    let film = |content: &str| TitleId::parse("ada", content).unwrap().key(slot(0));
     for number in 0..5_000 {
         net.stage(0, &film(&format!("film {number}")), 30, b"kept");
     }
@@ -106,7 +106,7 @@ fn tombstone_that_deletes_little_reads_a_large_profile_in_several_commits() {
 
 fn write(net: &mut Net, key: &Key, time: u64, value: &[u8]) -> WriteResult {
     let replica = &mut net.replicas[0];
-    replica.write(key, stamp(time), value.into(), net.now).expect("the incarnation is running")
+    replica.write(key, stamp(time), value.into(), net.now).unwrap()
 }
 
 fn superseded(time: u64) -> WriteResult {

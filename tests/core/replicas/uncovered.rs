@@ -10,7 +10,7 @@ use playmark_core::{
 /// The index entries of an origin, from which a replica feeds others.
 fn index_entries(net: &Net, index: usize, origin: Origin) -> Vec<(Version, IndexEntry)> {
     let span = Span { origin, after: Version::ZERO, up_to: Version::from_u64(u64::MAX) };
-    net.replicas[index].store().changes(span, usize::MAX).expect("memory can be read")
+    net.replicas[index].store().changes(span, usize::MAX).unwrap()
 }
 
 #[test]
@@ -30,7 +30,7 @@ fn span_with_reissued_writes_is_sent_from_its_start() {
         (from, to) == (1, 2) && !is_first && !matches!(message, Message::Ack(_))
     };
     for title in 0..100u16 {
-        let title = TitleId::parse("ada", &format!("film {title}")).expect("an id");
+        let title = TitleId::parse("ada", &format!("film {title}")).unwrap();
         net.stage(0, &title.key(slot(1)), 10, &[1; 400]);
     }
     net.commit(0);
@@ -93,11 +93,11 @@ fn replica_on_a_salvaged_store_recovers_and_loses_no_other_write() {
         salvaged.changes.push((register.dot, Some(key.title.entry(EntryKind::FilteredTitle).into())));
         salvaged.registers.insert(key.clone(), Some(register.clone()));
     }
-    let value = net.replicas[0].store().metadata("caught-up").expect("memory can be read");
-    salvaged.metadata.insert("caught-up".into(), value.expect("it has caught up"));
+    let value = net.replicas[0].store().metadata("caught-up").unwrap();
+    salvaged.metadata.insert("caught-up".into(), value.unwrap());
     mark_all_uncovered(&mut salvaged, &vector);
     let mut store = SharedStore::default();
-    store.commit(&salvaged, CommitMode::Synced).expect("memory can be written");
+    store.commit(&salvaged, CommitMode::Synced).unwrap();
 
     let options = ReplicaOptions { start_mode: StartMode::Join, ..options(0, 999) };
     net.open(0, options, store);
@@ -134,5 +134,5 @@ fn writes_to_a_title_are_logged_under_the_greatest_dot_of_each_origin() {
 }
 
 fn film(number: u16) -> Key {
-    TitleId::parse("ada", &format!("film {number}")).expect("an id").key(slot(1))
+    TitleId::parse("ada", &format!("film {number}")).unwrap().key(slot(1))
 }

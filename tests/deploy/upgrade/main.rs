@@ -23,7 +23,7 @@ fn previous_binary() -> PathBuf {
 /// ones are read.
 async fn count_links(node: &Node) -> usize {
     let status = node.status().await;
-    let peers = status["peers"].as_array().expect("a list").iter();
+    let peers = status["peers"].as_array().unwrap().iter();
     peers.filter(|peer| peer["state"] == "up").count()
 }
 
@@ -51,7 +51,7 @@ async fn assert_replicated_to_all(nodes: &[&Node], round: &str) {
         let heartbeat = session_heartbeat(&node.open_session(&content).await, 1, 61_000, "playing");
         assert!(node.post_heartbeat(&heartbeat).await.status().is_success(), "{content}");
         let point = node.resume_point(&content).await;
-        let dot = point["dot"].as_str().expect("the title has a position");
+        let dot = point["dot"].as_str().unwrap();
         for reader in nodes {
             assert_eq!(resume_point_after(reader, &content, dot).await["position_ms"], 61_000, "{content}");
         }

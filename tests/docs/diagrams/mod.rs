@@ -15,7 +15,7 @@ use std::{env, fs, path::Path};
 fn check_file(name: &str, diagram: &str) {
     let file = Path::new("../../docs/diagrams").join(name);
     if env::var_os("UPDATE").is_some() {
-        fs::write(&file, diagram).expect("a file can be written");
+        fs::write(&file, diagram).unwrap();
     }
     let checked_in = fs::read_to_string(&file).unwrap_or_default();
     let fix = "UPDATE=1 cargo core diagrams";

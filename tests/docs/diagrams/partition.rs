@@ -116,7 +116,7 @@ impl Run {
 }
 
 fn x(minute: u64) -> u32 {
-    LEFT + MINUTE * u32::try_from(minute).expect("the story is short")
+    LEFT + MINUTE * u32::try_from(minute).unwrap()
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn diagram_of_a_partition_and_a_deletion_is_up_to_date() {
     for (start, end) in [(15, 52), (68, 96)] {
         run.draw_link("fault", (start, end), "Virginia is isolated");
     }
-    let last = run.answers.map(|answers| answers.last().expect("there are answers").1.clone());
+    let last = run.answers.map(|answers| answers.last().unwrap().1.clone());
     assert_eq!(last, ["deleted", "deleted"]);
     check_file("partition.svg", &run.drawing.finish("Two regions during a partition and a deletion"));
 }

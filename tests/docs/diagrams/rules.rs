@@ -208,7 +208,7 @@ impl Example {
             let answer = answer(point);
             assert_eq!(*found.borrow_mut().get_or_insert_with(|| answer.clone()), answer, "{}", self.rule);
         });
-        found.into_inner().expect("the scenario has run")
+        found.into_inner().unwrap()
     }
 
     fn draw(&self, drawing: &mut Drawing, number: u32) {
@@ -242,7 +242,7 @@ impl Example {
 /// The position on the track.
 fn x(position_s: u64) -> u32 {
     let width = u64::from(TRACK.1 - TRACK.0);
-    TRACK.0 + u32::try_from(width * position_s / FILM_S).expect("it is on the track")
+    TRACK.0 + u32::try_from(width * position_s / FILM_S).unwrap()
 }
 
 fn lane(row_y: u32, screen: Screen) -> u32 {

@@ -26,34 +26,32 @@ impl FaultInjection {
     /// Like `start`, but only for the threads whose names begin with `prefix`.
     pub(crate) async fn start_in_threads(node: &Node, prefix: &str, calls: &str, fault: &str) -> Self {
         let mut threads = Vec::new();
-        for thread in fs::read_dir(format!("/proc/{}/task", node.pid())).expect("the node runs").flatten() {
+        for thread in fs::read_dir(format!("/proc/{}/task", node.pid())).unwrap().flatten() {
             if fs::read_to_string(thread.path().join("comm")).is_ok_and(|name| name.starts_with(prefix)) {
-                threads.push(thread.file_name().into_string().expect("it is a number"));
+                threads.push(thread.file_name().into_string().unwrap());
             }
         }
         Self::attach(&threads, &[], calls, fault).await
     }
 
     async fn attach(ids: &[String], options: &[&str], calls: &str, fault: &str) -> Self {
-        let messages = NamedTempFile::new().expect("a file can be made");
+        let messages = NamedTempFile::new().unwrap();
         let mut command = Command::new("strace");
         // So that a signal ends strace, and it detaches from the node properly.
         command.args(["--interruptible=anywhere", "--output=/dev/null"]).args(options);
         command.arg(format!("--trace={calls}")).arg(format!("--inject={calls}:{fault}"));
         command.arg(format!("--attach={}", ids.join(",")));
-        command.stdin(Stdio::null()).stderr(messages.reopen().expect("it exists")).kill_on_drop(true);
+        command.stdin(Stdio::null()).stderr(messages.reopen().unwrap()).kill_on_drop(true);
         let strace = command.spawn().expect("strace is installed");
         // `TracerPid` in /proc changes earlier, before strace stops the thread.
-        wait_until(async || {
-            fs::read_to_string(&messages).expect("it is text").matches(" attached").count() >= ids.len()
-        })
-        .await;
+        wait_until(async || fs::read_to_string(&messages).unwrap().matches(" attached").count() >= ids.len())
+            .await;
         Self { strace }
     }
 
     /// Ends the fault injection.
     pub(crate) async fn stop(mut self) {
-        send_signal("TERM", self.strace.id().expect("it runs")).await;
-        with_timeout(self.strace.wait()).await.expect("it is our child");
+        send_signal("TERM", self.strace.id().unwrap()).await;
+        with_timeout(self.strace.wait()).await.unwrap();
     }
 }

@@ -10,7 +10,7 @@ async fn node_whose_packets_are_rejected_by_a_firewall_serves_players_and_conver
     let faults = FaultInjection::start(&cluster.eu, "sendmsg,sendmmsg", "error=EPERM").await;
     wait_until(async || {
         let status = cluster.eu.status().await;
-        let peers = status["peers"].as_array().expect("a list");
+        let peers = status["peers"].as_array().unwrap();
         peers.iter().all(|peer| peer["state"] != "up")
     })
     .await;

@@ -65,7 +65,7 @@ impl BatchResult {
         if response.status() == StatusCode::OK {
             return Self { content, problem: None };
         }
-        let document = response.json().await.expect("it is JSON");
+        let document = response.json().await.unwrap();
         let (status, kind) = parse_problem(&document);
         Self { content, problem: Some((status, kind.to_owned())) }
     }

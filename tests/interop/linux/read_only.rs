@@ -6,7 +6,7 @@ use tokio::process::Command;
 
 #[tokio::test]
 async fn idle_node_notices_that_its_store_is_read_only() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let serve =
         ServeCommand::new(home.path()).run_under(&["unshare", "--user", "--map-root-user", "--mount"]);
     let node = serve.start_for_players().await;

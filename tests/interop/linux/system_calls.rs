@@ -21,7 +21,7 @@ const VIEWERS: usize = 8;
 
 #[tokio::test]
 async fn errors_of_a_request_are_logged_with_its_id() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let serve = ServeCommand::new(home.path());
     serve.start().await.stop().await;
     add_unindexed_register(&serve.store());
@@ -105,11 +105,11 @@ async fn node_without_file_descriptors_serves_open_connections_and_accepts_later
 
 /// Stores a register without an index entry, so that only a request loads it into a cache.
 fn add_unindexed_register(store: &Path) {
-    let key = TitleId::parse("ada", "metropolis").expect("both are ids").key(slot::WATCHED);
+    let key = TitleId::parse("ada", "metropolis").unwrap().key(slot::WATCHED);
     let stamp = Stamp { time: Clock::wall(), counter: 0, writer: [1; 16] };
     let register = Register::new(&key, stamp, Dot::default(), Watched::new(true).encode());
     let mut batch = Batch::default();
     batch.registers.insert(key, Some(register));
-    let mut store = RocksStore::open(store, RocksOptions::default()).expect("its node has ended");
-    store.commit(&batch, CommitMode::Synced).expect("the disk can be written");
+    let mut store = RocksStore::open(store, RocksOptions::default()).unwrap();
+    store.commit(&batch, CommitMode::Synced).unwrap();
 }

@@ -27,12 +27,12 @@ const VIEWER_PAUSE: Duration = Duration::from_millis(20);
 
 #[tokio::test]
 async fn only_node_of_a_cell_in_its_region_restarts_without_failing_a_request() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let home = home.path();
     let [.., high, low] = std::process::id().to_be_bytes();
     let network = format!("127.{}.{low}", high.max(1));
     Certificate::create(home);
-    fs::write(home.join("cluster.toml"), DESCRIPTION.replace("NET", &network)).expect("it is ours");
+    fs::write(home.join("cluster.toml"), DESCRIPTION.replace("NET", &network)).unwrap();
     let generate = ["generate", "machines", "cluster.toml", "--out", "."];
     playmark_in(home, generate).await.expect_success();
     let keys = KeyFile { file: home.join("authority/keys.toml") };
@@ -58,7 +58,7 @@ async fn only_node_of_a_cell_in_its_region_restarts_without_failing_a_request() 
     }
     let (_haproxy, proxy) = start_haproxy(&home.join("us-a")).await;
     let proxy = proxy.with_bearer(&key);
-    let us_b = nodes.remove("us-b").expect("it runs");
+    let us_b = nodes.remove("us-b").unwrap();
     let heartbeats_abroad = async || {
         let mut total = 0;
         for machine in ["eu-a", "eu-b", "ap-a", "ap-b"] {
@@ -95,10 +95,10 @@ async fn only_node_of_a_cell_in_its_region_restarts_without_failing_a_request() 
 
 /// The node of a generated folder, with all its paths inside that folder.
 fn serve(folder: &Path) -> ServeCommand {
-    let generated = fs::read_to_string(folder.join("playmark/playmark.toml")).expect("it was generated");
+    let generated = fs::read_to_string(folder.join("playmark/playmark.toml")).unwrap();
     let here = format!("\"{}/", folder.display());
     let file = folder.join("moved.toml");
-    fs::write(&file, generated.replace("\"/etc/", &here).replace("\"/var/lib/", &here)).expect("it is ours");
+    fs::write(&file, generated.replace("\"/etc/", &here).replace("\"/var/lib/", &here)).unwrap();
     let serve = ServeCommand::with_config_file(folder, &file).with_flag("--data-dir", folder.join("data"));
     // The default, which the harness switches off.
     serve.with_setting("http.drain_s", "7")
@@ -106,8 +106,8 @@ fn serve(folder: &Path) -> ServeCommand {
 
 /// The HAProxy of a generated folder, without what needs root: its user, port 443 and the key in /etc.
 async fn start_haproxy(folder: &Path) -> (Child, HttpClient) {
-    let generated = fs::read_to_string(folder.join("haproxy/haproxy.cfg")).expect("it was generated");
-    let bind = generated.lines().find(|line| line.starts_with("    bind ")).expect("it has a frontend");
+    let generated = fs::read_to_string(folder.join("haproxy/haproxy.cfg")).unwrap();
+    let bind = generated.lines().find(|line| line.starts_with("    bind ")).unwrap();
     let address = free_address();
     let configuration = generated.replace(bind, &format!("    bind {address}")).replace("user haproxy", "");
     run_haproxy(folder, &configuration, address).await

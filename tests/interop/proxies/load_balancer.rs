@@ -141,8 +141,8 @@ async fn play(
 
 /// An address for a proxy, which cannot report which free port it has chosen.
 pub(super) fn free_address() -> SocketAddr {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-    listener.local_addr().expect("it is bound")
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.local_addr().unwrap()
 }
 
 /// A proxy for these nodes, configured by `playmark generate haproxy`, and a client for it.
@@ -166,9 +166,9 @@ pub(super) async fn run_haproxy(
     address: SocketAddr,
 ) -> (Child, HttpClient) {
     let file = home.join("haproxy.cfg");
-    fs::write(&file, configuration).expect("a file can be written");
+    fs::write(&file, configuration).unwrap();
     let mut command = Command::new("haproxy");
-    let log = fs::File::create(home.join("haproxy.log")).expect("a file can be made");
+    let log = fs::File::create(home.join("haproxy.log")).unwrap();
     command.arg("-db").arg("-f").arg(file).stdout(Stdio::null()).stderr(log).kill_on_drop(true);
     let process = command.spawn().expect("HAProxy is installed");
     let client = HttpClient::new(address);
@@ -178,7 +178,7 @@ pub(super) async fn run_haproxy(
 
 /// Starts nginx with the lines of the documentation, and returns a client for it.
 async fn start_nginx(home: &Path, nodes: [&str; 3]) -> (Child, HttpClient) {
-    let page = fs::read_to_string("docs/operations/load-balancers.md").expect("the page exists");
+    let page = fs::read_to_string("docs/operations/load-balancers.md").unwrap();
     let recipe = pages::first_block(&page, "nginx");
     let address = free_address();
     let mut recipe = recipe.replace("listen 80;", &format!("listen {address};"));
@@ -191,7 +191,7 @@ async fn start_nginx(home: &Path, nodes: [&str; 3]) -> (Child, HttpClient) {
     for kind in ["client_body", "fastcgi", "proxy", "scgi", "uwsgi"] {
         let _ = writeln!(text, "{kind}_temp_path {kind};");
     }
-    fs::write(home.join("nginx.conf"), format!("{text}{recipe}}}")).expect("a file can be written");
+    fs::write(home.join("nginx.conf"), format!("{text}{recipe}}}")).unwrap();
     let mut command = Command::new("nginx");
     command.arg("-p").arg(home).args(["-c", "nginx.conf", "-e", "nginx.log"]).kill_on_drop(true);
     let process = command.spawn().expect("nginx is installed");
@@ -203,8 +203,7 @@ async fn start_nginx(home: &Path, nodes: [&str; 3]) -> (Child, HttpClient) {
 /// Replaces the secrets of session tokens, and waits until all nodes have reloaded them.
 async fn write_secrets(authority: &Authority, secrets: &[&str]) {
     let before = ["eu", "us", "ap"].map(|region| (region, count_reloads(authority, region)));
-    fs::write(authority.certs_dir().join("cluster.secret"), secrets.join("\n"))
-        .expect("a file can be written");
+    fs::write(authority.certs_dir().join("cluster.secret"), secrets.join("\n")).unwrap();
     for (region, reloads) in before {
         wait_until(async || count_reloads(authority, region) > reloads).await;
     }
@@ -212,19 +211,19 @@ async fn write_secrets(authority: &Authority, secrets: &[&str]) {
 
 fn count_reloads(authority: &Authority, region: &str) -> usize {
     let log = fs::read_to_string(authority.home_dir(region).join("log"));
-    log.expect("each node has a log").matches("file reloaded").count()
+    log.unwrap().matches("file reloaded").count()
 }
 
 #[tokio::test]
 async fn operations_cost_no_request_and_no_position() {
     let authority = Authority::create().await;
     let us_store = authority.home_dir("us").join("data/store");
-    let small_disk = us_store.to_str().expect("temporary directories have plain names");
+    let small_disk = us_store.to_str().unwrap();
     let mount = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c", MOUNT_256_MB, small_disk];
     let wrong_clock = authority.certs_dir().join("clock.toml");
-    fs::write(&wrong_clock, "").expect("a file can be written");
+    fs::write(&wrong_clock, "").unwrap();
     let small_reserve = authority.certs_dir().join("disk.toml");
-    fs::write(&small_reserve, "disk_reserve_mb = 64").expect("a file can be written");
+    fs::write(&small_reserve, "disk_reserve_mb = 64").unwrap();
 
     // The default, which other tests disable.
     let serve = authority.prepare_node("eu", &[]).await.with_setting("http.drain_s", "7");
@@ -244,7 +243,7 @@ async fn operations_cost_no_request_and_no_position() {
     }
 
     // Another secret for session tokens, and another certificate.
-    let secret = fs::read_to_string(authority.certs_dir().join("cluster.secret")).expect("it is text");
+    let secret = fs::read_to_string(authority.certs_dir().join("cluster.secret")).unwrap();
     let old = secret.trim();
     let new = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
     write_secrets(&authority, &[old, new]).await;
@@ -254,16 +253,16 @@ async fn operations_cost_no_request_and_no_position() {
     eu.wait_until_used().await;
 
     // A clock that is an hour ahead.
-    fs::write(&wrong_clock, "[testing]\nclock_offset_ms = 3600000").expect("a file can be written");
+    fs::write(&wrong_clock, "[testing]\nclock_offset_ms = 3600000").unwrap();
     ap.restart("TERM").await;
     players.wait_for_heartbeats(6).await;
-    fs::write(&wrong_clock, "").expect("a file can be written");
+    fs::write(&wrong_clock, "").unwrap();
     ap.restart("INT").await;
     ap.wait_until_used().await;
 
     // A full disk, which is replaced by an empty one.
     let ballast = PathBuf::from(format!("/proc/{}/root{small_disk}/ballast", us.node.pid()));
-    fs::write(&ballast, vec![0; BALLAST_BYTES]).expect("there is room for it");
+    fs::write(&ballast, vec![0; BALLAST_BYTES]).unwrap();
     wait_until(async || us.node.status().await["disk_full"] == true).await;
     players.wait_for_heartbeats(6).await;
     us.restart("INT").await;
@@ -282,9 +281,9 @@ async fn stale_node_gets_reads_only_if_no_other_is_left_and_marks_all_of_them() 
     let eu = Member::start(authority.prepare_node("eu", &[]).await).await;
     let peers = [("eu", eu.serve.replication_address())];
     let reserve = authority.certs_dir().join("disk.toml");
-    fs::write(&reserve, "disk_reserve_mb = 64").expect("a file can be written");
+    fs::write(&reserve, "disk_reserve_mb = 64").unwrap();
     let us_store = authority.home_dir("us").join("data/store");
-    let small_disk = us_store.to_str().expect("temporary directories have plain names");
+    let small_disk = us_store.to_str().unwrap();
     let mount = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c", MOUNT_256_MB, small_disk];
     let serve = authority.prepare_node("us", &peers).await.with_flag("--config", reserve).run_under(&mount);
     let us = Member::start(serve).await;
@@ -293,7 +292,7 @@ async fn stale_node_gets_reads_only_if_no_other_is_left_and_marks_all_of_them() 
     us.node.wait_until_position("film", 600_000).await;
 
     let ballast = PathBuf::from(format!("/proc/{}/root{small_disk}/ballast", us.node.pid()));
-    fs::write(&ballast, vec![0; BALLAST_BYTES]).expect("there is room for it");
+    fs::write(&ballast, vec![0; BALLAST_BYTES]).unwrap();
     wait_until(async || us.node.status().await["disk_full"] == true).await;
     eu.node.store_position("film", 2_467_000).await;
     // If the nodes take turns, every second read is old.
@@ -317,13 +316,13 @@ async fn stale_node_gets_reads_only_if_no_other_is_left_and_marks_all_of_them() 
     for response in responses {
         let url = response.url().clone();
         assert!(response.headers().contains_key("playmark-stale"), "{url}");
-        assert_eq!(response.json::<Value>().await.expect("it is JSON")["stale"], true, "{url}");
+        assert_eq!(response.json::<Value>().await.unwrap()["stale"], true, "{url}");
     }
     for path in ["/v1/profiles/ada/export", "/v1/profiles/ada/settings", "/v1/changes"] {
         assert!(proxy.get(path).await.headers().contains_key("playmark-stale"), "{path}");
     }
     let mut events = proxy.get("/v1/profiles/ada/events").await;
-    let first = with_timeout(events.chunk()).await.expect("it is open").expect("a piece");
+    let first = with_timeout(events.chunk()).await.unwrap().unwrap();
     assert!(String::from_utf8_lossy(&first).contains("event: stale"), "{first:?}");
 }
 
@@ -333,9 +332,9 @@ async fn full_disk_and_killed_node_cost_no_request_behind_nginx() {
     let eu = Member::start(authority.prepare_node("eu", &[]).await).await;
     let peers = [("eu", eu.serve.replication_address())];
     let reserve = authority.certs_dir().join("disk.toml");
-    fs::write(&reserve, "disk_reserve_mb = 64").expect("a file can be written");
+    fs::write(&reserve, "disk_reserve_mb = 64").unwrap();
     let us_store = authority.home_dir("us").join("data/store");
-    let small_disk = us_store.to_str().expect("temporary directories have plain names");
+    let small_disk = us_store.to_str().unwrap();
     let mount = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c", MOUNT_256_MB, small_disk];
     let serve = authority.prepare_node("us", &peers).await.with_flag("--config", reserve).run_under(&mount);
     let us = Member::start(serve).await;
@@ -348,7 +347,7 @@ async fn full_disk_and_killed_node_cost_no_request_behind_nginx() {
     }
 
     let ballast = PathBuf::from(format!("/proc/{}/root{small_disk}/ballast", us.node.pid()));
-    fs::write(&ballast, vec![0; BALLAST_BYTES]).expect("there is room for it");
+    fs::write(&ballast, vec![0; BALLAST_BYTES]).unwrap();
     wait_until(async || us.node.status().await["disk_full"] == true).await;
     players.wait_for_heartbeats(2).await;
     ap.node.kill().await;
@@ -359,7 +358,7 @@ async fn full_disk_and_killed_node_cost_no_request_behind_nginx() {
 
     // The node tells nginx not to buffer a stream, which would hold the first event back.
     let mut events = proxy.get("/v1/profiles/ada/events").await;
-    assert!(with_timeout(events.chunk()).await.expect("it is open").is_some());
+    assert!(with_timeout(events.chunk()).await.unwrap().is_some());
 }
 
 /// Passes all checks, but ends each other connection after a request has arrived, as a killed node does.
@@ -386,8 +385,8 @@ async fn die_during_each_write(listener: TcpListener, deaths: Arc<AtomicUsize>) 
 #[tokio::test]
 async fn node_that_dies_during_a_request_costs_none_whatever_its_size() {
     let (home, node) = Node::start_in_temp_dir().await;
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let dying = listener.local_addr().expect("it is bound").to_string();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let dying = listener.local_addr().unwrap().to_string();
     let deaths = Arc::<AtomicUsize>::default();
     let mut tasks = JoinSet::new();
     tasks.spawn(die_during_each_write(listener, Arc::clone(&deaths)));
@@ -400,8 +399,8 @@ async fn node_that_dies_during_a_request_costs_none_whatever_its_size() {
         );
         let before = deaths.load(Ordering::Relaxed);
         while deaths.load(Ordering::Relaxed) < before + 3 {
-            let mut stream = TcpStream::connect(proxy.address).await.expect("HAProxy listens");
-            stream.write_all(head.as_bytes()).await.expect("it is open");
+            let mut stream = TcpStream::connect(proxy.address).await.unwrap();
+            stream.write_all(head.as_bytes()).await.unwrap();
             // Many clients send the body in a second packet. After this, HAProxy has read the first.
             proxy.get("/healthz").await;
             let _ = stream.write_all(body.as_bytes()).await;

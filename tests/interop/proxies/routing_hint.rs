@@ -29,8 +29,8 @@ struct Server {
 
 impl Server {
     async fn start(name: &'static str) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("it listens");
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
         let is_ready = Arc::new(AtomicBool::new(true));
         let readiness = Arc::clone(&is_ready);
         let router = Router::new().fallback(move |request: Request| {
@@ -47,8 +47,8 @@ impl Server {
 fn write_cells(home: &Path, a: &[String], b: &[String]) -> String {
     let file = home.join("cells.toml");
     let text = [cell_entry("a", "0-2047", a), cell_entry("b", "2048-4095", b)].concat();
-    fs::write(&file, text).expect("a file can be written");
-    file.to_str().expect("temporary directories have plain names").to_owned()
+    fs::write(&file, text).unwrap();
+    file.to_str().unwrap().to_owned()
 }
 
 /// Waits until reads and writes with this query both reach exactly these servers.
@@ -61,9 +61,9 @@ async fn wait_until_routed(proxy: &HttpClient, query: &str, servers: &[&str]) {
         let mut writers = BTreeSet::new();
         for _ in 0..12 {
             let read = proxy.get(&format!("/v1/profiles/ada/history{query}")).await;
-            readers.insert(read.text().await.expect("it is text"));
+            readers.insert(read.text().await.unwrap());
             let write = proxy.post(&format!("/v1/heartbeats{query}"), "text/plain", "{}").await;
-            writers.insert(write.text().await.expect("it is text"));
+            writers.insert(write.text().await.unwrap());
         }
         readers == expected && writers == expected
     })
@@ -72,7 +72,7 @@ async fn wait_until_routed(proxy: &HttpClient, query: &str, servers: &[&str]) {
 
 #[tokio::test]
 async fn hint_chooses_the_ready_nodes_of_its_cell_or_else_any() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let a1 = Server::start("a1").await;
     let a2 = Server::start("a2").await;
     let b = Server::start("b").await;
@@ -95,13 +95,13 @@ async fn hint_chooses_the_ready_nodes_of_its_cell_or_else_any() {
 
 #[tokio::test]
 async fn haproxy_accepts_the_configuration_for_all_forms_of_addresses() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let shared = "http://127.0.0.1".to_owned();
     let file = write_cells(home.path(), &["http://[fd00::1]:7080".to_owned(), shared.clone()], &[shared]);
     for nodes in [["--node", "[fd00::1]:7080"], ["--cells", &file]] {
         let arguments = ["generate", "haproxy", nodes[0], nodes[1], "--fallback", "[fd00::2]:7080"];
         let configuration = home.path().join("haproxy.cfg");
-        fs::write(&configuration, playmark(arguments).await.expect_success()).expect("a file can be written");
+        fs::write(&configuration, playmark(arguments).await.expect_success()).unwrap();
         let output = Command::new("haproxy").arg("-c").arg("-f").arg(&configuration).output().await;
         let output = output.expect("HAProxy is installed");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

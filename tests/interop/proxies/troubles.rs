@@ -61,7 +61,7 @@ impl Tutorial {
         let mut start = async |region| {
             let serve = authority.prepare_node(region, &peers).await;
             let store = serve.store();
-            let store = store.to_str().expect("temporary directories have plain names");
+            let store = store.to_str().unwrap();
             let mount = ["unshare", "--user", "--map-root-user", "--mount", "sh", "-c", MOUNT_256_MB, store];
             let serve = serve.with_lines(&config(&published, "")).with_setting("http.drain_s", "7");
             let member = Member::start(serve.run_under(&mount)).await;
@@ -108,7 +108,7 @@ impl Tutorial {
     /// Restarts `eu` with these further lines of configuration. It loses its store, but not its other files.
     async fn restart_eu(&mut self, lines: &str) {
         let file = self.eu.serve.home().join("playmark.toml");
-        fs::write(file, config(&self.published, lines)).expect("a file can be written");
+        fs::write(file, config(&self.published, lines)).unwrap();
         self.eu.restart("INT").await;
     }
 
@@ -133,7 +133,7 @@ fn claims() -> Value {
 
 fn fill_disk(member: &Member) -> PathBuf {
     let ballast = format!("/proc/{}/root{}/ballast", member.node.pid(), member.serve.store().display());
-    fs::write(&ballast, vec![0; BALLAST_BYTES]).expect("there is room for it");
+    fs::write(&ballast, vec![0; BALLAST_BYTES]).unwrap();
     ballast.into()
 }
 
@@ -142,7 +142,7 @@ async fn wait_until_failing(member: &Member, check: &str, words: &str) {
     let node = HttpClient::new(member.node.admin_address);
     wait_until(async || {
         let response = node.get(check).await;
-        response.status() == 503 && response.text().await.expect("it is text").contains(words)
+        response.status() == 503 && response.text().await.unwrap().contains(words)
     })
     .await;
 }
@@ -231,7 +231,7 @@ async fn full_disk_fails_no_request() {
     wait_until_failing(&tutorial.eu, "/readyz", "its disk is full").await;
     tutorial.expect_incident("The disk is full").await;
     viewers.wait_for_requests().await;
-    fs::remove_file(ballast).expect("it is there");
+    fs::remove_file(ballast).unwrap();
     tutorial.wait_until_eu_is_used().await;
     viewers.expect_no_failure().await;
 }
@@ -283,7 +283,7 @@ async fn wrong_file_of_cells_fails_no_request() {
     let file = tutorial.authority.dir().join("cells.toml");
     let urls = [NO_URL.to_owned()];
     let cells = cell_entry("demo", "0-2047", &urls) + &cell_entry("other", "2048-4095", &urls);
-    fs::write(&file, cells).expect("a file can be written");
+    fs::write(&file, cells).unwrap();
     tutorial.restart_eu(&format!("cells_file = '{}'", file.display())).await;
     wait_until_failing(&tutorial.eu, "/readyz/reads", "cells_file").await;
     viewers.wait_for_requests().await;
@@ -313,7 +313,7 @@ async fn restart_without_the_issuer_fails_no_request() {
     tutorial.restart_eu("").await;
     tutorial.wait_until_eu_is_used().await;
 
-    fs::remove_file(saved_keys).expect("it is there");
+    fs::remove_file(saved_keys).unwrap();
     tutorial.restart_eu("").await;
     for check in ["/readyz", "/readyz/reads?fresh=true"] {
         wait_until_failing(&tutorial.eu, check, "the issuer's keys").await;
@@ -331,7 +331,7 @@ async fn wait_until_no_node_is_ready(tutorial: &Tutorial, words: &str) {
     }
     let log = tutorial.authority.dir().join("haproxy.log");
     let message = "backend 'playmark' has no server available";
-    wait_until(async || fs::read_to_string(&log).expect("it exists").contains(message)).await;
+    wait_until(async || fs::read_to_string(&log).unwrap().contains(message)).await;
 }
 
 #[tokio::test]
@@ -384,7 +384,7 @@ async fn nodes_whose_disks_are_all_slow_step_aside_once_and_fail_no_request() {
 
     // Without viewers, the verdict must outlast the 10 s that a fast disk needs to clear it.
     let operator = eu.node.with_bearer(&tutorial.issuer.sign("EdDSA", "one", &claims()));
-    let stalled_ms = async || operator.status_view().await.stalled.expect("the disk is slow").duration_ms;
+    let stalled_ms = async || operator.status_view().await.stalled.unwrap().duration_ms;
     let idle_from_ms = stalled_ms().await;
     wait_until(async || {
         sleep(VIEWER_PAUSE).await;
@@ -407,7 +407,7 @@ async fn nodes_that_all_lack_the_keys_still_serve_open_sessions() {
     let session = tutorial.proxy.open_session("film").await;
     tutorial.published.set_response("503 Service Unavailable", "");
     for region in ["eu", "us", "ap"] {
-        fs::remove_file(tutorial.saved_keys(region).await).expect("it is there");
+        fs::remove_file(tutorial.saved_keys(region).await).unwrap();
     }
     for member in [&mut tutorial.us, &mut tutorial.ap, &mut tutorial.eu] {
         member.restart("INT").await;
@@ -442,7 +442,7 @@ async fn rejected_requests_of_a_client_make_no_node_unready() {
     for member in tutorial.members() {
         assert_eq!(member.node.get("/readyz").await.status(), StatusCode::OK);
     }
-    let log = fs::read_to_string(tutorial.authority.dir().join("haproxy.log")).expect("it exists");
+    let log = fs::read_to_string(tutorial.authority.dir().join("haproxy.log")).unwrap();
     let mut removals =
         log.lines().filter(|line| line.contains("Server playmark/") && line.contains("is DOWN"));
     // On a busy machine, a check can time out.

@@ -13,7 +13,7 @@ async fn frozen_cell_fails_only_its_own_viewers() {
     let node = service.cell("a");
     let frozen = service.cell("d");
     let erased = node.delete(&format!("/v1/profiles/{}/titles/other", service.cell("b").profile())).await;
-    let progress = erased.headers()["location"].to_str().expect("it is ASCII");
+    let progress = erased.headers()["location"].to_str().unwrap();
     frozen.signal("STOP").await;
 
     // The others are served while a request waits for the frozen cell.
@@ -38,7 +38,7 @@ async fn frozen_cell_fails_only_its_own_viewers() {
     let in_b = service.cell("b").profile();
     let response = node.post_heartbeat(&json!([to_frozen, heartbeat(&in_b, 5_000_000)])).await;
     assert_eq!(response.status(), StatusCode::SERVICE_UNAVAILABLE);
-    let problem: Value = response.json().await.expect("it is JSON");
+    let problem: Value = response.json().await.unwrap();
     assert_eq!(problem["type"], "/problems/partly-failed");
     assert_eq!(problem["results"][0]["problem"]["status"], 503);
     assert_eq!(problem["results"][1]["result"], "stored");

@@ -21,7 +21,7 @@ const REJECTED: &str = "cannot reload file";
 /// A file with the entries `NAME=SHARDS`, which all lead to one node.
 fn file_for(cells: &str, node: &Node) -> String {
     let urls = [format!("http://{}", node.address)];
-    let entries = cells.split_whitespace().map(|entry| entry.split_once('=').expect("a name and shards"));
+    let entries = cells.split_whitespace().map(|entry| entry.split_once('=').unwrap());
     entries.map(|(name, shards)| cell_entry(name, shards, &urls)).collect()
 }
 
@@ -45,7 +45,7 @@ async fn running_node_rejects_a_wrong_file_and_keeps_the_old_one() {
 
 #[tokio::test]
 async fn cluster_with_data_becomes_the_first_cell_only_with_all_shards() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let serve = ServeCommand::new(home.path()).with_setting("cluster", "demo");
     let node = serve.start().await;
     node.store_heartbeat(&heartbeat("ada", 70_000)).await;
@@ -54,12 +54,12 @@ async fn cluster_with_data_becomes_the_first_cell_only_with_all_shards() {
     node.stop().await;
     let file = home.path().join("cells.toml");
     let serve = serve.with_setting("cells_file", &file);
-    fs::write(&file, &whole).expect("a file can be written");
+    fs::write(&file, &whole).unwrap();
     assert!(serve.expect_failure(2).await.concat().contains("tokens.secret_file"));
 
     let serve = serve.with_setting("tokens.secret_file", home.path().join("data/cluster.secret"));
     for (text, reason) in [(half, "permanently owns 0-4095"), (misordered, "it lists a before this cell")] {
-        fs::write(&file, text).expect("a file can be written");
+        fs::write(&file, text).unwrap();
         let node = serve.start_for_players().await;
         expect_problem(node.post_heartbeat(&heartbeat("ada", 80_000)).await, 503, "unavailable", "").await;
         assert_eq!(node.get("/readyz").await.status(), StatusCode::SERVICE_UNAVAILABLE);
@@ -85,7 +85,7 @@ async fn new_cell_that_is_listed_before_the_old_ones_does_not_serve() {
 async fn cell_with_another_secret_is_an_error_of_the_service_and_not_of_the_viewer() {
     let mut service = Service::start(TWO_CELLS).await;
     let secret = service.home().join("other.secret");
-    fs::write(&secret, "ab".repeat(32)).expect("a file can be written");
+    fs::write(&secret, "ab".repeat(32)).unwrap();
     let cell = service.cell_mut("a");
     cell.nodes.remove(0).stop().await;
     let node = cell.commands[0].clone().with_setting("tokens.secret_file", secret).start().await;
@@ -97,11 +97,11 @@ async fn cell_with_another_secret_is_an_error_of_the_service_and_not_of_the_view
 #[tokio::test]
 #[ignore = "slow"]
 async fn nodes_with_the_same_name_can_share_a_directory_for_backups() {
-    let backups = TempDir::new().expect("a directory can be made");
+    let backups = TempDir::new().unwrap();
     let config = format!("[backup]\ndir = \"{}\"\ninterval_h = 24\nkeep = 1", backups.path().display());
     let mut service = Service::start_with_config("a=0-4095", &config).await;
     let count = |is_wanted: fn(&Path) -> bool| {
-        let entries = fs::read_dir(backups.path()).expect("it exists").flatten();
+        let entries = fs::read_dir(backups.path()).unwrap().flatten();
         entries.filter(|entry| is_wanted(&entry.path())).count()
     };
     let is_backup: fn(&Path) -> bool = |path| path.is_dir() && path.extension().is_none();
@@ -112,11 +112,11 @@ async fn nodes_with_the_same_name_can_share_a_directory_for_backups() {
     wait_until(async || count(is_backup) == 2).await;
 
     // The new cell has made its first backup when it had the data, and not while it was empty.
-    let listed = list_backups(backups.path(), "eu-1", "b").expect("it can be read");
-    let home = TempDir::new().expect("a directory can be made");
+    let listed = list_backups(backups.path(), "eu-1", "b").unwrap();
+    let home = TempDir::new().unwrap();
     let data = home.path().join("data");
-    let backup = listed.values().next().expect("it has one");
-    let [from, to] = [backup, &data].map(|path| path.to_str().expect("a plain name"));
+    let backup = listed.values().next().unwrap();
+    let [from, to] = [backup, &data].map(|path| path.to_str().unwrap());
     playmark(["restore", "--from", from, "--data-dir", to, "--last-copy"]).await.expect_success();
     let restored = ServeCommand::new(home.path()).with_setting("cluster", "b").start_for_players().await;
     assert_eq!(restored.position("film").await, Some(70_000));
@@ -148,17 +148,13 @@ async fn address_of_another_cell_is_reported_as_such() {
 
 #[tokio::test]
 async fn node_refuses_foreign_profiles_below_all_routing() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let node = start_in_process(&home);
     let handle = node.handle();
-    let title = TitleId::parse("ada", "film").expect("both are ids");
+    let title = TitleId::parse("ada", "film").unwrap();
     let shard = title.profile.shard();
-    let shards = ShardRange::new(shard + 1, 4_095).expect("it is not the last shard");
-    handle
-        .cell()
-        .write_descriptor(&CellDescriptor { shards, ..CellDescriptor::default() })
-        .await
-        .expect("the store works");
+    let shards = ShardRange::new(shard + 1, 4_095).unwrap();
+    handle.cell().write_descriptor(&CellDescriptor { shards, ..CellDescriptor::default() }).await.unwrap();
     let write = Write { key: title.key(TOMBSTONE), stamp: Stamp::default(), value: [].into() };
     assert_eq!(
         handle.operator().write(vec![write], DurabilityLevel::Process).await,
@@ -167,5 +163,5 @@ async fn node_refuses_foreign_profiles_below_all_routing() {
     assert!(matches!(handle.profiles().title(&title), Err(ReadError::ForeignProfile)));
     assert!(matches!(handle.profiles().titles(&title.profile, None, 1), Err(ReadError::ForeignProfile)));
     assert!(matches!(handle.profiles().register(&title.key(TOMBSTONE)), Err(ReadError::ForeignProfile)));
-    node.shut_down().await.expect("it ends in order");
+    node.shut_down().await.unwrap();
 }

@@ -29,16 +29,16 @@ use crate::transport::wan_emulator::WanEmulator;
 
 #[tokio::test]
 async fn node_refuses_the_restored_backup_of_another_cell() {
-    let backups = TempDir::new().expect("a directory can be made");
+    let backups = TempDir::new().unwrap();
     let config = format!("[backup]\ndir = \"{}\"", backups.path().display());
     let mut service = Service::start_with_config(TWO_CELLS, &config).await;
     let profile = service.cell("b").profile();
     service.cell("b").store_heartbeat(&heartbeat(&profile, 70_000)).await;
     let output = service.cell("b").run_command(&["backup"]).await.expect_success();
-    let backup = output.split_once(": ").expect("it says where it is").0;
-    let spare = TempDir::new().expect("a directory can be made");
+    let backup = output.split_once(": ").unwrap().0;
+    let spare = TempDir::new().unwrap();
     let data = spare.path().join("data");
-    let to = data.to_str().expect("a plain name");
+    let to = data.to_str().unwrap();
     playmark(["restore", "--from", backup, "--data-dir", to, "--last-copy"]).await.expect_success();
     let before = file_sizes(&data.join("store"));
 
@@ -59,7 +59,7 @@ async fn node_refuses_the_restored_backup_of_another_cell() {
     let node = ServeCommand::new(spare.path()).with_setting("cluster", "b").start_for_players().await;
     let export = node.get(&format!("/v1/profiles/{profile}/export")).await;
     assert_eq!(export.status(), StatusCode::OK);
-    assert!(export.text().await.expect("it is text").contains("70000"));
+    assert!(export.text().await.unwrap().contains("70000"));
     let foreign = node.get(&format!("/v1/profiles/{}/export", cell.profile())).await;
     assert_eq!(foreign.status(), StatusCode::SERVICE_UNAVAILABLE);
 }
@@ -126,7 +126,7 @@ async fn split_refuses_a_new_cell_that_has_served_without_the_old_one() {
     let urls = [format!("http://{}", service.cell("b").address)];
     let file = service.home().join("new-cells.toml");
     let list = cell_entry("a", "0-2047", &urls) + &cell_entry("b", "2048-4095", &urls);
-    fs::write(&file, list).expect("a file can be written");
+    fs::write(&file, list).unwrap();
     let data = service.home().join("other-disk");
     let cell = service.cell_mut("a");
     cell.nodes.remove(0).stop().await;
@@ -182,7 +182,7 @@ async fn waiting_reads_of_some_viewers_leave_permits_for_others() {
     let mut reads: FuturesUnordered<_> = (0..200).map(|_| a.try_get(&never)).collect();
     loop {
         // A node that may open only 1,024 files closes some of these connections.
-        let Some(response) = reads.next().await.expect("not all of them get a permit") else { continue };
+        let Some(response) = reads.next().await.unwrap() else { continue };
         if response.status() != StatusCode::OK {
             let problem =
                 expect_problem(response, 429, "too-many-requests", "beyond the viewer's share").await;
@@ -195,8 +195,8 @@ async fn waiting_reads_of_some_viewers_leave_permits_for_others() {
 
 /// Starts a web server that answers 200 to everything, and returns its address.
 async fn serve_anything(has_seen_viewer: Arc<AtomicBool>) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
-    let address = listener.local_addr().expect("it is bound");
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
     let router = Router::new().fallback(move |request: Request| {
         has_seen_viewer.fetch_or(!matches!(request.uri().path(), "/readyz" | "/healthz"), Relaxed);
         async { "{}" }
@@ -207,8 +207,8 @@ async fn serve_anything(has_seen_viewer: Arc<AtomicBool>) -> SocketAddr {
 
 /// Returns an address whose new connections lead to its current owner.
 async fn serve_address(owner: watch::Receiver<SocketAddr>) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
-    let address = listener.local_addr().expect("it is bound");
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
         while let Ok((mut client, _)) = listener.accept().await {
             let owner = *owner.borrow();
@@ -221,10 +221,9 @@ async fn serve_address(owner: watch::Receiver<SocketAddr>) -> SocketAddr {
 }
 
 fn file_sizes(directory: &Path) -> Vec<(String, u64)> {
-    let entries = fs::read_dir(directory).expect("it exists").flatten();
-    let mut sizes: Vec<_> = entries
-        .map(|entry| (entry.path().display().to_string(), entry.metadata().expect("it exists").len()))
-        .collect();
+    let entries = fs::read_dir(directory).unwrap().flatten();
+    let mut sizes: Vec<_> =
+        entries.map(|entry| (entry.path().display().to_string(), entry.metadata().unwrap().len())).collect();
     sizes.sort();
     sizes
 }

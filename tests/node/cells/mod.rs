@@ -22,7 +22,7 @@ fn heartbeat(profile: &str, position_ms: u64) -> Value {
 async fn position(node: &HttpClient, profile: &str) -> Option<u64> {
     let response = node.get(&resume_point_path(profile, "film")).await;
     assert_eq!(response.status(), StatusCode::OK, "{profile}");
-    response.json::<Value>().await.expect("it is JSON")["position_ms"].as_u64()
+    response.json::<Value>().await.unwrap()["position_ms"].as_u64()
 }
 
 /// The profiles in the feed of a cell, which has all that it stores.
@@ -32,16 +32,15 @@ async fn stored_profiles(node: &HttpClient, cell: &str) -> Vec<String> {
     // On a busy machine, even a short page can run out of time.
     loop {
         let response = node.get(&format!("/v1/changes?cell={cell}&cursor={cursor}")).await;
-        response.headers()["playmark-cursor"].to_str().expect("it is ASCII").clone_into(&mut cursor);
-        let page = response.text().await.expect("it is text");
+        response.headers()["playmark-cursor"].to_str().unwrap().clone_into(&mut cursor);
+        let page = response.text().await.unwrap();
         if page.is_empty() {
             break;
         }
         lines.push_str(&page);
     }
-    let changes = lines.lines().map(|line| serde_json::from_str::<Value>(line).expect("it is JSON"));
-    let mut profiles: Vec<_> =
-        changes.map(|change| change["profile"].as_str().expect("a text").to_owned()).collect();
+    let changes = lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let mut profiles: Vec<_> = changes.map(|change| change["profile"].as_str().unwrap().to_owned()).collect();
     profiles.sort();
     profiles.dedup();
     profiles

@@ -29,7 +29,7 @@ async fn mixed_batch_is_stored_in_the_cell_of_each_profile() {
     let response = service.cell("a").post_heartbeat(&json!(heartbeats)).await;
     assert_eq!(response.status(), StatusCode::OK);
     assert_eq!(response.headers().get("playmark-cell"), None);
-    let body: Value = response.json().await.expect("it is JSON");
+    let body: Value = response.json().await.unwrap();
     for (index, profile) in profiles.iter().enumerate() {
         let point = service.cell("d").get_json(&resume_point_path(profile, "film")).await;
         assert_eq!(point["position_ms"], 100_000 + index, "{profile}");
@@ -66,7 +66,7 @@ async fn viewer_over_the_write_limit_does_not_fail_a_mixed_batch() {
     assert_eq!(node.post_heartbeat(&json!(vec![&eve; 500])).await.status(), StatusCode::OK);
     let response = node.post_heartbeat(&json!([ada, eve])).await;
     assert_eq!(response.status(), StatusCode::OK);
-    let body: Value = response.json().await.expect("it is JSON");
+    let body: Value = response.json().await.unwrap();
     assert_eq!(body["results"][0]["result"], "stored");
     assert_eq!(body["results"][1]["problem"]["status"], 429);
 
@@ -81,7 +81,7 @@ async fn mixed_lines_keep_their_errors_tokens_and_headers() {
     let in_b = service.cell("b").profile();
     let opened = node.post_json("/v1/sessions", &json!({ "profile": in_b, "content": "film" })).await;
     assert_eq!(opened.headers()["playmark-cell"], "b");
-    let session: Value = opened.json().await.expect("it is JSON");
+    let session: Value = opened.json().await.unwrap();
     let mut with_bad_rate = heartbeat(&node.profile(), 70_000);
     with_bad_rate["rate"] = json!("fast");
     let lines = [
@@ -95,8 +95,8 @@ async fn mixed_lines_keep_their_errors_tokens_and_headers() {
     assert_eq!(response.headers()["playmark-durability"], "synced");
     assert_eq!(response.headers()["playmark-ignored"], "rate, token");
     assert!(response.headers().contains_key("playmark-heartbeat-interval-ms"));
-    let body: Value = response.json().await.expect("it is JSON");
-    let results = body["results"].as_array().expect("a list").iter();
+    let body: Value = response.json().await.unwrap();
+    let results = body["results"].as_array().unwrap().iter();
     let outcomes: Vec<_> =
         results.map(|it| it["problem"]["type"].as_str().or(it["result"].as_str())).collect();
     assert_eq!(outcomes, ["/problems/invalid", "stored", "/problems/invalid-token", "stored"].map(Some));
@@ -115,9 +115,8 @@ async fn mixed_import_counts_all_rows_and_keeps_their_lines() {
     let future_ms = 4_000_000_000_000;
     let lines = [row(&in_b, past_ms), String::new(), "{".into(), row(&in_a, past_ms), row(&in_b, future_ms)];
     let response = service.cell("a").post("/v1/import", "application/x-ndjson", lines.join("\n")).await;
-    let result: Value = response.json().await.expect("it is JSON");
-    let rejected: Vec<_> =
-        result["rejected"].as_array().expect("a list").iter().map(|row| &row["line"]).collect();
+    let result: Value = response.json().await.unwrap();
+    let rejected: Vec<_> = result["rejected"].as_array().unwrap().iter().map(|row| &row["line"]).collect();
     assert_eq!((&result["stored"], rejected), (&json!(2), vec![&json!(3), &json!(5)]));
     assert_eq!(stored_profiles(service.cell("a"), "b").await, [in_b]);
 }
@@ -125,12 +124,12 @@ async fn mixed_import_counts_all_rows_and_keeps_their_lines() {
 #[tokio::test]
 async fn both_spellings_of_an_id_reach_one_cell() {
     let service = Service::start(TWO_CELLS).await;
-    let is_in_a = |text: &str| ProfileId::parse(text).expect("an id").shard() < 2_048;
+    let is_in_a = |text: &str| ProfileId::parse(text).unwrap().shard() < 2_048;
     // A router that did not normalise would send these two to different cells.
     let (composed, decomposed) = (0..1_000)
         .map(|number| (format!("zo\u{eb} {number}"), format!("zoe\u{308} {number}")))
         .find(|(composed, decomposed)| is_in_a(composed) != is_in_a(decomposed))
-        .expect("every second one differs");
+        .unwrap();
     let others = ["a", "b"].map(|name| heartbeat(&service.cell(name).profile(), 61_000));
     let batch = json!([others[0], heartbeat(&decomposed, 90_000), others[1]]);
     for name in ["a", "b"] {
@@ -147,7 +146,7 @@ async fn closed_account_stays_closed_at_every_cell() {
     let profile = b.profile();
     let account = format!("/v1/profiles/{profile}/account");
     let closed = a.delete(&account).await;
-    let progress = closed.headers()["location"].to_str().expect("it is ASCII").to_owned();
+    let progress = closed.headers()["location"].to_str().unwrap().to_owned();
     for node in [a, b] {
         expect_problem(node.post_heartbeat(&heartbeat(&profile, 70_000)).await, 410, "erased", "").await;
         wait_until(async || node.get_json(&progress).await["complete"] == true).await;
@@ -164,11 +163,11 @@ async fn sync_rejects_only_the_items_of_another_profile() {
     let mut heartbeats = Vec::new();
     for name in ["a", "b"] {
         let request = json!({ "profile": service.cell(name).profile(), "content": "film" });
-        let session: Value = node.post_json("/v1/sessions", &request).await.json().await.expect("it is JSON");
+        let session: Value = node.post_json("/v1/sessions", &request).await.json().await.unwrap();
         heartbeats.push(session_heartbeat(&session, 1, 80_000, "playing"));
     }
     let request = json!({ "profile": service.cell("b").profile(), "heartbeats": heartbeats });
-    let result: Value = node.post_json("/v1/sync", &request).await.json().await.expect("it is JSON");
+    let result: Value = node.post_json("/v1/sync", &request).await.json().await.unwrap();
     assert_eq!(result["heartbeats"][0]["problem"]["field"], "profile");
     assert_eq!(result["heartbeats"][1]["result"], "stored");
 }
@@ -208,7 +207,7 @@ async fn client_cannot_act_as_a_node() {
     expect_problem(node.get_with_header(&path, "playmark-forwarded", &forged).await, 403, "forbidden", "")
         .await;
     let steps = format!("http://{}/v1/admin/cells/a/steps", node.address);
-    let response = direct_client().post(steps).send().await.expect("the node answers");
+    let response = direct_client().post(steps).send().await.unwrap();
     expect_problem(response, 404, "not-found", "").await;
 }
 
@@ -218,7 +217,7 @@ async fn cell_counts_the_address_of_the_client_and_not_of_the_node() {
     let service = Service::start_with_config(TWO_CELLS, config).await;
     let path = resume_point_path(&service.cell("b").profile(), "film");
     let response = service.cell("a").get_with_header(&path, "x-forwarded-for", "203.0.113.9").await;
-    let request_id = response.headers()["x-request-id"].to_str().expect("it is ASCII");
+    let request_id = response.headers()["x-request-id"].to_str().unwrap();
     service.cell("b").wait_until_logged(&[request_id, "client=203.0.113.9"]).await;
 }
 
@@ -226,8 +225,8 @@ async fn cell_counts_the_address_of_the_client_and_not_of_the_node() {
 async fn signature_of_a_step_is_valid_for_no_other() {
     let service = Service::start(TWO_CELLS).await;
     // It stands between the two cells.
-    let eavesdropper = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
-    let urls = [format!("http://{}", eavesdropper.local_addr().expect("it is bound"))];
+    let eavesdropper = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let urls = [format!("http://{}", eavesdropper.local_addr().unwrap())];
     let file = cell_entry("a", "0-2047", &urls) + &cell_entry("b", "2048-4095", &urls);
     service.cell("a").reload(&service.file(), &file, "cells.toml").await;
     let header = tokio::select! {
@@ -239,7 +238,7 @@ async fn signature_of_a_step_is_valid_for_no_other() {
     let read = CellStep::Read { from: ReadFrom::Titles(None), pass: Pass::First };
     for (step, expected) in [(status, StatusCode::OK), (read, StatusCode::FORBIDDEN)] {
         let request = direct_client().post(&url).header("playmark-forwarded", &header);
-        let response = request.body(encode_named(STEP_FORMAT, &step)).send().await.expect("the node answers");
+        let response = request.body(encode_named(STEP_FORMAT, &step)).send().await.unwrap();
         assert_eq!(response.status(), expected, "{step:?}");
     }
 }
@@ -250,7 +249,7 @@ async fn overhear_signature(listener: &TcpListener, node: SocketAddr) -> String 
     loop {
         tokio::select! {
             accepted = listener.accept() => {
-                connections.spawn(overhear_connection(accepted.expect("loopback does not fail").0, node));
+                connections.spawn(overhear_connection(accepted.unwrap().0, node));
             }
             Some(Ok(Some(header))) = connections.join_next() => return header,
         }
@@ -259,7 +258,7 @@ async fn overhear_signature(listener: &TcpListener, node: SocketAddr) -> String 
 
 /// The same for one connection. `None` if it ends without a step.
 async fn overhear_connection(mut client: TcpStream, node: SocketAddr) -> Option<String> {
-    let mut upstream = TcpStream::connect(node).await.expect("the node listens");
+    let mut upstream = TcpStream::connect(node).await.unwrap();
     let (requests, mut to_client) = client.split();
     let (mut responses, mut to_node) = upstream.split();
     let overhear = async {

@@ -43,7 +43,7 @@ async fn split_waits_for_a_new_node_with_a_full_disk_and_names_it() {
     new.nodes.push(full.start().await);
     service.distribute_file().await;
 
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let old = HttpClient::clone(service.cell("demo"));
     let (output, ()) =
         tokio::join!(old.run_script(home.path(), "playmark reshard --from demo >output"), async {
@@ -145,19 +145,19 @@ async fn backup_from_before_a_split_gets_the_erasures_of_the_new_cells() {
     service.cell("a").delete(&format!("/v1/profiles/{closed}/account")).await;
     wait_until(async || find_log(backups.path(), &closed).is_some()).await;
     let backup_of_a = back_up(service.cell("a")).await;
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let output = playmark(restore(&backup_of_a, &home.path().join("a"))).await.expect_success();
     assert!(output.contains("applied 0"), "the profile belongs to another cell: {output}");
     back_up(service.cell("b")).await;
     drop(service);
 
     let data = home.path().join("data");
-    let log = find_log(backups.path(), &closed).expect("it was found before");
+    let log = find_log(backups.path(), &closed).unwrap();
     let hidden = log.with_extension("hidden");
-    fs::rename(&log, &hidden).expect("it is ours");
+    fs::rename(&log, &hidden).unwrap();
     let error = playmark(restore(&backup, &data)).await.expect_failure(2);
     assert!(error.contains("no erasure log for cluster b"), "{error}");
-    fs::rename(&hidden, &log).expect("it is ours");
+    fs::rename(&hidden, &log).unwrap();
     playmark(restore(&backup, &data)).await.expect_success();
     let node = ServeCommand::new(home.path()).with_setting("cluster", "demo").start_for_players().await;
     assert_eq!(position(&node, &kept).await, Some(70_000));
@@ -165,14 +165,14 @@ async fn backup_from_before_a_split_gets_the_erasures_of_the_new_cells() {
 }
 
 async fn start_with_backups() -> (TempDir, Service) {
-    let backups = TempDir::new().expect("a directory can be made");
+    let backups = TempDir::new().unwrap();
     let config = format!("[backup]\ndir = \"{}\"", backups.path().display());
     (backups, Service::start_with_config("demo=0-4095", &config).await)
 }
 
 async fn back_up(node: &Node) -> PathBuf {
     let output = node.run_command(&["backup"]).await.expect_success();
-    output.split_once(": ").expect("it says where it is").0.into()
+    output.split_once(": ").unwrap().0.into()
 }
 
 /// Destroys the only node of a cell, and starts it from a backup.
@@ -180,19 +180,19 @@ async fn restore_cell(service: &mut Service, name: &str, backup: &Path) {
     let cell = service.cell_mut(name);
     cell.nodes.remove(0).kill().await;
     let data = cell.commands[0].store().with_file_name("");
-    fs::remove_dir_all(&data).expect("it is ours");
+    fs::remove_dir_all(&data).unwrap();
     playmark(restore(backup, &data)).await.expect_success();
     cell.nodes.push(cell.commands[0].start_for_players().await);
 }
 
 fn restore<'a>(backup: &'a Path, data: &'a Path) -> [&'a str; 6] {
-    let [from, to] = [backup, data].map(|path| path.to_str().expect("a plain name"));
+    let [from, to] = [backup, data].map(|path| path.to_str().unwrap());
     ["restore", "--from", from, "--data-dir", to, "--last-copy"]
 }
 
 /// The erasure log that names a profile.
 fn find_log(backups: &Path, profile: &str) -> Option<PathBuf> {
-    let mut files = fs::read_dir(backups).expect("it exists").flatten().map(|entry| entry.path());
+    let mut files = fs::read_dir(backups).unwrap().flatten().map(|entry| entry.path());
     files.find(|file| {
         file.extension().is_some_and(|it| it == "erasures")
             && fs::read_to_string(file).is_ok_and(|text| text.contains(&format!("\"{profile}\"")))

@@ -24,7 +24,7 @@ async fn status_lists_the_cells_and_fails_if_one_has_failed() {
         assert!(text.contains(part), "{part} is not in\n{text}");
     }
     let [json, _] = node.run_command(&["status", "--json"]).await.expect_code(1);
-    let json: Value = serde_json::from_str(&json).expect("it is JSON");
+    let json: Value = serde_json::from_str(&json).unwrap();
     assert_eq!(json["cells"][0]["state"], "serving");
     assert!(json["cells"][1]["error"].is_string(), "{json}");
     let bundle = node.run_command(&["support-bundle"]).await.expect_success();
@@ -80,7 +80,7 @@ async fn node_without_its_file_fails_the_status_and_raises_an_alarm() {
 
 #[tokio::test]
 async fn single_cluster_never_mentions_cells() {
-    let backups = TempDir::new().expect("a directory can be made");
+    let backups = TempDir::new().unwrap();
     let (_home, node) = Node::start_with_config(&backup_config(&backups)).await;
     node.store_heartbeat(&heartbeat("ada")).await;
     let mut texts = vec![node.get_text("/metrics").await, node.get_text("/v1/admin/overview").await];
@@ -104,7 +104,7 @@ async fn verify_rejects_nodes_of_different_cells() {
 
 #[tokio::test]
 async fn init_and_backup_say_what_a_new_cell_lacks() {
-    let backups = TempDir::new().expect("a directory can be made");
+    let backups = TempDir::new().unwrap();
     let mut service = Service::start_with_config("demo=0-4095", &backup_config(&backups)).await;
     service.cell("demo").store_heartbeat(&heartbeat("ada")).await;
     service.add_cells(TWO_CELLS).await;
@@ -124,8 +124,8 @@ async fn import_compare_and_export_work_through_any_node() {
         let _ = writeln!(rows, "{profile},film,600,5400,1700000000");
     }
     let path = service.home().join("old.csv");
-    let file = path.to_str().expect("temporary directories have plain names");
-    fs::write(file, &rows).expect("a file can be written");
+    let file = path.to_str().unwrap();
+    fs::write(file, &rows).unwrap();
     a.run_command(&["import", file]).await.expect_success();
     for node in [a, b] {
         node.run_command(&["compare", file]).await.expect_success();
@@ -138,10 +138,9 @@ async fn import_compare_and_export_work_through_any_node() {
 
     // An export of one cell goes into a profile of the other.
     let path = service.home().join("export.ndjson");
-    let export = path.to_str().expect("temporary directories have plain names");
-    fs::write(export, b.get_text(&format!("/v1/profiles/{}/export", a.profile())).await)
-        .expect("it can be written");
-    let copy = b.profiles().nth(5).expect("there is no end");
+    let export = path.to_str().unwrap();
+    fs::write(export, b.get_text(&format!("/v1/profiles/{}/export", a.profile())).await).unwrap();
+    let copy = b.profiles().nth(5).unwrap();
     a.run_command(&["import", export, "--profile", &copy]).await.expect_success();
     let point = a.get_json(&format!("/v1/profiles/{copy}/resume-points/film")).await;
     assert_eq!(point["position_ms"], 600_000);

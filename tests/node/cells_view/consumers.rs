@@ -35,5 +35,5 @@ async fn export_with_a_cursor_fails_at_a_node_that_lacks_the_erasure() {
 }
 
 async fn cursor(node: &HttpClient) -> String {
-    node.get("/v1/changes").await.headers()["playmark-cursor"].to_str().expect("it is ASCII").to_owned()
+    node.get("/v1/changes").await.headers()["playmark-cursor"].to_str().unwrap().to_owned()
 }

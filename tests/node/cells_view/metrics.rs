@@ -39,8 +39,8 @@ async fn request_that_a_cell_rejects_counts_as_failed() {
     let urls = [format!("http://{}", node.address)];
     let unfinished = service.file().with_extension("new");
     let text = cell_entry("a", "0-2047", &urls) + &cell_entry("b", "2048-4095", &urls);
-    fs::write(&unfinished, text).expect("a file can be written");
-    fs::rename(unfinished, service.file()).expect("a file can be replaced");
+    fs::write(&unfinished, text).unwrap();
+    fs::rename(unfinished, service.file()).unwrap();
     wait_until(async || {
         node.post_heartbeat(&heartbeat(&service.cell("b").profile())).await;
         value(node, FAILED).await > Some(0)
@@ -50,7 +50,7 @@ async fn request_that_a_cell_rejects_counts_as_failed() {
 
 #[tokio::test]
 async fn filling_cell_has_no_overdue_backup() {
-    let backups = tempfile::TempDir::new().expect("a directory can be made");
+    let backups = tempfile::TempDir::new().unwrap();
     let lines = format!("backup = {{ dir = {:?}, interval_h = 24 }}", backups.path());
     let mut service = Service::start_with_config("demo=0-4095", &lines).await;
     service.add_cells("a=0-4095").await;
@@ -91,7 +91,7 @@ async fn rest_of_line(node: &HttpClient, start: &str) -> Option<String> {
 }
 
 async fn value(node: &HttpClient, series: &str) -> Option<u64> {
-    Some(rest_of_line(node, &format!("{series} ")).await?.parse().expect("it is a whole number"))
+    Some(rest_of_line(node, &format!("{series} ")).await?.parse().unwrap())
 }
 
 async fn has_role(node: &HttpClient, cell: &str, role: &str) -> bool {

@@ -39,6 +39,6 @@ async fn count_entries(node: &Node) -> u64 {
     node.run_command(&["purge"]).await.expect_success();
     node.wait_until_logged(&["index_entries="]).await;
     let log = node.log();
-    let (_, rest) = log.rsplit_once("index_entries=").expect("it was logged");
-    rest.split_whitespace().next().and_then(|count| count.parse().ok()).expect("it is a number")
+    let (_, rest) = log.rsplit_once("index_entries=").unwrap();
+    rest.split_whitespace().next().and_then(|count| count.parse().ok()).unwrap()
 }

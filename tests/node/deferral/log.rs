@@ -14,8 +14,8 @@ async fn start_replays_the_log_up_to_its_torn_end() {
     let position_ms = player.defer(&node).await;
     node.kill().await;
     for file in log_files(&serve) {
-        let bytes = fs::read(&file).expect("it can be read");
-        fs::write(file, [&bytes, &bytes[..bytes.len() - 1]].concat()).expect("it can be written");
+        let bytes = fs::read(&file).unwrap();
+        fs::write(file, [&bytes, &bytes[..bytes.len() - 1]].concat()).unwrap();
     }
     // Also if the node defers nothing any more.
     let node = serve.clone().with_deferral_window_s(0).start().await;
@@ -32,8 +32,8 @@ async fn lost_log_costs_at_most_twelve_seconds_of_a_film() {
     player.position_ms += 11_000;
     assert!(!is_deferred(&node.post_heartbeat(&player.advance("playing")).await));
     node.kill().await;
-    fs::remove_dir_all(log_directory(&serve)).expect("it is ours");
-    let position_ms = serve.start().await.position("film").await.expect("it has one");
+    fs::remove_dir_all(log_directory(&serve)).unwrap();
+    let position_ms = serve.start().await.position("film").await.unwrap();
     assert!(position_ms + 12_000 >= player.position_ms, "{position_ms}");
 }
 
@@ -50,14 +50,14 @@ async fn shutdown_promotes_all_and_leaves_no_log() {
 #[ignore = "slow"]
 async fn heartbeats_are_written_at_once_while_the_log_fails() {
     let (_home, serve, node) = start_node().await;
-    fs::write(log_directory(&serve), []).expect("a file can be written");
+    fs::write(log_directory(&serve), []).unwrap();
     let mut player = Player::start(&node, "film").await;
     let position_ms = player.defer(&node).await;
     assert_eq!(committed_position(&node, "film").await, Some(position_ms));
     assert_eq!(node.status_view().await.deferral_window_ms, 0);
     assert!(!is_deferred(&node.post_heartbeat(&player.advance("playing")).await));
 
-    fs::remove_file(log_directory(&serve)).expect("it is ours");
+    fs::remove_file(log_directory(&serve)).unwrap();
     wait_until(async || node.status_view().await.deferral_window_ms > 0).await;
     player.defer(&node).await;
     assert!(!log_files(&serve).is_empty());
@@ -79,7 +79,7 @@ async fn purge_deletes_the_log_with_an_erased_title_and_keeps_other_positions() 
 
 #[tokio::test]
 async fn restored_store_does_not_replay_the_log_of_its_original() {
-    let [home, restored] = [(); 2].map(|()| TempDir::new().expect("a directory can be made"));
+    let [home, restored] = [(); 2].map(|()| TempDir::new().unwrap());
     let backups = home.path().join("backups");
     let serve =
         ServeCommand::new(home.path()).with_deferral_window_s(10).with_setting("backup.dir", &backups);
@@ -89,10 +89,10 @@ async fn restored_store_does_not_replay_the_log_of_its_original() {
     player.defer(&node).await;
     node.kill().await;
 
-    let mut entries = fs::read_dir(backups).expect("it exists").map(|entry| entry.expect("an entry").path());
-    let backup = entries.find(|path| path.is_dir()).expect("there is a backup");
+    let mut entries = fs::read_dir(backups).unwrap().map(|entry| entry.unwrap().path());
+    let backup = entries.find(|path| path.is_dir()).unwrap();
     let data = restored.path().join("data");
-    let [backup, data] = [&backup, &data].map(|path| path.to_str().expect("it is text"));
+    let [backup, data] = [&backup, &data].map(|path| path.to_str().unwrap());
     playmark(["restore", "--from", backup, "--data-dir", data, "--last-copy"]).await.expect_success();
     let serve_restored = ServeCommand::new(restored.path());
     copy_directory(&log_directory(&serve), &log_directory(&serve_restored)).await;

@@ -56,7 +56,7 @@ fn is_deferred(response: &Response) -> bool {
 }
 
 async fn start_node() -> (TempDir, ServeCommand, Node) {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let serve = ServeCommand::new(home.path()).with_deferral_window_s(10);
     let node = serve.start().await;
     (home, serve, node)
@@ -65,7 +65,7 @@ async fn start_node() -> (TempDir, ServeCommand, Node) {
 /// The committed position of a title. Unlike a request for the profile, the feed promotes nothing.
 async fn committed_position(node: &HttpClient, content: &str) -> Option<u64> {
     let lines = node.get_text("/v1/changes").await;
-    let mut changes = lines.lines().map(|line| serde_json::from_str::<Value>(line).expect("it is JSON"));
+    let mut changes = lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     changes.rfind(|change| change["content"] == content)?["position_ms"].as_u64()
 }
 
@@ -75,5 +75,5 @@ fn log_directory(serve: &ServeCommand) -> PathBuf {
 
 fn log_files(serve: &ServeCommand) -> Vec<PathBuf> {
     let entries = fs::read_dir(log_directory(serve)).into_iter().flatten();
-    entries.map(|entry| entry.expect("it can be read").path()).collect()
+    entries.map(|entry| entry.unwrap().path()).collect()
 }

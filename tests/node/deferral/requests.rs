@@ -37,7 +37,7 @@ async fn pauses_and_requests_for_more_durability_are_written_at_once() {
     let response =
         node.post_json("/v1/heartbeats", &json!([playing, playing, player.advance("paused")])).await;
     assert_eq!(response.headers()["playmark-durability"], "process");
-    let results = response.json::<Value>().await.expect("it is JSON")["results"].take();
+    let results = response.json::<Value>().await.unwrap()["results"].take();
     assert_eq!(results[0], json!({ "result": "stored" }));
     assert_eq!(results[1], json!({ "result": "acknowledged" }));
     assert!(results[2]["dot"].is_string(), "{results}");
@@ -116,7 +116,7 @@ async fn setting_fixes_the_window_which_the_status_and_a_metric_show() {
 
 #[tokio::test]
 async fn heartbeats_that_the_table_cannot_hold_are_written_at_once() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     // A shard then has 8 kB, and a profile is in one shard.
     let node =
         ServeCommand::with_config(home.path(), "memory_mb = 256").with_deferral_window_s(10).start().await;

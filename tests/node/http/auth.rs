@@ -17,7 +17,7 @@ pub(super) async fn open(player: &HttpClient, profile: &str) -> reqwest::Respons
 
 #[tokio::test]
 async fn every_request_needs_a_valid_credential_except_health_checks() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let keys = KeyFile::empty(home.path());
     let key = keys.add_key("gateway", &["play", "read", "write", "events", "admin"], &["*"]).await;
     let node = keys.start_node(home.path()).await;
@@ -49,8 +49,7 @@ async fn every_request_needs_a_valid_credential_except_health_checks() {
     ];
     for value in wrong.iter().filter(|value| **value != format!("Bearer {key}")) {
         let response = node.with_authorization(value).get("/v1/admin/status").await;
-        let challenge =
-            response.headers()[header::WWW_AUTHENTICATE].to_str().expect("it is ASCII").to_owned();
+        let challenge = response.headers()[header::WWW_AUTHENTICATE].to_str().unwrap().to_owned();
         assert!(challenge.contains("invalid_token"), "{value}: {challenge}");
         expect_problem(response, 401, "unauthenticated", value).await;
     }
@@ -71,7 +70,7 @@ async fn every_request_needs_a_valid_credential_except_health_checks() {
 
 #[tokio::test]
 async fn key_allows_only_its_scopes_and_profiles() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let keys = KeyFile::empty(home.path());
     let all = keys.add_key("all", &["play", "admin"], &["*"]).await;
     let ada = keys.add_key("ada", &["play"], &["ada"]).await;
@@ -140,7 +139,7 @@ async fn key_allows_only_its_scopes_and_profiles() {
 
 #[tokio::test]
 async fn write_scope_allows_commands_but_hides_the_resume_point() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let keys = KeyFile::empty(home.path());
     let player = keys.add_key("player", &["play"], &["ada"]).await;
     let writer = keys.add_key("writer", &["write"], &["ada"]).await;
@@ -163,7 +162,7 @@ async fn write_scope_allows_commands_but_hides_the_resume_point() {
     assert_eq!(player.position("metropolis").await, Some(5_000));
     let erased = writer.delete(&title).await;
     assert_eq!(erased.status(), StatusCode::ACCEPTED);
-    let location = erased.headers()[header::LOCATION].to_str().expect("it is ASCII").to_owned();
+    let location = erased.headers()[header::LOCATION].to_str().unwrap().to_owned();
     assert_eq!(writer.get(&location).await.status(), StatusCode::OK);
     expect_problem(player.get(&location).await, 403, "forbidden", "a player").await;
     player.expect_no_position("metropolis").await;
@@ -171,12 +170,12 @@ async fn write_scope_allows_commands_but_hides_the_resume_point() {
 
 #[tokio::test]
 async fn session_token_alone_authorizes_heartbeats() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let keys = KeyFile::empty(home.path());
     let key = keys.add_key("ada", &["play"], &["ada"]).await;
     let node = keys.start_node(home.path()).await;
     let ada = node.with_bearer(&key);
-    let opened: Value = open(&ada, "ada").await.json().await.expect("it is JSON");
+    let opened: Value = open(&ada, "ada").await.json().await.unwrap();
 
     // As from a closing page: no `Authorization`, and no CORS preflight for this type.
     let body = session_heartbeat(&opened, 1, 61_000, "stopped").to_string();
@@ -205,7 +204,7 @@ async fn session_token_alone_authorizes_heartbeats() {
     expect_problem(ada.post_heartbeat(&eve).await, 403, "forbidden", "another's").await;
     let response = ada.post_heartbeat(&json!([session_heartbeat(&opened, 3, 63_000, "playing"), eve])).await;
     assert_eq!(response.status(), StatusCode::OK);
-    let results: Value = response.json().await.expect("it is JSON");
+    let results: Value = response.json().await.unwrap();
     assert_eq!(results["results"][0]["result"], "stored", "{results}");
     assert_eq!(parse_problem(&results["results"][1]["problem"]), (403, "forbidden"));
     assert_eq!(ada.position("metropolis").await, Some(63_000));
@@ -213,19 +212,19 @@ async fn session_token_alone_authorizes_heartbeats() {
 
 #[tokio::test]
 async fn key_file_is_reloaded_unless_it_is_invalid() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let keys = KeyFile::empty(home.path());
     let node = keys.start_node(home.path()).await;
     let key = keys.add_key("admin", &["admin"], &[]).await;
     let admin = node.with_bearer(&key);
     wait_for_status(&admin, 200).await;
-    let good = fs::read_to_string(&keys.file).expect("it is there");
-    fs::write(&keys.file, "[[key]]\nname = \"half\"").expect("a file can be written");
+    let good = fs::read_to_string(&keys.file).unwrap();
+    fs::write(&keys.file, "[[key]]\nname = \"half\"").unwrap();
     node.wait_until_logged(&["keeping the last valid version"]).await;
     assert_eq!(admin.get("/v1/admin/status").await.status(), StatusCode::OK);
-    fs::write(&keys.file, "").expect("a file can be written");
+    fs::write(&keys.file, "").unwrap();
     wait_for_status(&admin, 401).await;
-    fs::write(&keys.file, good).expect("a file can be written");
+    fs::write(&keys.file, good).unwrap();
     wait_for_status(&admin, 200).await;
 }
 
@@ -242,20 +241,20 @@ async fn credential_files_are_settings_that_nodes_compare() {
 
 #[tokio::test]
 async fn status_command_authenticates_with_a_key_file() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let keys = KeyFile::empty(home.path());
     let file = home.path().join("admin.key");
     let key = keys.add_key("admin", &["admin"], &[]).await;
-    fs::write(&file, format!("{key}\n")).expect("a file can be written");
+    fs::write(&file, format!("{key}\n")).unwrap();
     let node = keys.start_node(home.path()).await;
     node.run_command(&["status"]).await.expect_failure(1);
-    node.run_command(&["status", "--key-file", file.to_str().expect("plain names")]).await.expect_success();
+    node.run_command(&["status", "--key-file", file.to_str().unwrap()]).await.expect_success();
 }
 
 #[tokio::test]
 async fn log_contains_no_credentials() {
     let issuer = Issuer::new();
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let keys = KeyFile::empty(home.path());
     let key = keys.add_key("ada", &["play"], &["ada"]).await;
     let node = issuer
@@ -265,7 +264,7 @@ async fn log_contains_no_credentials() {
         .start()
         .await;
     let token = issuer.sign("HS256", "", &ada_claims());
-    let opened: Value = open(&node.with_bearer(&key), "ada").await.json().await.expect("it is JSON");
+    let opened: Value = open(&node.with_bearer(&key), "ada").await.json().await.unwrap();
     assert_eq!(open(&node.with_bearer(&token), "ada").await.status(), StatusCode::CREATED);
     expect_problem(open(&node.with_bearer(&token), "eve").await, 403, "forbidden", "eve").await;
     let wrong = format!("{key}x");
@@ -281,7 +280,7 @@ async fn log_contains_no_credentials() {
     node.signal("TERM").await;
     let (_, lines) = node.wait_for_exit().await;
     assert!(lines.iter().any(|line| line.contains("request rejected")), "the log has the rejected request");
-    let session = opened["token"].as_str().expect("a text");
+    let session = opened["token"].as_str().unwrap();
     for secret in [&key["pmk_".len()..], &token, session, "thirty-two"] {
         assert!(!lines.iter().any(|line| line.contains(secret)), "the log shows {secret}");
     }
@@ -296,7 +295,7 @@ async fn unauthenticated_node_accepts_only_local_and_allowed_hosts() {
     }
     for host in ["Host: evil.example\r\n", "Host: 127.0.0.1.evil.example:7080\r\n", "Host: 192.0.2.1\r\n"] {
         let (status, body) = get_with_host(&node, host, path).await;
-        let body: Value = serde_json::from_str(&body).expect("it is JSON");
+        let body: Value = serde_json::from_str(&body).unwrap();
         assert_eq!((status, parse_problem(&body)), (403, (403, "forbidden")), "{host}");
         assert_eq!(get_with_host(&node, host, "/healthz").await.0, 200, "{host}");
     }
@@ -309,7 +308,7 @@ async fn unauthenticated_node_accepts_only_local_and_allowed_hosts() {
 
 #[tokio::test]
 async fn unauthenticated_node_can_be_public_and_logs_a_warning() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let serve = ServeCommand::with_config(home.path(), "http.unauthenticated = true");
     let node = serve.replace_flag("--http-listen", "0.0.0.0:0").start().await;
     let log = node.log();
@@ -324,7 +323,7 @@ async fn unauthenticated_node_can_be_public_and_logs_a_warning() {
 
 #[tokio::test]
 async fn sync_needs_the_scope_of_each_part() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let keys = KeyFile::empty(home.path());
     let player = keys.add_key("player", &["play"], &["ada"]).await;
     let all = keys.add_key("all", &["play", "write", "events"], &["ada"]).await;
@@ -361,11 +360,11 @@ async fn wait_for_status(admin: &HttpClient, status: u16) {
 }
 
 async fn settings_with(secret: u8) -> Value {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let keys = KeyFile::empty(home.path());
     let key = keys.add_key("admin", &["admin"], &[]).await;
     let file = home.path().join("jwt.secret");
-    fs::write(&file, [secret; 32]).expect("a file can be written");
+    fs::write(&file, [secret; 32]).unwrap();
     let serve = ServeCommand::new(home.path()).with_setting("auth.keys_file", &keys.file);
     let node =
         serve.with_setting("auth.jwt_secret_file", &file).with_setting("auth.audience", "*").start().await;

@@ -15,13 +15,13 @@ async fn batch_get_equals_single_reads_and_lists_missing_titles() {
         node.store_position(content, position_ms).await;
     }
     let body = json!({"contents": ["unseen", "films/m", "metropolis", "films/m", "unseen"]});
-    let batch: Value = post_batch_get(&node, &body).await.json().await.expect("it is JSON");
+    let batch: Value = post_batch_get(&node, &body).await.json().await.unwrap();
     assert_eq!(batch["missing"], json!(["unseen"]));
-    let points = batch["resume_points"].as_array().expect("a list");
+    let points = batch["resume_points"].as_array().unwrap();
     for (point, content) in points.iter().zip(["films/m", "metropolis"]) {
         let mut single = node.resume_point(content).await;
         for field in ["token", "anchor_ms", "version"] {
-            single.as_object_mut().expect("an object").remove(field);
+            single.as_object_mut().unwrap().remove(field);
         }
         assert_eq!(*point, single);
     }
@@ -33,7 +33,7 @@ async fn batch_get_returns_tokens_on_request() {
     let (_home, node) = Node::start_in_temp_dir().await;
     node.store_position("metropolis", 61_000).await;
     let body = json!({"contents": ["metropolis"], "tokens": true});
-    let batch: Value = post_batch_get(&node, &body).await.json().await.expect("it is JSON");
+    let batch: Value = post_batch_get(&node, &body).await.json().await.unwrap();
     node.store_heartbeat(&session_heartbeat(&batch["resume_points"][0], 1, 99_000, "playing")).await;
     assert_eq!(node.position("metropolis").await, Some(99_000));
 }
@@ -42,8 +42,7 @@ async fn batch_get_returns_tokens_on_request() {
 async fn oversized_or_invalid_batch_get_is_rejected() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let at_limit: Vec<_> = (0..100).map(|number| format!("film/{number}")).collect();
-    let batch: Value =
-        post_batch_get(&node, &json!({"contents": at_limit})).await.json().await.expect("it is JSON");
+    let batch: Value = post_batch_get(&node, &json!({"contents": at_limit})).await.json().await.unwrap();
     assert_eq!(batch["missing"], json!(at_limit));
     let over_limit: Vec<_> = (0..101).map(|number| format!("film/{number}")).collect();
     for (body, field) in [

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 async fn post_batch(node: &Node, kind: &str, body: String) -> Value {
     let response = node.post("/v1/heartbeats", kind, body).await;
     assert_eq!(response.status(), StatusCode::OK);
-    response.json().await.expect("it is JSON")
+    response.json().await.unwrap()
 }
 
 #[tokio::test]
@@ -33,7 +33,7 @@ async fn batch_rejects_invalid_heartbeats_and_stores_the_rest() {
     ];
     let lines = items.iter().map(|(item, _)| item.to_string()).collect::<Vec<_>>();
     let response = post_batch(&node, "application/json", format!("[{}]", lines.join(","))).await;
-    let results = response["results"].as_array().expect("a list");
+    let results = response["results"].as_array().unwrap();
     assert_eq!(results.len(), items.len());
     for (actual, (item, refused)) in results.iter().zip(&items) {
         if let Some(kind) = refused {
@@ -64,14 +64,14 @@ async fn batch_stores_the_last_heartbeat_of_a_session_and_its_completion() {
     ];
     let body = json!(queue).to_string();
     let response = post_batch(&node, "application/json", body.clone()).await;
-    let results = response["results"].as_array().expect("a list");
+    let results = response["results"].as_array().unwrap();
     let point = node.resume_point("metropolis").await;
     for actual in results {
         assert_eq!((&actual["result"], &actual["dot"]), (&json!("stored"), &point["dot"]), "{response}");
     }
     assert_eq!((&point["position_ms"], &point["plays"]), (&json!(92_000), &json!(1)));
     let again = post_batch(&node, "application/json", body).await;
-    for actual in again["results"].as_array().expect("a list") {
+    for actual in again["results"].as_array().unwrap() {
         assert_eq!((&actual["result"], &actual["dot"]), (&json!("acknowledged"), &point["dot"]), "{again}");
     }
 }
@@ -86,9 +86,9 @@ async fn invalid_json_line_does_not_affect_other_lines() {
         body.extend(b"\"\xff\"\n");
         body.extend(last.to_string().bytes());
         let sent = node.post("/v1/heartbeats", kind, body).await;
-        let response: Value = sent.json().await.expect("it is JSON");
+        let response: Value = sent.json().await.unwrap();
         let actual: Vec<_> =
-            response["results"].as_array().expect("a list").iter().map(|item| &item["result"]).collect();
+            response["results"].as_array().unwrap().iter().map(|item| &item["result"]).collect();
         assert_eq!(actual, ["stored", "refused", "refused", "refused", "stored"], "{kind}");
         for number in 1..=3 {
             assert_eq!(parse_problem(&response["results"][number]["problem"]), (422, "invalid"), "{kind}");
@@ -104,7 +104,7 @@ async fn samples_of_a_batch_may_have_any_order() {
     let lines =
         [3, 1, 2].map(|seq| session_heartbeat(&opened, seq, u64::from(seq) * 1_000, "playing").to_string());
     let response = post_batch(&node, "application/x-ndjson", lines.join("\n")).await;
-    assert!(response["results"].as_array().expect("a list").iter().all(|item| item["result"] != "refused"));
+    assert!(response["results"].as_array().unwrap().iter().all(|item| item["result"] != "refused"));
     assert_eq!(node.position("metropolis").await, Some(3_000));
 }
 
@@ -118,7 +118,7 @@ async fn repeated_batch_returns_the_same_dots() {
     let first = post_batch(&node, "text/plain", body.clone()).await;
     let again = post_batch(&node, "text/plain", body).await;
     assert_eq!(dots(&first), dots(&again));
-    assert!(again["results"].as_array().expect("a list").iter().all(|item| item["result"] == "acknowledged"));
+    assert!(again["results"].as_array().unwrap().iter().all(|item| item["result"] == "acknowledged"));
     assert_eq!(node.resume_point("metropolis").await["dot"], dots(&again)[19]);
 }
 
@@ -129,6 +129,6 @@ fn with_duration(opened: &Value, seq: u32, position_ms: u64, event: &str) -> Val
 }
 
 fn dots(response: &Value) -> Vec<Value> {
-    let dots = response["results"].as_array().expect("a list").iter().map(|item| item["dot"].clone());
+    let dots = response["results"].as_array().unwrap().iter().map(|item| item["dot"].clone());
     dots.collect::<Vec<_>>()
 }

@@ -87,8 +87,8 @@ async fn every_body_format_is_accepted() {
         ];
         let response = node.post("/v1/heartbeats", kind, to_body(&to_lines(&heartbeats))).await;
         assert_eq!(response.status(), StatusCode::OK, "{kind}");
-        let response: Value = response.json().await.expect("it is JSON");
-        let results = response["results"].as_array().expect("a list");
+        let response: Value = response.json().await.unwrap();
+        let results = response["results"].as_array().unwrap();
         assert_eq!(results.len(), 2, "{kind}: {response}");
         assert!(results.iter().all(|result| result["result"] == "stored"), "{kind}: {response}");
         assert_eq!(node.position(&content).await, Some(2_000), "{kind}");
@@ -110,7 +110,7 @@ async fn body_of_maximum_size_and_empty_list_are_accepted() {
     for (body, count) in [("[]", 0), (many.as_str(), HEARTBEATS_MAX)] {
         let response = node.post("/v1/heartbeats", JSON, body.to_owned()).await;
         assert_eq!(response.status(), StatusCode::OK);
-        let response: Value = response.json().await.expect("it is JSON");
+        let response: Value = response.json().await.unwrap();
         assert_eq!(response["results"].as_array().map(Vec::len), Some(count));
     }
 }

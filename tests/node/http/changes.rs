@@ -30,9 +30,9 @@ struct Page {
 impl Page {
     async fn from_response(response: Response) -> Self {
         assert_eq!(response.headers()[header::CONTENT_TYPE], "application/x-ndjson");
-        let cursor = response.headers()["playmark-cursor"].to_str().expect("it is ASCII").to_owned();
-        let text = response.text().await.expect("it is text");
-        let lines = text.lines().map(|line| serde_json::from_str(line).expect("it is JSON"));
+        let cursor = response.headers()["playmark-cursor"].to_str().unwrap().to_owned();
+        let text = response.text().await.unwrap();
+        let lines = text.lines().map(|line| serde_json::from_str(line).unwrap());
         Self { lines: lines.collect(), cursor }
     }
 
@@ -43,9 +43,7 @@ impl Page {
     fn positions(&self) -> Vec<(&str, u64)> {
         self.lines
             .iter()
-            .map(|line| {
-                (line["content"].as_str().expect("a title"), line["position_ms"].as_u64().unwrap_or_default())
-            })
+            .map(|line| (line["content"].as_str().unwrap(), line["position_ms"].as_u64().unwrap_or_default()))
             .collect()
     }
 }
@@ -66,7 +64,7 @@ async fn pages_contain_every_title_once_and_then_only_changes() {
     let mut pages = 0;
     while !page.lines.is_empty() {
         assert!(page.lines.len() <= 10);
-        assert_eq!(page.lines.last().expect("a line")["cursor"], page.cursor.as_str());
+        assert_eq!(page.lines.last().unwrap()["cursor"], page.cursor.as_str());
         for (content, position_ms) in page.positions() {
             assert_eq!(positions.insert(content.to_owned(), position_ms), None, "{content} is listed twice");
         }
@@ -91,7 +89,7 @@ async fn cursor_of_a_line_resumes_in_the_middle_of_a_page() {
         node.store_position(&format!("film {number}"), 5_000).await;
     }
     let page = Page::get(&node, "", 1_000).await;
-    let third = page.lines[2]["cursor"].as_str().expect("a cursor");
+    let third = page.lines[2]["cursor"].as_str().unwrap();
     let rest = Page::get(&node, third, 1_000).await;
     assert_eq!(rest.positions(), page.positions()[3..]);
 }
@@ -114,7 +112,7 @@ async fn erased_title_is_listed_without_a_position() {
     node.delete("/v1/profiles/ada/titles/metropolis").await;
     let mut erased = Page::get(&node, &played.cursor, 10).await;
     let [line] = erased.lines.as_mut_slice() else { panic!("{:?}", erased.lines) };
-    line.as_object_mut().expect("an object").remove("cursor");
+    line.as_object_mut().unwrap().remove("cursor");
     let expected = json!({
         "profile": "ada", "content": "metropolis", "position_ms": null, "resume_position_ms": 0,
         "completed": false, "watched": false, "plays": 0, "dismissed": false, "alternatives": [],
@@ -184,17 +182,17 @@ async fn settings_make_no_consumer_read_the_profile_again() {
 
 #[tokio::test]
 async fn page_that_is_out_of_time_is_not_empty_and_names_no_erased_title() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let node = start_in_process(&home);
-    let keys = TokenKeys::new(&[7; 32]).expect("it is long enough");
+    let keys = TokenKeys::new(&[7; 32]).unwrap();
     let mut app = AppState::new(node.handle(), keys, Policy::default(), RequestGuard::default());
     app.change_page_duration = Duration::ZERO;
     let routes = Routes::new(app.into(), Listener::Players);
     let send = async |method: &str, path: &str, body: String| {
-        let request = Request::builder().method(method).uri(path).body(Body::from(body)).expect("a request");
+        let request = Request::builder().method(method).uri(path).body(Body::from(body)).unwrap();
         let response = routes.respond(request, ([127, 0, 0, 1], 0).into()).await;
         assert!(response.status().is_success(), "{path}: {response:?}");
-        to_bytes(response.into_body(), usize::MAX).await.expect("a body")
+        to_bytes(response.into_body(), usize::MAX).await.unwrap()
     };
     for (profile, content) in [("eve", "secret"), ("ada", "faust")] {
         let heartbeat = json!({"profile": profile, "content": content, "position_ms": 99_000, "next": "n"});
@@ -205,9 +203,9 @@ async fn page_that_is_out_of_time_is_not_empty_and_names_no_erased_title() {
     let mut listed = Vec::new();
     let mut path = "/v1/changes".to_owned();
     while let Ok(line) = serde_json::from_slice::<Value>(&send("GET", &path, String::new()).await) {
-        path = format!("/v1/changes?cursor={}", line["cursor"].as_str().expect("a cursor"));
+        path = format!("/v1/changes?cursor={}", line["cursor"].as_str().unwrap());
         listed.push(line.get("content").unwrap_or(&line["profile"]).clone());
     }
-    node.shut_down().await.expect("it ends cleanly");
+    node.shut_down().await.unwrap();
     assert_eq!(listed, ["eve", "faust", "eve"]);
 }

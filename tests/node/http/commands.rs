@@ -19,7 +19,7 @@ async fn send_command(node: &Node, command: &str, body: &Value) -> String {
         "synced",
         "no later request would replace a lost command"
     );
-    response.headers()["playmark-dot"].to_str().expect("it is ASCII").to_owned()
+    response.headers()["playmark-dot"].to_str().unwrap().to_owned()
 }
 
 async fn play_to_end(node: &Node) -> Value {

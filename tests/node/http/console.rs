@@ -16,12 +16,12 @@ async fn console_serves_only_its_own_files() {
         let response = node.get(path).await;
         assert_eq!(response.status(), 200, "{path}");
         assert_eq!(response.headers()["content-type"], kind, "{path}");
-        let policy = response.headers()["content-security-policy"].to_str().expect("it is text").to_owned();
+        let policy = response.headers()["content-security-policy"].to_str().unwrap().to_owned();
         assert!(
             policy.contains("default-src 'none'") && policy.contains("frame-ancestors 'none'"),
             "{policy}"
         );
-        let tag = response.headers()["etag"].to_str().expect("it is text").to_owned();
+        let tag = response.headers()["etag"].to_str().unwrap().to_owned();
         assert_eq!(node.get_with_header(path, "if-none-match", &tag).await.status(), 304, "{path}");
     }
     expect_problem(node.get("/console/secrets.txt").await, 404, "not-found", "another file").await;
@@ -38,7 +38,7 @@ async fn a_node_contains_nothing_of_the_demo() {
     let contains = |text: &str| {
         let mut grep = std::process::Command::new("grep");
         grep.env("LC_ALL", "C").args(["-qF", text, binary()]);
-        grep.status().expect("every system has grep").success()
+        grep.status().unwrap().success()
     };
     assert!(contains("Profile inspector"));
     for text in ["Watch the demo", "#stage", "moon-flight", "last request wins", "/local-cluster/commands"] {
@@ -51,7 +51,7 @@ async fn overview_and_its_stream_show_the_node() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let overview = node.get_json("/v1/admin/overview").await;
     assert_eq!(overview["reported_by"], "node");
-    let [own] = overview["nodes"].as_array().expect("a list").as_slice() else { panic!("{overview}") };
+    let [own] = overview["nodes"].as_array().unwrap().as_slice() else { panic!("{overview}") };
     assert_eq!(
         (&own["name"], &own["state"], &own["readiness"]),
         (&"node".into(), &"up".into(), &"caught-up".into())
@@ -68,11 +68,10 @@ async fn overview_and_its_stream_show_the_node() {
     let mut overviews = Vec::new();
     node.store_position("metropolis", 61_000).await;
     while overviews.len() < 2 {
-        let bytes =
-            harness::with_timeout(stream.chunk()).await.expect("it goes on").expect("it does not end");
-        let chunk = String::from_utf8(bytes.into()).expect("it is text");
+        let bytes = harness::with_timeout(stream.chunk()).await.unwrap().unwrap();
+        let chunk = String::from_utf8(bytes.into()).unwrap();
         let data = chunk.strip_prefix("event: overview\ndata: ").expect("one event per chunk");
-        overviews.push(serde_json::from_str::<Value>(data.trim_end()).expect("it is JSON"));
+        overviews.push(serde_json::from_str::<Value>(data.trim_end()).unwrap());
     }
     assert_eq!(overviews[1]["nodes"][0]["is_empty"], false, "{}", overviews[1]);
     assert_eq!(node.get_json("/v1/admin/overview").await["nodes"][0]["is_empty"], false);
@@ -85,7 +84,7 @@ async fn metrics_have_a_history() {
     // The node records the first snapshot after a few seconds.
     let snapshot = wait_for(async || {
         let response = node.get("/v1/admin/overview/history").await;
-        let history: Value = response.json().await.expect("it is JSON");
+        let history: Value = response.json().await.unwrap();
         history["snapshots"].get(0).cloned()
     });
     let snapshot = snapshot.await;
@@ -95,8 +94,8 @@ async fn metrics_have_a_history() {
 
 #[tokio::test]
 async fn console_page_is_public_but_the_overview_needs_a_credential() {
-    let home = tempfile::TempDir::new().expect("a directory can be made");
-    std::fs::write(home.path().join("keys.toml"), "").expect("a file can be written");
+    let home = tempfile::TempDir::new().unwrap();
+    std::fs::write(home.path().join("keys.toml"), "").unwrap();
     let node = ServeCommand::new(home.path())
         .with_setting("auth.keys_file", home.path().join("keys.toml"))
         .start()

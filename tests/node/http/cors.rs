@@ -18,7 +18,7 @@ async fn request(node: &Node, origin: &str, method: Method, path: &str) -> Respo
             .header(header::ACCESS_CONTROL_REQUEST_METHOD, "POST")
             .header(header::ACCESS_CONTROL_REQUEST_HEADERS, "authorization,content-type,if-none-match");
     }
-    with_timeout(request.header(header::ORIGIN, origin).send()).await.expect("it answers")
+    with_timeout(request.header(header::ORIGIN, origin).send()).await.unwrap()
 }
 
 async fn post_heartbeat(node: &Node, origin: &str, content_type: &str, heartbeat: &Value) -> Response {
@@ -26,7 +26,7 @@ async fn post_heartbeat(node: &Node, origin: &str, content_type: &str, heartbeat
         .post(format!("http://{}/v1/heartbeats", node.address))
         .header(header::ORIGIN, origin)
         .header(header::CONTENT_TYPE, content_type);
-    with_timeout(request.body(heartbeat.to_string()).send()).await.expect("it answers")
+    with_timeout(request.body(heartbeat.to_string()).send()).await.unwrap()
 }
 
 #[tokio::test]
@@ -137,7 +137,7 @@ async fn refused_preflights_are_counted_and_raise_no_alarm() {
     }
     request(node, ALLOWED_ORIGIN, Method::OPTIONS, "/v1/sessions").await;
     let without_origin = direct_client().request(Method::OPTIONS, format!("http://{}/readyz", node.address));
-    assert_eq!(with_timeout(without_origin.send()).await.expect("it answers").status(), StatusCode::OK);
+    assert_eq!(with_timeout(without_origin.send()).await.unwrap().status(), StatusCode::OK);
     assert!(node.status_view().await.members[0].health.alarms.is_empty());
     let metrics = node.get_text("/metrics").await;
     let prefix = r#"playmark_requests_total{handler="/v1/sessions","#;
@@ -164,5 +164,5 @@ async fn pages_of_allowed_origins_cannot_use_the_address_for_operators() {
 }
 
 fn lowercase(headers: &HeaderMap, name: &str) -> String {
-    headers[name].to_str().expect("it is ASCII").to_ascii_lowercase()
+    headers[name].to_str().unwrap().to_ascii_lowercase()
 }

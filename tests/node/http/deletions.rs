@@ -14,19 +14,19 @@ const HOUR_MS: u64 = 3_600_000;
 async fn open_episode(node: &HttpClient, content: &str) -> Value {
     let body = json!({ "profile": "ada", "content": content, "series": "silent/films" });
     let response = node.post_json("/v1/sessions", &body).await;
-    response.json().await.expect("it is JSON")
+    response.json().await.unwrap()
 }
 
 async fn import(node: &HttpClient, rows: &[(&str, u64)]) -> Value {
     let rows: Vec<_> = rows.iter().map(row).collect();
     let response = node.post("/v1/import", "application/x-ndjson", rows.join("\n")).await;
-    response.json().await.expect("it is JSON")
+    response.json().await.unwrap()
 }
 
 async fn expect_erasure(node: &HttpClient, response: Response) {
     assert_eq!(response.status(), 202);
-    let deleted: Value = response.json().await.expect("it is JSON");
-    let erasure = deleted["erasure"].as_str().expect("a dot").to_owned();
+    let deleted: Value = response.json().await.unwrap();
+    let erasure = deleted["erasure"].as_str().unwrap().to_owned();
     // Many concurrent queries can fill the driver's queue.
     wait_until(async || node.get(&format!("/v1/erasures/{erasure}")).await.status() == 200).await;
 }

@@ -13,8 +13,8 @@ async fn erase(node: &Node) -> String {
     assert_eq!(response.headers()["playmark-durability"], "synced");
     let dot = response.headers()["playmark-dot"].clone();
     let location = response.headers()[header::LOCATION].clone();
-    let text = response.json::<Value>().await.expect("it is JSON")["erasure"].as_str().map(str::to_owned);
-    let erasure = text.expect("a text");
+    let text = response.json::<Value>().await.unwrap()["erasure"].as_str().map(str::to_owned);
+    let erasure = text.unwrap();
     assert_eq!((dot.to_str().ok(), location.to_str().ok()), (Some(&*erasure), Some(&*path_of(&erasure))));
     erasure
 }
@@ -70,7 +70,7 @@ async fn single_node_confirms_an_erasure_that_it_has_synced() {
     let erasure = erase(&node).await;
     let response = node.get(&path_of(&erasure)).await;
     assert_eq!(response.status(), StatusCode::OK);
-    let status: Value = response.json().await.expect("it is JSON");
+    let status: Value = response.json().await.unwrap();
     let replica = node.status().await["replica"].clone();
     let own = json!({
         "name": "node", "region": "local", "replica": replica, "is_local": true, "confirmed": true,
@@ -83,8 +83,8 @@ async fn unknown_erasure_is_not_found() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let (origin, version) = {
         let erasure = erase(&node).await;
-        let (origin, version) = erasure.split_once(':').expect("a dot");
-        (origin.to_owned(), version.parse::<u64>().expect("a number"))
+        let (origin, version) = erasure.split_once(':').unwrap();
+        (origin.to_owned(), version.parse::<u64>().unwrap())
     };
     for unknown in [format!("{}:1", "5".repeat(32)), format!("{origin}:{}", version + 1)] {
         expect_problem(node.get(&path_of(&unknown)).await, 404, "not-found", &unknown).await;
@@ -133,7 +133,7 @@ async fn erased_profile_shows_a_new_owner_nothing_of_the_previous_one() {
     let offline =
         json!({ "content": FILM, "session": "tablet", "elapsed_ms": 60_000, "started_ago_ms": 3_600_000 });
     let request = json!({ "profile": "ada", "sessions": [offline] });
-    let derived: Value = node.post_json("/v1/sync", &request).await.json().await.expect("it is JSON");
+    let derived: Value = node.post_json("/v1/sync", &request).await.json().await.unwrap();
     for session in [&derived["sessions"][0], &earlier] {
         let late = session_heartbeat(session, 2, 900_000, "playing");
         expect_problem(node.post_heartbeat(&late).await, 410, "erased", "previous owner").await;
@@ -153,7 +153,7 @@ async fn erasure_covers_all_that_its_node_has_whatever_the_event_times_are() {
     {
         let profile = format!("viewer-{number}");
         let request = json!({ "profile": profile, "content": "film", "series": "films" });
-        let session = node.post_json("/v1/sessions", &request).await.json().await.expect("it is JSON");
+        let session = node.post_json("/v1/sessions", &request).await.json().await.unwrap();
         let ahead = session_heartbeat(&session, 4_900, 600_000, "stopped");
         node.store_heartbeat(&ahead).await;
         assert_eq!(node.delete(&format!("/v1/profiles/{profile}{path}")).await.status(), 202);

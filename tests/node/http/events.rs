@@ -21,7 +21,7 @@ async fn event_contains_the_new_resume_point() {
     let received = listener.expect_event("films/1927/metropolis").await;
     let mut point = node.resume_point("films/1927/metropolis").await;
     for field in ["token", "anchor_ms", "version"] {
-        point.as_object_mut().expect("an object").remove(field);
+        point.as_object_mut().unwrap().remove(field);
     }
     assert_eq!(received.data, point);
 }
@@ -30,7 +30,7 @@ async fn event_contains_the_new_resume_point() {
 async fn stream_omits_its_own_session_and_other_profiles() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let opened = node.open_session("metropolis").await;
-    let session = opened["session"].as_str().expect("it has a name");
+    let session = opened["session"].as_str().unwrap();
     let mut own = EventStream::open(&node, &format!("?exclude_session={session}")).await;
     let mut other = EventStream::open(&node, "").await;
     let mut bobs_heartbeat = anonymous_heartbeat("nosferatu", 5_000, "playing");
@@ -55,7 +55,7 @@ async fn title_sends_at_most_one_event_per_second_and_then_its_last_state() {
     while start.elapsed() < Duration::from_millis(2_200) {
         seq += 1;
         let mut payload = session_heartbeat(&opened, seq, u64::from(seq) * 1_000, "playing");
-        let elapsed_ms = u64::try_from(start.elapsed().as_millis()).expect("a few seconds");
+        let elapsed_ms = u64::try_from(start.elapsed().as_millis()).unwrap();
         payload["elapsed_ms"] = json!(elapsed_ms);
         payload["sent_elapsed_ms"] = json!(elapsed_ms);
         assert!(node.post_heartbeat(&payload).await.status().is_success());
@@ -65,7 +65,7 @@ async fn title_sends_at_most_one_event_per_second_and_then_its_last_state() {
     }
     assert!(received.is_sorted(), "{received:?}");
     // A node that defers the last heartbeat sends it some seconds later.
-    let events_max = usize::try_from(start.elapsed().as_secs()).expect("a few seconds").max(3) + 1;
+    let events_max = usize::try_from(start.elapsed().as_secs()).unwrap().max(3) + 1;
     assert!((2..=events_max).contains(&received.len()), "{seq} heartbeats were received as {received:?}");
 }
 
@@ -122,7 +122,7 @@ async fn more_titles_than_the_queue_holds_are_all_sent() {
     assert_eq!(response.status(), StatusCode::OK);
     let mut received = BTreeSet::new();
     while received.len() < 300 {
-        let event = listener.next().await.expect("the stream goes on");
+        let event = listener.next().await.unwrap();
         assert_eq!((event.kind.as_str(), event.position_ms()), ("resume", 5_000));
         received.insert(event.content().to_owned());
     }
@@ -148,7 +148,7 @@ async fn reconnecting_after_too_many_changes_sends_a_reset() {
     let mut listener = EventStream::open_after(&node, &cursor).await;
     let mut received = BTreeSet::new();
     while received.len() < RECONNECT_TITLES_MAX {
-        let event = listener.next().await.expect("the stream goes on");
+        let event = listener.next().await.unwrap();
         assert_eq!(event.kind, "resume");
         received.insert(event.content().to_owned());
     }
@@ -156,10 +156,10 @@ async fn reconnecting_after_too_many_changes_sends_a_reset() {
     node.store_position("one more", 5_000).await;
     for cursor in [&cursor, &last] {
         let mut listener = EventStream::open_after(&node, cursor).await;
-        assert_eq!(listener.next().await.expect("an event").kind, "reset");
+        assert_eq!(listener.next().await.unwrap().kind, "reset");
         // The stream continues normally, but may repeat recent changes.
         node.store_position("film 7", 9_000).await;
-        while listener.next().await.expect("the stream goes on").content() != "film 7" {}
+        while listener.next().await.unwrap().content() != "film 7" {}
         assert!(listener.cursor != *cursor, "the cursor has advanced");
     }
 }
@@ -203,7 +203,7 @@ async fn foreign_cursor_sends_a_reset_and_invalid_cursor_is_rejected() {
     let foreign =
         ChangeCursor::new("elsewhere", &VersionVector::default(), &VersionVector::default(), []).encode();
     let mut listener = EventStream::open_after(&node, &foreign).await;
-    assert_eq!(listener.next().await.expect("an event").kind, "reset");
+    assert_eq!(listener.next().await.unwrap().kind, "reset");
     node.store_position("nosferatu", 6_000).await;
     listener.expect_event("nosferatu").await;
 
@@ -225,7 +225,7 @@ async fn cursor_ahead_of_the_node_is_reported_as_stale_and_misses_nothing() {
     let ahead =
         ChangeCursor::new("local", &unknown.into_iter().collect(), &VersionVector::default(), []).encode();
     let mut listener = EventStream::open_after(&node, &ahead).await;
-    assert_eq!(listener.next().await.expect("an event").kind, "stale");
+    assert_eq!(listener.next().await.unwrap().kind, "stale");
     listener.expect_event("metropolis").await;
 }
 

@@ -14,9 +14,9 @@ async fn explain_adds_a_verdict_for_every_session() {
     node.store_heartbeat(&session_heartbeat(&third, 1, 50_000, "playing")).await;
 
     let response = node.get(&format!("{}?explain=true", resume_point_path("ada", "metropolis"))).await;
-    let mut explained: Value = response.json().await.expect("it is JSON");
+    let mut explained: Value = response.json().await.unwrap();
     let explanation = explained["explanation"].take();
-    let sessions = explanation["sessions"].as_array().expect("a list").iter();
+    let sessions = explanation["sessions"].as_array().unwrap().iter();
     let verdicts: Vec<_> =
         sessions.map(|session| (session["session"].clone(), session["verdict"].clone())).collect();
     let expected = [(&second, "won"), (&third, "start"), (&first, "earlier")];
@@ -55,7 +55,7 @@ async fn own_start_of_a_short_title_is_no_advertisement() {
         heartbeat["duration_ms"] = json!(duration_ms);
         node.post_heartbeat(&heartbeat).await;
         let point = node.get_profile_path("resume-points/cartoon?explain=true").await;
-        let sessions = point["explanation"]["sessions"].as_array().expect("a list");
+        let sessions = point["explanation"]["sessions"].as_array().unwrap();
         let verdicts: Vec<_> = sessions.iter().map(|session| session["verdict"].clone()).collect();
         assert_eq!(verdicts, expected, "{position_ms}");
     }

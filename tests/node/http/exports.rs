@@ -7,7 +7,7 @@ use harness::{
 use serde_json::{Value, json};
 
 fn lines(text: &str) -> Vec<Value> {
-    text.lines().map(|line| serde_json::from_str(line).expect("each line is JSON")).collect()
+    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 #[tokio::test]
@@ -27,19 +27,15 @@ async fn export_contains_all_registers_of_every_title() {
 
     let response = node.get("/v1/profiles/ada/export").await;
     assert_eq!(response.headers()["content-type"], "application/x-ndjson");
-    let export = lines(&response.text().await.expect("it is text"));
+    let export = lines(&response.text().await.unwrap());
     let [profile, metropolis, nosferatu, end] = &export[..] else { panic!("{export:?}") };
     assert_eq!((&profile["profile"], &profile["registers"]), (&json!("ada"), &json!([])));
     assert_eq!(*end, json!({"end": true, "titles": 2}));
     assert_eq!((&metropolis["content"], &nosferatu["content"]), (&json!("metropolis"), &json!("nosferatu")));
     assert_eq!((&metropolis["watched"], &nosferatu["watched"]), (&json!(true), &json!(false)));
     assert_eq!(metropolis["resume_point"]["dot"], node.resume_point("metropolis").await["dot"]);
-    let slots: Vec<_> = metropolis["registers"]
-        .as_array()
-        .expect("a list")
-        .iter()
-        .map(|register| &register["slot"])
-        .collect();
+    let slots: Vec<_> =
+        metropolis["registers"].as_array().unwrap().iter().map(|register| &register["slot"]).collect();
     assert_eq!(slots, ["session", "completed"]);
     let session = &metropolis["registers"][0];
     for (field, value) in [
@@ -73,9 +69,7 @@ async fn export_contains_settings_and_tombstones() {
     });
     assert_eq!((&profile["settings"], &profile["erased"]), (&expected_settings, &json!(null)));
     assert!(profile["exported_ms"].as_u64().is_some_and(|at| at > 0));
-    let [settings_register] = &profile["registers"].as_array().expect("a list")[..] else {
-        panic!("{profile}")
-    };
+    let [settings_register] = &profile["registers"].as_array().unwrap()[..] else { panic!("{profile}") };
     for (field, value) in
         [("slot", json!("settings")), ("recording", json!(true)), ("completed_percent", json!(80))]
     {
@@ -91,12 +85,8 @@ async fn export_contains_settings_and_tombstones() {
     node.delete("/v1/profiles/ada").await;
     let export = exported(&node).await;
     let [profile, end] = &export[..] else { panic!("{export:?}") };
-    let slots: Vec<_> = profile["registers"]
-        .as_array()
-        .expect("a list")
-        .iter()
-        .map(|register| register["slot"].as_str())
-        .collect();
+    let slots: Vec<_> =
+        profile["registers"].as_array().unwrap().iter().map(|register| register["slot"].as_str()).collect();
     assert_eq!(slots.len(), 2, "{profile}");
     assert!(slots.contains(&Some("tombstone")) && slots.contains(&Some("settings")), "{profile}");
     assert!(profile["erased"]["time_ms"].is_u64());
@@ -142,11 +132,11 @@ async fn large_export_is_sent_in_bounded_chunks() {
     let mut line = RawConnection::connect(&node).await;
     line.send(raw_request("GET /v1/profiles/ada/export", "", "")).await;
     let response = line.read_to_end().await;
-    let (_, mut rest) = response.split_once("\r\n\r\n").expect("a head");
+    let (_, mut rest) = response.split_once("\r\n\r\n").unwrap();
     let mut text = String::new();
     let mut chunks = 0;
     while let Some((size, after)) = rest.split_once("\r\n") {
-        let size = usize::from_str_radix(size, 16).expect("a chunk's size");
+        let size = usize::from_str_radix(size, 16).unwrap();
         assert!(size <= playmark_http::api::EXPORT_PIECE_BYTES + TITLE_BYTES, "a chunk of {size} bytes");
         text.push_str(&after[..size]);
         rest = &after[size + 2..];
@@ -161,7 +151,7 @@ async fn large_export_is_sent_in_bounded_chunks() {
 }
 
 fn find_register(line: &Value, slot: &str) -> Value {
-    let registers = line["registers"].as_array().expect("a list");
+    let registers = line["registers"].as_array().unwrap();
     registers.iter().find(|register| register["slot"] == slot).cloned().expect(slot)
 }
 

@@ -9,7 +9,7 @@ async fn running_node_is_live_and_ready_and_reports_its_status() {
     for (path, output) in [("/healthz", "ok\n"), ("/readyz", "ready\n")] {
         let response = node.get(path).await;
         assert_eq!(response.status(), StatusCode::OK, "{path}");
-        assert_eq!(response.text().await.expect("it is text"), output);
+        assert_eq!(response.text().await.unwrap(), output);
     }
     let before = node.status_view().await;
     assert_eq!(
@@ -36,7 +36,7 @@ async fn running_node_is_live_and_ready_and_reports_its_status() {
 async fn status_command_prints_the_status() {
     let (home, node) = Node::start_in_temp_dir().await;
     node.store_position("metropolis", 61_000).await;
-    let published = std::fs::read_to_string(home.path().join("data/http.addr")).expect("it is published");
+    let published = std::fs::read_to_string(home.path().join("data/http.addr")).unwrap();
     assert_eq!(published, format!("{}\n", node.address));
     let player = HttpClient::clone(&node);
     let output = player.run_command(&["status"]).await.expect_success();

@@ -29,7 +29,7 @@ const TIME_MS: u64 = 1_400_000_000_000;
 
 pub(super) fn write(home: &TempDir, name: &str, text: &str) -> String {
     let path = home.path().join(name);
-    fs::write(&path, text).expect("a file can be written");
+    fs::write(&path, text).unwrap();
     path.display().to_string()
 }
 
@@ -40,7 +40,7 @@ pub(super) async fn import(node: &HttpClient, file: &str) -> String {
 /// The dots of all registers of the profile `ada`.
 async fn dots(node: &HttpClient) -> Vec<Value> {
     let export = node.get_text("/v1/profiles/ada/export").await;
-    let lines = export.lines().map(|line| serde_json::from_str::<Value>(line).expect("each line is JSON"));
+    let lines = export.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     let registers = lines.flat_map(|line| line["registers"].as_array().cloned().unwrap_or_default());
     registers.map(|register| register["dot"].clone()).collect()
 }
@@ -55,7 +55,7 @@ async fn imported_positions_keep_their_event_times_and_a_second_import_changes_n
     let point = node.resume_point("metropolis").await;
     assert_eq!((&point["position_ms"], &point["series"]), (&json!(2_467_000), &json!("silent films")));
     let history = node.get_profile_path("history").await;
-    let titles = history["titles"].as_array().expect("a list");
+    let titles = history["titles"].as_array().unwrap();
     assert!(titles.len() == 3 && titles.iter().all(|title| title["time_ms"] == TIME_MS), "{history}");
 
     let stored = dots(&node).await;
@@ -93,9 +93,8 @@ async fn rejected_rows_are_listed_with_line_and_reason_and_can_be_corrected() {
     assert!(summary.contains("5 rows: 2 stored, 0 unchanged, 3 rejected\n"), "{summary}");
     assert_eq!(node.expect_no_position("metropolis").await["erased"], true);
 
-    let rejected = fs::read_to_string(format!("{file}.rejected")).expect("it lists the rows");
-    let rows: Vec<Value> =
-        rejected.lines().map(|line| serde_json::from_str(line).expect("each line is JSON")).collect();
+    let rejected = fs::read_to_string(format!("{file}.rejected")).unwrap();
+    let rows: Vec<Value> = rejected.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let reasons: Vec<_> = rows.iter().map(|row| (row["line"].as_u64(), row["reason"].as_str())).collect();
     assert_eq!(reasons[0], (Some(2), Some("the title was erased after this time")));
     assert_eq!(reasons[1], (Some(5), Some("`position_ms` is \"5 min\": expected a number or h:mm:ss")));
@@ -145,7 +144,7 @@ async fn interrupted_import_continues_with_the_next_row_and_only_at_the_same_add
     let (is_broken, proxy) = start_proxy(&node).await;
     proxy.run_command(&["import", &file]).await.expect_failure(1);
     let progress = format!("{file}.progress");
-    let saved = fs::read(&progress).expect("the first requests were stored");
+    let saved = fs::read(&progress).unwrap();
 
     is_broken.store(false, Relaxed);
     let [_, messages] = proxy.run_command(&["import", &file]).await.expect_code(0);
@@ -189,7 +188,7 @@ async fn expect_all_rows(node: &HttpClient) {
 
 #[tokio::test]
 async fn each_row_of_a_request_is_checked_alone() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let keys = KeyFile::empty(home.path());
     let [writer, player] =
         [keys.add_key("migration", &["write"], &["ada"]).await, keys.add_key("tv", &["play"], &["*"]).await];
@@ -200,9 +199,9 @@ async fn each_row_of_a_request_is_checked_alone() {
             .join("\n");
     let response = post_import(&node, &writer, "application/x-ndjson", &body).await;
     assert_eq!(response.status(), StatusCode::OK);
-    let result: Value = response.json().await.expect("it is JSON");
+    let result: Value = response.json().await.unwrap();
     assert_eq!((&result["stored"], &result["unchanged"]), (&json!(1), &json!(0)));
-    let [other, future] = &result["rejected"].as_array().expect("a list")[..] else { panic!("{result}") };
+    let [other, future] = &result["rejected"].as_array().unwrap()[..] else { panic!("{result}") };
     assert_eq!((&other["line"], &other["problem"]["type"]), (&json!(2), &json!("/problems/forbidden")));
     assert_eq!((&future["line"], &future["problem"]["field"]), (&json!(4), &json!("time_ms")));
 
@@ -257,7 +256,7 @@ ada,x2,,,,1400000008,,third show,,yes,,,
     let row = node.get_profile_path("continue-watching").await;
     let summary =
         |item: &Value| json!([item["content"], item["resume_position_ms"], item["watched"], item["series"]]);
-    let items: Value = row["titles"].as_array().expect("a list").iter().map(summary).collect();
+    let items: Value = row["titles"].as_array().unwrap().iter().map(summary).collect();
     let expected = json!([
         ["other e2", 0, false, "other show"],
         ["again", 1_800_000, true, null],

@@ -13,7 +13,7 @@ const HEADER: &str = "profile,content,position_s,time\n";
 async fn streams_and_compressed_files_need_no_progress_file() {
     let (home, node) = Node::start_in_temp_dir().await;
     let folder = home.path().join("files");
-    fs::create_dir(&folder).expect("a directory can be made");
+    fs::create_dir(&folder).unwrap();
     let scripts = [
         "playmark import - <old.csv",
         "playmark import /dev/stdin <old.csv",
@@ -24,12 +24,11 @@ async fn streams_and_compressed_files_need_no_progress_file() {
         "gzip old.csv && playmark import old.csv.gz && rm old.csv.gz",
     ];
     for (number, script) in scripts.into_iter().enumerate() {
-        fs::write(folder.join("old.csv"), format!("{HEADER}ada,{number},900,1400000000\n"))
-            .expect("it is ours");
+        fs::write(folder.join("old.csv"), format!("{HEADER}ada,{number},900,1400000000\n")).unwrap();
         let [summary, warnings] = node.run_script(&folder, script).await.expect_code(0);
         assert!(summary.contains("1 row: 1 stored") && warnings.is_empty(), "{script}: {summary}{warnings}");
     }
-    assert_eq!(fs::read_dir(folder).expect("it is there").count(), 0);
+    assert_eq!(fs::read_dir(folder).unwrap().count(), 0);
 }
 
 #[tokio::test]
@@ -68,7 +67,7 @@ async fn rejected_rows_are_printed_if_no_file_can_take_them() {
     }
     assert_eq!(node.position("faust").await, Some(900_000));
     node.run_script(home.path(), "playmark import - --rejected bad <old.csv").await.expect_code(1);
-    assert!(fs::read_to_string(home.path().join("bad")).expect("it lists the row").contains("greed"));
+    assert!(fs::read_to_string(home.path().join("bad")).unwrap().contains("greed"));
 }
 
 #[tokio::test]
@@ -209,7 +208,7 @@ async fn import_and_dry_run_warn_of_a_profile_beyond_the_default_quota() {
     let (home, node) = Node::start_in_temp_dir().await;
     let mut rows = HEADER.to_owned();
     for number in 0..10_000 {
-        writeln!(rows, "ada,{number},900,{}", 1_400_000_000 + number).expect("a string has room");
+        writeln!(rows, "ada,{number},900,{}", 1_400_000_000 + number).unwrap();
     }
     rows += "bob,faust,900,1500000000\n";
     write(&home, "full.csv", &rows);

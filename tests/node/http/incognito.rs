@@ -14,7 +14,7 @@ async fn open(node: &Node, incognito: &Value) -> Response {
 #[tokio::test]
 async fn incognito_heartbeats_are_acknowledged_but_not_stored() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    let opened: Value = open(&node, &json!(true)).await.json().await.expect("it is JSON");
+    let opened: Value = open(&node, &json!(true)).await.json().await.unwrap();
     let events = ["playing", "paused", "seeked", "restarted", "ended", "stopped"];
     let heartbeats: Vec<_> =
         (1..).zip(events).map(|(seq, event)| session_heartbeat(&opened, seq, 3_600_000, event)).collect();
@@ -23,7 +23,7 @@ async fn incognito_heartbeats_are_acknowledged_but_not_stored() {
         assert_eq!(response.status(), StatusCode::NO_CONTENT, "{heartbeat}");
         assert!(!response.headers().contains_key("playmark-dot"), "the node has stored nothing");
     }
-    let reply: Value = node.post_heartbeat(&json!(heartbeats)).await.json().await.expect("it is JSON");
+    let reply: Value = node.post_heartbeat(&json!(heartbeats)).await.json().await.unwrap();
     let acknowledged = vec![json!({ "result": "acknowledged" }); heartbeats.len()];
     assert_eq!(reply["results"], json!(acknowledged));
     let unplayed = node.expect_no_position("metropolis").await;
@@ -36,7 +36,7 @@ async fn incognito_session_starts_at_the_resume_point_without_moving_it() {
     let (_home, node) = Node::start_in_temp_dir().await;
     node.store_in_new_session("metropolis", 61_000, "playing").await;
     let tag = node.get_resume_point("metropolis").await.headers()["etag"].clone();
-    let opened: Value = open(&node, &json!(true)).await.json().await.expect("it is JSON");
+    let opened: Value = open(&node, &json!(true)).await.json().await.unwrap();
     assert_eq!(opened["resume"]["position_ms"], 61_000);
     let later = node.open_session("metropolis").await;
     node.store_heartbeat(&session_heartbeat(&later, 1, 62_000, "playing")).await;
@@ -52,12 +52,8 @@ async fn renewed_token_stays_incognito() {
     let public = claims("metropolis", Clock::wall().minus_ms(RENEW_BEHIND_MS + 60_000));
     let old_claims = Claims { incognito: true, ..public };
     let token = json!({ "token": TokenSigner::from_home(home.path()).sign(&old_claims) });
-    let reply: Value = node
-        .post_heartbeat(&session_heartbeat(&token, 1, 1_000, "playing"))
-        .await
-        .json()
-        .await
-        .expect("it is JSON");
+    let reply: Value =
+        node.post_heartbeat(&session_heartbeat(&token, 1, 1_000, "playing")).await.json().await.unwrap();
     let reply = &reply["results"][0];
     assert_eq!(reply["result"], "acknowledged");
     let response = node.post_heartbeat(&session_heartbeat(reply, 2, 3_600_000, "ended")).await;
@@ -72,7 +68,7 @@ async fn incognito_must_be_a_boolean() {
         expect_invalid(open(&node, &bad).await, "incognito", &bad.to_string()).await;
     }
     for value in [json!(false), json!(null)] {
-        let opened: Value = open(&node, &value).await.json().await.expect("it is JSON");
+        let opened: Value = open(&node, &value).await.json().await.unwrap();
         node.store_heartbeat(&session_heartbeat(&opened, 1, 61_000, "playing")).await;
         assert_eq!(node.position("metropolis").await, Some(61_000));
     }

@@ -36,7 +36,7 @@ async fn missing_or_null_required_field_is_named() {
         let mut heartbeat = anonymous_heartbeat("metropolis", 61_000, "playing");
         heartbeat[field] = Value::Null;
         expect_invalid(node.post_heartbeat(&heartbeat).await, field, &heartbeat.to_string()).await;
-        heartbeat.as_object_mut().expect("an object").remove(field);
+        heartbeat.as_object_mut().unwrap().remove(field);
         expect_invalid(node.post_heartbeat(&heartbeat).await, field, &heartbeat.to_string()).await;
     }
     node.assert_no_writes("all of them").await;
@@ -72,11 +72,11 @@ async fn unknown_fields_and_maximum_values_are_accepted() {
         "played_ms": 4_000.0, "duration_ms": null, "device": "d".repeat(DEVICE_CHARS_MAX),
         "colour": "blue", "position_s": -1, "nested": { "token": [1, { "deep": null }] }, "": 0,
     });
-    heartbeat.as_object_mut().expect("an object").extend(rest.as_object().expect("an object").clone());
+    heartbeat.as_object_mut().unwrap().extend(rest.as_object().unwrap().clone());
     let response = node.post_heartbeat(&heartbeat).await;
     assert_eq!(response.headers()["playmark-ignored"], "?, colour, nested, position_s, seq");
     let response = node.get(&harness::resume_point_path(&profile, &content)).await;
-    let point: Value = response.json().await.expect("it is JSON");
+    let point: Value = response.json().await.unwrap();
     assert_eq!(point["position_ms"], 31_536_000_000_u64);
     assert_eq!(point["content"], content);
 }
@@ -108,7 +108,7 @@ async fn misspelt_field_is_reported_and_the_position_is_stored() {
         heartbeat["rate"] = rate;
         let response = node.post_heartbeat(&heartbeat).await;
         assert_eq!(response.headers()["playmark-ignored"], names);
-        let body: Value = response.json().await.expect("it is JSON");
+        let body: Value = response.json().await.unwrap();
         assert_suggests(&body["results"][0]["ignored"]["duration"], "duration_ms");
         assert_eq!(node.position("metropolis").await, Some(position_ms));
     }
@@ -116,7 +116,7 @@ async fn misspelt_field_is_reported_and_the_position_is_stored() {
     let session = json!({"profile": "ada", "content": "e1", "next": "e2", "Seires": "dark"});
     let response = node.post_json("/v1/sessions", &session).await;
     assert_eq!(response.headers()["playmark-ignored"], "Seires, next");
-    assert_suggests(&response.json::<Value>().await.expect("it is JSON")["ignored"]["Seires"], "series");
+    assert_suggests(&response.json::<Value>().await.unwrap()["ignored"]["Seires"], "series");
 
     let mark = json!({"watched": true, "nxt": "e2", "line\nbreak": 1});
     let response = node.put("/v1/profiles/ada/watched/e1", &mark).await;
@@ -142,7 +142,7 @@ async fn misspelt_parameter_is_reported() {
         let response = node.get(&format!("/v1/profiles/ada/{path}")).await;
         assert_eq!(response.status(), StatusCode::OK, "{path}");
         let header = response.headers().get("playmark-ignored");
-        assert_eq!(header.map(|names| names.to_str().expect("it is ASCII")), name, "{path}");
+        assert_eq!(header.map(|names| names.to_str().unwrap()), name, "{path}");
     }
     let heartbeat = anonymous_heartbeat("metropolis", 61_000, "playing");
     let response = node.post_json("/v1/heartbeats?durabilty=synced", &heartbeat).await;
@@ -177,7 +177,7 @@ async fn seq_without_a_token_orders_nothing_and_the_response_says_so() {
     for (seq, position_ms) in [(2, 900_000), (1, 600_000)] {
         let mut heartbeat = anonymous_heartbeat("metropolis", position_ms, "playing");
         heartbeat["seq"] = json!(seq);
-        let body: Value = node.post_heartbeat(&heartbeat).await.json().await.expect("it is JSON");
+        let body: Value = node.post_heartbeat(&heartbeat).await.json().await.unwrap();
         assert!(body["results"][0]["ignored"]["seq"].to_string().contains("without `token`"), "{body}");
     }
     assert_eq!(node.position("metropolis").await, Some(600_000));
@@ -225,12 +225,12 @@ async fn incognito_is_refused_where_it_has_no_effect() {
     expect_invalid(response, "incognito", "a batch").await;
     let session = json!({"content": "faust", "session": "flight", "elapsed_ms": 0, "incognito": true});
     let response = node.post_json("/v1/sync", &json!({"profile": "ada", "sessions": [session]})).await;
-    let body: Value = response.json().await.expect("it is JSON");
+    let body: Value = response.json().await.unwrap();
     assert_eq!(body["sessions"][0]["problem"]["field"], "incognito", "{body}");
 }
 
 #[track_caller]
 fn assert_suggests(reason: &Value, name: &str) {
-    let text = reason.as_str().expect("the name is reported");
+    let text = reason.as_str().unwrap();
     assert!(text.ends_with(&format!("did you mean `{name}`?")), "{text}");
 }

@@ -60,8 +60,8 @@ async fn missing_setting_is_named_with_its_claim() {
         let example = Example::start(issuer, &[setting]).await;
         let response = open(&example.client(), example.profile).await;
         assert_eq!(response.status(), status, "{issuer} without {setting}");
-        let problem: Value = response.json().await.expect("it is JSON");
-        let detail = problem["detail"].as_str().expect("a text");
+        let problem: Value = response.json().await.unwrap();
+        let detail = problem["detail"].as_str().unwrap();
         assert!(detail.contains(claim) && detail.contains(&format!("auth.{setting}")), "{issuer}: {detail}");
         assert!(issuer != "Okta" || PAGE.contains(detail), "the page quotes this error: {detail}");
     }
@@ -80,27 +80,26 @@ struct Example {
 impl Example {
     /// Starts the example with this heading, without some of its settings.
     async fn start(heading: &str, omitted: &[&str]) -> Self {
-        let (_, section) = PAGE.split_once(&format!("\n### {heading}\n")).expect("the page has the example");
-        let mut configuration: toml::Table = pages::first_block(section, "toml").parse().expect("it is TOML");
-        let mut claims: Value =
-            serde_json::from_str(&pages::first_block(section, "json")).expect("it is JSON");
+        let (_, section) = PAGE.split_once(&format!("\n### {heading}\n")).unwrap();
+        let mut configuration: toml::Table = pages::first_block(section, "toml").parse().unwrap();
+        let mut claims: Value = serde_json::from_str(&pages::first_block(section, "json")).unwrap();
         claims["exp"] = ada_claims()["exp"].clone();
 
-        let home = TempDir::new().expect("a directory can be made");
+        let home = TempDir::new().unwrap();
         let issuer = Issuer::new();
         let server = JwksServer::start(home.path()).await;
-        let auth = configuration["auth"].as_table_mut().expect("a section");
+        let auth = configuration["auth"].as_table_mut().unwrap();
         auth.retain(|key, _| !omitted.contains(&key));
         auth.insert("jwks_ca_file".into(), server.ca.display().to_string().into());
         if auth.contains_key("jwks_url") {
             auth["jwks_url"] = server.url().into();
             server.set_response("200 OK", &Issuer::rsa_certificates("one").to_string());
         } else {
-            let name = server.replace_host(auth["issuer"].as_str().expect("a URL"));
+            let name = server.replace_host(auth["issuer"].as_str().unwrap());
             server.publish_metadata(&name);
             server.set_response("200 OK", &Issuer::rsa_keys("one").to_string());
             auth["issuer"] = name.into();
-            claims["iss"] = server.replace_host(claims["iss"].as_str().expect("a URL")).into();
+            claims["iss"] = server.replace_host(claims["iss"].as_str().unwrap()).into();
         }
         let node = ServeCommand::with_config(home.path(), &configuration.to_string()).start().await;
         let profile = between(section, "This token opens the profile `", "`");
@@ -147,5 +146,5 @@ impl Example {
 
 fn between<'a>(text: &'a str, before: &str, after: &str) -> &'a str {
     let (_, rest) = text.split_once(before).unwrap_or_else(|| panic!("the example lacks {before}"));
-    rest.split_once(after).expect("it ends").0
+    rest.split_once(after).unwrap().0
 }

@@ -24,7 +24,7 @@ use super::auth::open;
 /// A node that verifies tokens with public keys from a file.
 async fn start_with_jwks(home: &Path, keys: &Value) -> (Node, PathBuf) {
     let file = home.join("jwks.json");
-    fs::write(&file, keys.to_string()).expect("a file can be written");
+    fs::write(&file, keys.to_string()).unwrap();
     let serve = ServeCommand::new(home).with_setting("auth.audience", "playmark");
     (serve.with_setting("auth.jwks_file", &file).start().await, file)
 }
@@ -32,7 +32,7 @@ async fn start_with_jwks(home: &Path, keys: &Value) -> (Node, PathBuf) {
 #[tokio::test]
 async fn bearer_tokens_are_verified_by_secret_or_public_key() {
     let issuer = Issuer::new();
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let node = issuer.serve(home.path()).start().await;
     let ada = node.with_bearer(&issuer.sign("HS256", "", &ada_claims()));
     assert_eq!(open(&ada, "ada").await.status(), StatusCode::CREATED);
@@ -44,7 +44,7 @@ async fn bearer_tokens_are_verified_by_secret_or_public_key() {
     let old = node.with_bearer(&issuer.sign("HS256", "", &old));
     expect_problem(open(&old, "ada").await, 401, "unauthenticated", "of 2011").await;
 
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let (node, file) = start_with_jwks(home.path(), &issuer.keys("one", "two")).await;
     for (algorithm, key) in [("EdDSA", "one"), ("ES256", "two")] {
         let ada = node.with_bearer(&issuer.sign(algorithm, key, &ada_claims()));
@@ -59,7 +59,7 @@ async fn bearer_tokens_are_verified_by_secret_or_public_key() {
 
     // The issuer renames its keys.
     let renamed = node.with_bearer(&issuer.sign("EdDSA", "three", &ada_claims()));
-    fs::write(file, issuer.keys("three", "two").to_string()).expect("a file can be written");
+    fs::write(file, issuer.keys("three", "two").to_string()).unwrap();
     wait_until(async || open(&renamed, "ada").await.status() == 201).await;
 }
 
@@ -87,7 +87,7 @@ async fn all_rsa_algorithms_and_es384_are_verified() {
     let issuer = Issuer::new();
     let rsa = ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512"];
     for (keys, algorithms) in [(Issuer::rsa_keys("one"), &rsa[..]), (issuer.p384_keys("one"), &["ES384"])] {
-        let home = TempDir::new().expect("a directory can be made");
+        let home = TempDir::new().unwrap();
         let (node, _) = start_with_jwks(home.path(), &keys).await;
         for algorithm in algorithms {
             let token = issuer.sign(algorithm, "one", &ada_claims());
@@ -98,8 +98,8 @@ async fn all_rsa_algorithms_and_es384_are_verified() {
             );
 
             let other = issuer.sign(algorithm, "one", &json!({}));
-            let (message, _) = token.rsplit_once('.').expect("it has three parts");
-            let (_, signature) = other.rsplit_once('.').expect("it has three parts");
+            let (message, _) = token.rsplit_once('.').unwrap();
+            let (_, signature) = other.rsplit_once('.').unwrap();
             let forged = node.with_bearer(&format!("{message}.{signature}"));
             expect_problem(open(&forged, "ada").await, 401, "unauthenticated", algorithm).await;
         }
@@ -112,7 +112,7 @@ async fn start_with_issuer(home: &TempDir, published: &JwksServer) -> Node {
 
 #[tokio::test]
 async fn tokens_are_not_rejected_while_the_issuer_is_down() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let published = JwksServer::start(home.path()).await;
     published.set_response("503 Service Unavailable", "");
     let node = start_with_issuer(&home, &published).await;
@@ -126,7 +126,7 @@ async fn tokens_are_not_rejected_while_the_issuer_is_down() {
 #[tokio::test]
 async fn jwks_is_fetched_in_the_background_and_survives_an_issuer_outage() {
     let issuer = Issuer::new();
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let published = JwksServer::start(home.path()).await;
     published.set_response("200 OK", &issuer.keys("one", "two").to_string());
     let node = start_with_issuer(&home, &published).await;
@@ -152,7 +152,7 @@ async fn jwks_is_fetched_in_the_background_and_survives_an_issuer_outage() {
 async fn issuer_without_a_usable_key_withdraws_the_old_ones_but_not_in_silence() {
     let issuer = Issuer::new();
     for keys in [json!([]), json!([{"kty": "of the future"}])] {
-        let home = TempDir::new().expect("a directory can be made");
+        let home = TempDir::new().unwrap();
         let published = JwksServer::start(home.path()).await;
         save_keys(&home, &published, &issuer).await;
         published.set_response("200 OK", &json!({ "keys": keys }).to_string());
@@ -167,7 +167,7 @@ async fn issuer_without_a_usable_key_withdraws_the_old_ones_but_not_in_silence()
 #[tokio::test]
 async fn issuer_that_answers_wrongly_or_is_not_trusted_is_reported_and_the_old_keys_stay() {
     let issuer = Issuer::new();
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let published = JwksServer::start(home.path()).await;
     save_keys(&home, &published, &issuer).await;
     published.set_response("200 OK", "<html>Please log in to the proxy</html>");
@@ -179,7 +179,7 @@ async fn issuer_that_answers_wrongly_or_is_not_trusted_is_reported_and_the_old_k
         assert!(error.contains(reason), "{error}");
         node.stop().await;
         let stranger = Certificate::create(home.path());
-        fs::rename(stranger.chain, &published.ca).expect("it is there");
+        fs::rename(stranger.chain, &published.ca).unwrap();
     }
 }
 
@@ -205,21 +205,21 @@ async fn save_keys(home: &TempDir, published: &JwksServer, issuer: &Issuer) -> P
 }
 
 fn change_saved_keys(file: &Path, field: &str, value: Value) {
-    let mut saved: Value = serde_json::from_slice(&fs::read(file).expect("it exists")).expect("it is JSON");
+    let mut saved: Value = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
     saved[field] = value;
-    fs::write(file, saved.to_string()).expect("a file can be written");
+    fs::write(file, saved.to_string()).unwrap();
 }
 
 const DAY: Duration = Duration::from_hours(24);
 
 fn ms_ago(time: Duration) -> Value {
-    json!(Clock::wall().as_ms() - u64::try_from(time.as_millis()).expect("it is short"))
+    json!(Clock::wall().as_ms() - u64::try_from(time.as_millis()).unwrap())
 }
 
 #[tokio::test]
 async fn start_during_an_outage_uses_the_saved_keys_until_the_issuer_is_back() {
     let issuer = Issuer::new();
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let published = JwksServer::start(home.path()).await;
     save_keys(&home, &published, &issuer).await;
     let node = start_with_issuer(&home, &published).await;
@@ -237,17 +237,17 @@ async fn start_during_an_outage_uses_the_saved_keys_until_the_issuer_is_back() {
 #[tokio::test]
 async fn saved_keys_that_are_old_or_foreign_or_damaged_are_not_used() {
     let issuer = Issuer::new();
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let published = JwksServer::start(home.path()).await;
     let file = save_keys(&home, &published, &issuer).await;
-    let original = fs::read(&file).expect("it exists");
+    let original = fs::read(&file).unwrap();
     for (field, value) in [
         ("fetched_at_ms", ms_ago(DAY)),
         ("fetched_at_ms", json!(Clock::wall().as_ms() + 3_600_000)),
         ("source", json!("https://other.example/keys")),
         ("keys", json!("{")),
     ] {
-        fs::write(&file, &original).expect("a file can be written");
+        fs::write(&file, &original).unwrap();
         change_saved_keys(&file, field, value);
         let node = start_with_issuer(&home, &published).await;
         node.wait_until_logged(&["none are saved"]).await;
@@ -261,7 +261,7 @@ async fn saved_keys_that_are_old_or_foreign_or_damaged_are_not_used() {
 #[tokio::test]
 async fn saved_keys_expire_while_the_node_uses_them() {
     let issuer = Issuer::new();
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let published = JwksServer::start(home.path()).await;
     let file = save_keys(&home, &published, &issuer).await;
     change_saved_keys(&file, "fetched_at_ms", ms_ago(DAY.saturating_sub(Duration::from_secs(4))));
@@ -273,14 +273,14 @@ async fn saved_keys_expire_while_the_node_uses_them() {
 
 /// Accepts one `CONNECT`, and forwards its bytes.
 async fn serve_one_tunnel(proxy: TcpListener) {
-    let mut client = BufReader::new(proxy.accept().await.expect("it listens").0);
+    let mut client = BufReader::new(proxy.accept().await.unwrap().0);
     let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
-        assert_ne!(client.read_line(&mut head).await.expect("it is text"), 0, "{head}");
+        assert_ne!(client.read_line(&mut head).await.unwrap(), 0, "{head}");
     }
-    let target = head.strip_prefix("CONNECT ").and_then(|rest| rest.split(' ').next()).expect("a tunnel");
-    let mut server = TcpStream::connect(target).await.expect("the issuer listens");
-    client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.expect("it is open");
+    let target = head.strip_prefix("CONNECT ").and_then(|rest| rest.split(' ').next()).unwrap();
+    let mut server = TcpStream::connect(target).await.unwrap();
+    client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
     let _ = copy_bidirectional(&mut client, &mut server).await;
 }
 
@@ -288,11 +288,11 @@ async fn serve_one_tunnel(proxy: TcpListener) {
 async fn keys_are_fetched_through_the_proxy_unless_the_host_is_an_exception() {
     let issuer = Issuer::new();
     let token = issuer.sign("EdDSA", "one", &ada_claims());
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let published = JwksServer::start(home.path()).await;
     published.set_response("200 OK", &issuer.keys("one", "two").to_string());
-    let proxy = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let url = format!("http://{}", proxy.local_addr().expect("it listens"));
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", proxy.local_addr().unwrap());
     let tunnel = tokio::spawn(serve_one_tunnel(proxy));
     let serve =
         ServeCommand::with_config(home.path(), &published.config()).with_variable("HTTPS_PROXY", &url);
@@ -301,7 +301,7 @@ async fn keys_are_fetched_through_the_proxy_unless_the_host_is_an_exception() {
     with_timeout(tunnel).await.expect("the node has used the proxy");
 
     // The proxy is gone, and this node has no saved keys.
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let serve =
         ServeCommand::with_config(home.path(), &published.config()).with_variable("HTTPS_PROXY", &url);
     let node = serve.clone().with_variable("no_proxy", "example.net, localhost").start().await;
@@ -317,7 +317,7 @@ async fn keys_are_fetched_through_the_proxy_unless_the_host_is_an_exception() {
 #[tokio::test]
 async fn subject_is_no_profile_unless_a_setting_says_so() {
     let issuer = Issuer::new();
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let node = issuer.serve(home.path()).start().await;
     let mut claims = ada_claims();
     claims["sub"] = json!("ada");

@@ -19,29 +19,29 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_millis(50);
 /// A node in the test's process.
 fn start(home: &TempDir) -> (playmark_node::Node, App) {
     let node = start_in_process(home);
-    let keys = TokenKeys::new(&[7; 32]).expect("it is long enough");
+    let keys = TokenKeys::new(&[7; 32]).unwrap();
     let mut app = AppState::new(node.handle(), keys, Policy::default(), RequestGuard::default());
     app.streams.keep_alive_interval = KEEP_ALIVE_INTERVAL;
     (node, app.into())
 }
 
 async fn open_stream(app: App) -> Response {
-    let request = Request::get("/v1/profiles/ada/events").body(Body::empty()).expect("a request");
+    let request = Request::get("/v1/profiles/ada/events").body(Body::empty()).unwrap();
     routes::Routes::new(app, Listener::Players).respond(request, ([127, 0, 0, 1], 0).into()).await
 }
 
 async fn next_chunk(stream: &mut Body) -> String {
-    let chunk = with_timeout(stream.frame()).await.expect("it goes on").expect("it is sound");
-    String::from_utf8(chunk.into_data().expect("no trailers").to_vec()).expect("it is text")
+    let chunk = with_timeout(stream.frame()).await.unwrap().unwrap();
+    String::from_utf8(chunk.into_data().unwrap().to_vec()).unwrap()
 }
 
 fn event_id(chunk: &str) -> &str {
-    chunk.lines().find_map(|line| line.strip_prefix("id: ")).expect("it says where it is")
+    chunk.lines().find_map(|line| line.strip_prefix("id: ")).unwrap()
 }
 
 #[tokio::test]
 async fn idle_stream_sends_keep_alive_comments_with_its_cursor() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let (node, app) = start(&home);
     let response = open_stream(app).await;
     assert_eq!(response.status(), StatusCode::OK);
@@ -57,20 +57,20 @@ async fn idle_stream_sends_keep_alive_comments_with_its_cursor() {
         assert!(idle >= KEEP_ALIVE_INTERVAL * (number - 1), "{number} comments in {idle:?}");
     }
     drop(stream);
-    node.shut_down().await.expect("the device is sound");
+    node.shut_down().await.unwrap();
 }
 
 /// HTTP/2 would send the body, and clients would report a protocol error instead of the status.
 #[tokio::test]
 async fn rejected_head_request_gets_no_body() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let (node, app) = start(&home);
     let routes = routes::Routes::new(app, Listener::Players);
     for path in ["/nothing", "/metrics"] {
-        let request = Request::head(path).body(Body::empty()).expect("a request");
+        let request = Request::head(path).body(Body::empty()).unwrap();
         let response = routes.respond(request, ([127, 0, 0, 1], 0).into()).await;
         assert_eq!(response.status(), 404, "{path}");
         assert!(response.into_body().frame().await.is_none(), "{path}");
     }
-    node.shut_down().await.expect("the device is sound");
+    node.shut_down().await.unwrap();
 }

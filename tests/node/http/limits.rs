@@ -69,13 +69,13 @@ async fn loopback_is_not_limited_and_its_forwarded_addresses_are_ignored() {
 #[tokio::test]
 async fn request_limit_applies_to_each_subject() {
     let issuer = Issuer::new();
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let lines = "[limits]\nsubject_requests_per_s = 1\n";
     let serve = ServeCommand::with_config(home.path(), lines).with_setting("auth.audience", "playmark");
     let node = serve.with_setting("auth.jwt_secret_file", issuer.secret_file(home.path())).start().await;
     let one = client_of(&node, &issuer, "one");
     let other = client_of(&node, &issuer, "other");
-    let opened = open(&one, "ada", "metropolis").await.json().await.expect("it is JSON");
+    let opened = open(&one, "ada", "metropolis").await.json().await.unwrap();
     let mut refused = None;
     for _ in 0..100 {
         let response = one.get_resume_point("metropolis").await;
@@ -84,8 +84,7 @@ async fn request_limit_applies_to_each_subject() {
             break;
         }
     }
-    let refused =
-        expect_problem(refused.expect("it has a rate"), 429, "too-many-requests", "one subject").await;
+    let refused = expect_problem(refused.unwrap(), 429, "too-many-requests", "one subject").await;
     assert_eq!(refused["policy"], "subject");
     assert_eq!(other.get_resume_point("metropolis").await.status(), 200, "another subject");
     // Heartbeats with a session token do not count against the subject.

@@ -16,8 +16,8 @@ async fn play(node: &HttpClient, content: &str, series: Option<&str>, position_m
 }
 
 fn contents(page: &Value) -> Vec<&str> {
-    let titles = page["titles"].as_array().expect("a page has titles").iter();
-    titles.map(|title| title["content"].as_str().expect("a title has a content")).collect()
+    let titles = page["titles"].as_array().unwrap().iter();
+    titles.map(|title| title["content"].as_str().unwrap()).collect()
 }
 
 #[tokio::test]
@@ -43,7 +43,7 @@ async fn continue_watching_lists_unfinished_titles_newest_first() {
     assert_eq!(contents(&node.get_profile_path("continue-watching").await), ["early", "late"]);
 
     let other = node.get("/v1/profiles/grace/continue-watching").await.json::<Value>().await;
-    assert_eq!(other.expect("it is JSON")["titles"], json!([]));
+    assert_eq!(other.unwrap()["titles"], json!([]));
 }
 
 #[tokio::test]
@@ -69,7 +69,7 @@ async fn continue_watching_groups_a_series_by_its_latest_title() {
     play(&node, "film", None, 500_000).await;
     let body = json!({"profile": "ada", "content": "dark/2", "series": "dark"});
     let reply = node.post_json("/v1/sessions", &body).await;
-    let opened: Value = reply.json().await.expect("it is JSON");
+    let opened: Value = reply.json().await.unwrap();
     node.store_heartbeat(&session_heartbeat(&opened, 1, 95_000, "playing")).await;
     for (query, expected) in [
         ("group=none", &["dark/2", "film", "dark/1"][..]),
@@ -99,7 +99,7 @@ async fn lists_read_all_titles_that_a_full_profile_keeps() {
         let row = |content| json!({"profile": "ada", "content": content, "watched": true, "time_ms": 1_400_000_000_000_u64});
         let lines: Vec<_> = batch.iter().map(|content| row(content).to_string()).collect();
         let response = node.try_post("/v1/import", "application/x-ndjson", lines.join("\n")).await;
-        let result: Value = response.expect("it runs").json().await.expect("it is JSON");
+        let result: Value = response.unwrap().json().await.unwrap();
         assert_eq!(result["stored"], batch.len(), "{result}");
     }
     play(&node, "b1", Some("b"), 600_000).await;
@@ -126,7 +126,7 @@ async fn history_lists_all_titles_with_their_completion() {
     assert_eq!(finished["position_ms"], 990_000);
     assert_eq!(finished["time_ms"], node.resume_point("finished").await["stamp"]["time_ms"]);
     let first = node.get_profile_path("history?limit=1").await;
-    let cursor = first["cursor"].as_str().expect("one more follows");
+    let cursor = first["cursor"].as_str().unwrap();
     assert_eq!(
         contents(&node.get_profile_path(&format!("history?limit=1&cursor={cursor}")).await),
         ["finished"]
@@ -159,10 +159,9 @@ async fn every_end_of_a_title_is_listed_with_its_event_time() {
     play(&node, "film", None, 990_000).await;
     let first = node.get_profile_path("plays?limit=7").await;
     assert_eq!((contents(&first)[0], contents(&first).len()), ("film", 7));
-    let cursor = first["cursor"].as_str().expect("more follow");
+    let cursor = first["cursor"].as_str().unwrap();
     let second = node.get_profile_path(&format!("plays?limit=7&cursor={cursor}")).await;
-    let ends: Vec<_> =
-        second["titles"].as_array().expect("a list").iter().map(|end| &end["ended_ms"]).collect();
+    let ends: Vec<_> = second["titles"].as_array().unwrap().iter().map(|end| &end["ended_ms"]).collect();
     assert_eq!(ends, [5, 4, 3, 2, 1, 0].map(march));
     let week = node.get_profile_path(&format!("plays?from_ms={}&to_ms={}", march(2), march(4))).await;
     assert_eq!(contents(&week), ["cartoon"; 3]);
@@ -170,7 +169,7 @@ async fn every_end_of_a_title_is_listed_with_its_event_time() {
 }
 
 fn cursor(page: &Value) -> String {
-    page["cursor"].as_str().expect("more follow").to_owned()
+    page["cursor"].as_str().unwrap().to_owned()
 }
 
 fn march(day: u64) -> u64 {

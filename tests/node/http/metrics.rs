@@ -15,7 +15,7 @@ async fn metrics_are_in_the_prometheus_text_format() {
     node.get("/nowhere").await;
     let response = node.get("/metrics").await;
     assert_eq!(response.headers()[header::CONTENT_TYPE], "text/plain; version=0.0.4");
-    let text = response.text().await.expect("it is text");
+    let text = response.text().await.unwrap();
     for line in [
         "# TYPE playmark_heartbeats_total counter",
         "# TYPE playmark_write_queue_length gauge",
@@ -41,12 +41,12 @@ async fn metrics_are_in_the_prometheus_text_format() {
     ] {
         assert!(text.lines().any(|actual| actual == line), "{line} is not in\n{text}");
     }
-    let info = text.lines().find(|line| line.starts_with("playmark_build_info{")).expect("there is one");
+    let info = text.lines().find(|line| line.starts_with("playmark_build_info{")).unwrap();
     for label in ["node_name=\"node\"", "node_region=\"local\"", "node_cluster=\"local\""] {
         assert!(info.contains(label) && info.ends_with(" 1"), "{label}: {info}");
     }
     let busy = text.lines().find_map(|line| line.strip_prefix("playmark_driver_busy_seconds_total "));
-    assert!(busy.expect("there is one").contains('.'), "it counts fractions of a second: {busy:?}");
+    assert!(busy.unwrap().contains('.'), "it counts fractions of a second: {busy:?}");
     let prefixes = ["#", "playmark_", "process_"];
     assert!(
         text.lines()
@@ -60,7 +60,7 @@ async fn wait_that_a_client_has_asked_for_is_no_latency() {
     let (_other_home, other) = Node::start_in_temp_dir().await;
     let dot = other.store_position("metropolis", 61_000).await;
     let changes = other.get("/v1/changes").await;
-    let cursor = changes.headers()["playmark-cursor"].to_str().expect("it is ASCII");
+    let cursor = changes.headers()["playmark-cursor"].to_str().unwrap();
 
     let (_home, node) = Node::start_in_temp_dir().await;
     for path in [
@@ -80,5 +80,5 @@ async fn wait_that_a_client_has_asked_for_is_no_latency() {
 async fn read_seconds(node: &Node) -> f64 {
     let text = node.get_text("/metrics").await;
     let name = "playmark_request_duration_seconds_sum{kind=\"read\",status=\"2xx\"} ";
-    text.lines().find_map(|line| line.strip_prefix(name)).map_or(0.0, |sum| sum.parse().expect("a number"))
+    text.lines().find_map(|line| line.strip_prefix(name)).map_or(0.0, |sum| sum.parse().unwrap())
 }

@@ -13,8 +13,8 @@ async fn node_serves_the_openapi_document_that_the_command_prints() {
     let printed = playmark(["generate", "openapi"]).await.expect_success();
     let response = node.get("/openapi.json").await;
     assert_eq!(response.headers()["content-type"], "application/json");
-    let tag = response.headers()["etag"].to_str().expect("it is ASCII").to_owned();
-    assert!(response.bytes().await.expect("it is read") == printed, "they differ");
+    let tag = response.headers()["etag"].to_str().unwrap().to_owned();
+    assert!(response.bytes().await.unwrap() == printed, "they differ");
     let again = node.get_with_header("/openapi.json", "if-none-match", &tag).await;
     assert_eq!(again.status(), StatusCode::NOT_MODIFIED);
 }
@@ -24,12 +24,12 @@ async fn type_of_every_problem_links_to_its_page() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let document = document(&node).await;
     let mut found = 0;
-    for name in document["components"]["responses"].as_object().expect("there are some").keys() {
+    for name in document["components"]["responses"].as_object().unwrap().keys() {
         for kind in name.split('.').skip(1) {
             let kind = &format!("/problems/{kind}");
             let page = node.get(kind).await;
             assert_eq!(page.status(), StatusCode::OK, "{kind}");
-            let page = page.text().await.expect("it is text");
+            let page = page.text().await.unwrap();
             assert!(page.contains(&format!("\"type\": \"{kind}\"")), "{kind}: {page}");
             found += 1;
         }
@@ -53,10 +53,10 @@ async fn request_bodies_are_validated_as_documented() {
         if schema["items"].is_object() {
             schema = resolve(&document, &schema["items"]);
         }
-        let example = schema["example"].as_object().expect("a body has an example").clone();
+        let example = schema["example"].as_object().unwrap().clone();
         let response = operation.send(&node, &Value::Object(example.clone())).await;
         assert!(response.status().is_success(), "{}: {}", operation.path, response.status());
-        let is_lenient = LENIENT.contains(&operation.definition["operationId"].as_str().expect("an id"));
+        let is_lenient = LENIENT.contains(&operation.definition["operationId"].as_str().unwrap());
         for (field, wrong) in invalid_values(&document, schema, &example) {
             let target = format!("{} {field} {wrong:?}", operation.path);
             let response = operation.send(&node, &with_field(&example, &field, wrong)).await;
@@ -80,7 +80,7 @@ async fn sync_items_are_validated_as_documented() {
     let document = document(&node).await;
     for (part, schema) in [("sessions", "OfflineSession"), ("commands", "Command")] {
         let schema = &document["components"]["schemas"][schema];
-        let mut example = schema["example"].as_object().expect("an item has an example").clone();
+        let mut example = schema["example"].as_object().unwrap().clone();
         if part == "commands" {
             example.insert("token".into(), node.open_session("metropolis").await["token"].clone());
             example.insert("elapsed_ms".into(), json!(5));
@@ -117,7 +117,7 @@ fn invalid_values(
             invalid_values.push((field.clone(), Some(json!("other"))));
         }
         if let Some(max) = target["maxLength"].as_u64() {
-            let long = "x".repeat(usize::try_from(max).expect("it is small") + 1);
+            let long = "x".repeat(usize::try_from(max).unwrap() + 1);
             invalid_values.push((field.clone(), Some(json!(long))));
         }
         if let Some(max) = target["maximum"].as_f64() {
@@ -172,9 +172,9 @@ impl<'a> Operation<'a> {
 }
 
 fn operations(document: &Value) -> Vec<Operation<'_>> {
-    let paths = document["paths"].as_object().expect("there are paths").iter();
+    let paths = document["paths"].as_object().unwrap().iter();
     let operations = paths.flat_map(|(path, item)| {
-        let methods = item.as_object().expect("a path has operations").iter();
+        let methods = item.as_object().unwrap().iter();
         methods.map(move |(method, definition)| Operation { path, method, definition })
     });
     operations.collect()
@@ -183,7 +183,7 @@ fn operations(document: &Value) -> Vec<Operation<'_>> {
 /// Resolves a reference. Returns other schemas unchanged.
 fn resolve<'a>(document: &'a Value, schema: &'a Value) -> &'a Value {
     let Some(reference) = schema["$ref"].as_str() else { return schema };
-    document.pointer(&reference[1..]).expect("it is there")
+    document.pointer(&reference[1..]).unwrap()
 }
 
 async fn document(node: &Node) -> Value {
@@ -198,5 +198,5 @@ async fn sync_item(node: &HttpClient, part: &str, item: &Value) -> Value {
     let body = json!({"profile": "ada", part: [item]});
     let response = node.post_json("/v1/sync", &body).await;
     assert_eq!(response.status(), StatusCode::OK, "{body}");
-    response.json::<Value>().await.expect("it is JSON")[part][0].clone()
+    response.json::<Value>().await.unwrap()[part][0].clone()
 }

@@ -72,11 +72,7 @@ async fn joined_profile_does_not_erase_what_arrives_later() {
     node.store_position("greed", 900_000).await;
     copy(&home, &node, "eve").await;
     let import = async |row: Value| -> Value {
-        node.post("/v1/import", "application/x-ndjson", row.to_string())
-            .await
-            .json()
-            .await
-            .expect("it is JSON")
+        node.post("/v1/import", "application/x-ndjson", row.to_string()).await.json().await.unwrap()
     };
     // Older than the guest's erasure, as from a region that was isolated.
     let late = json!({"profile": "eve", "content": "faust", "time_ms": 1_400_000_000_000_u64, "position_ms": 600_000});
@@ -120,7 +116,7 @@ async fn send_rare_request(node: &HttpClient, rng: &mut ChaCha8Rng) {
         _ => {
             let places =
                 [(100_000, 120_000), (120_000, 120_000), (3_000_000, 5_400_000), (1_700_000_000_000_u64, 0)];
-            let (position_ms, duration_ms) = places.choose(rng).expect("some");
+            let (position_ms, duration_ms) = places.choose(rng).unwrap();
             let event = ["playing", "ended"].choose(rng);
             let heartbeat = json!({
                 "profile": "ada", "content": content, "session": format!("{}", rng.random_range(0..12)),
@@ -147,13 +143,13 @@ async fn read_all(node: &HttpClient, profile: &str) -> Vec<(String, Value)> {
         reads.push((path, response));
     }
     let batch = node.post_json(&format!("{base}/resume-points:batchGet"), &json!({"contents": TITLES})).await;
-    reads.push(("batch".to_owned(), batch.json().await.expect("it is JSON")));
+    reads.push(("batch".to_owned(), batch.json().await.unwrap()));
 
     // A copy lacks the tombstones. So it also lacks the titles that have nothing else, and counts fewer at the end.
     let mut export = read_lines(node, &format!("{base}/export")).await;
     export.retain(|line| line["content"].is_string());
     for line in &mut export {
-        line["registers"].as_array_mut().expect("a list").retain(|register| register["slot"] != "tombstone");
+        line["registers"].as_array_mut().unwrap().retain(|register| register["slot"] != "tombstone");
     }
     export.retain(|line| line["registers"] != json!([]));
     reads.push(("export".to_owned(), export.clone().into()));
@@ -174,11 +170,7 @@ async fn read_all(node: &HttpClient, profile: &str) -> Vec<(String, Value)> {
 }
 
 async fn read_lines(node: &HttpClient, path: &str) -> Vec<Value> {
-    node.get_text(path)
-        .await
-        .lines()
-        .map(|line| serde_json::from_str(line).expect("each line is JSON"))
-        .collect()
+    node.get_text(path).await.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
 fn remove_own_fields(value: &mut Value) {

@@ -27,8 +27,8 @@ async fn erase(node: &Node) -> String {
     let response = node.delete("/v1/profiles/ada").await;
     assert_eq!(response.status(), StatusCode::ACCEPTED);
     assert_eq!(response.headers()["playmark-durability"], "synced");
-    let erased: Value = response.json().await.expect("it is JSON");
-    erased["erasure"].as_str().expect("a text").to_owned()
+    let erased: Value = response.json().await.unwrap();
+    erased["erasure"].as_str().unwrap().to_owned()
 }
 
 #[tokio::test]
@@ -43,7 +43,7 @@ async fn settings_default_to_those_of_the_node() {
         "profile": "ada", "recording": true, "completed_percent": 80,
         "overrides": ["completed_percent"],
     });
-    assert_eq!(response.json::<Value>().await.expect("it is JSON"), expected);
+    assert_eq!(response.json::<Value>().await.unwrap(), expected);
     assert_eq!(settings(&node).await, expected);
     put_settings(&node, json!({"recording": true})).await;
     assert_eq!(settings(&node).await, defaults, "omitted settings are those of the node again");

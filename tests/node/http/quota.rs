@@ -105,7 +105,7 @@ async fn heartbeat_that_the_quota_refuses_hides_no_later_one_of_its_batch() {
     let row = json!({ "profile": "ada", "content": "faust", "position_ms": 100_000, "time_ms": ahead_ms });
     assert_eq!(node.post("/v1/import", "application/x-ndjson", row.to_string()).await.status(), 200);
     let batch = ["playing", "paused"].map(|event| anonymous_heartbeat("greed", 100_000, event));
-    let response: Value = node.post_heartbeat(&json!(batch)).await.json().await.expect("it is JSON");
+    let response: Value = node.post_heartbeat(&json!(batch)).await.json().await.unwrap();
     if response["results"][1]["result"] != "refused" {
         assert_eq!(node.position("greed").await, Some(100_000), "{response}");
     }
@@ -139,7 +139,7 @@ async fn erasing_an_unknown_title_of_a_full_profile_drops_no_other() {
 
 #[tokio::test]
 async fn import_rejects_titles_that_are_older_than_those_of_a_full_profile() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let fixture = start_with_quota(2).await;
     let node = fixture.client();
     let table = "\
@@ -153,7 +153,7 @@ ada,faust,61000,1400000004
     let [summary, message] = node.run_command(&["import", &file]).await.expect_code(1);
     assert!(summary.contains("4 rows: 2 stored, 0 unchanged, 2 rejected\n"), "{summary}");
     assert!(message.contains("2 of 4 rows were rejected, the first on line 2"), "{message}");
-    let rejected = fs::read_to_string(format!("{file}.rejected")).expect("it lists the row");
+    let rejected = fs::read_to_string(format!("{file}.rejected")).unwrap();
     assert!(
         rejected.contains("sunrise")
             && rejected.contains("metropolis")
@@ -166,7 +166,7 @@ ada,faust,61000,1400000004
 
 #[tokio::test]
 async fn each_row_that_a_full_profile_drops_names_the_limit() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let fixture = start_with_quota(40).await;
     let node = fixture.client();
     let rows = (0..70).map(|number| format!("ada,e{number},yes,{}\n", 1_400_000_000 + number));
@@ -175,7 +175,7 @@ async fn each_row_that_a_full_profile_drops_names_the_limit() {
     for expected in ["40 stored, 0 unchanged, 30 rejected", "0 stored, 40 unchanged, 30 rejected"] {
         let [summary, _] = node.run_command(&["import", &file]).await.expect_code(1);
         assert!(summary.contains(expected), "{summary}");
-        let rejected = fs::read_to_string(format!("{file}.rejected")).expect("it lists the rows");
+        let rejected = fs::read_to_string(format!("{file}.rejected")).unwrap();
         assert_eq!(rejected.matches("only its latest 40 titles").count(), 30, "{rejected}");
     }
     fixture.stop().await;
@@ -184,5 +184,5 @@ async fn each_row_that_a_full_profile_drops_names_the_limit() {
 async fn start_with_quota(titles: u32) -> InProcessNode {
     let mut options = HttpOptions::default();
     options.limits.titles_per_profile = titles;
-    InProcessNode::start_with_guard(RequestGuard::start(&options).expect("the options are valid")).await
+    InProcessNode::start_with_guard(RequestGuard::start(&options).unwrap()).await
 }

@@ -40,7 +40,7 @@ const STATES: [&str; 10] = [
 #[ignore = "slow"]
 async fn all_reads_agree() {
     #[expect(clippy::disallowed_methods, reason = "it selects the seed of a test")]
-    let chosen = std::env::var("SEED").ok().map(|seed| seed.parse().expect("a number"));
+    let chosen = std::env::var("SEED").ok().map(|seed| seed.parse().unwrap());
     let mut reached = BTreeSet::new();
     for seed in chosen.map_or(0..HISTORIES, |seed| seed..seed + 1) {
         // The test runner shows it only after a failure.
@@ -90,7 +90,7 @@ pub(super) async fn send_any_request(node: &HttpClient, rng: &mut ChaCha8Rng) {
     let next = TITLES.get(index + 1).filter(|_| rng.random_bool(0.5));
     let series = rng.random_bool(0.5).then_some("s");
     // The start, the middle, the credits and the end.
-    let position_ms = *[0, 40_000, 600_000, 605_000, 2_630_000, 2_700_000].choose(rng).expect("some");
+    let position_ms = *[0, 40_000, 600_000, 605_000, 2_630_000, 2_700_000].choose(rng).unwrap();
     let response = match rng.random_range(0..12) {
         0..=2 => {
             let mark = json!({"watched": rng.random_bool(0.5), "next": next, "series": series});
@@ -130,14 +130,13 @@ struct Reads {
 
 impl Reads {
     async fn get(node: &HttpClient) -> Self {
-        let list = |items: &Value| items.as_array().expect("a list").clone();
-        let lines =
-            |text: String| text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
+        let list = |items: &Value| items.as_array().unwrap().clone();
+        let lines = |text: String| text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         let request = json!({"contents": TITLES});
         let batch = node.post_json("/v1/profiles/ada/resume-points:batchGet", &request).await;
         let series = node.get_profile_path("series/s").await;
         Self {
-            batch: list(&batch.json::<Value>().await.expect("JSON")["resume_points"]),
+            batch: list(&batch.json::<Value>().await.unwrap()["resume_points"]),
             row: list(&node.get_profile_path("continue-watching?group=none").await["titles"]),
             history: list(&node.get_profile_path("history").await["titles"]),
             ends: list(&node.get_profile_path("plays?limit=100").await["titles"]),
@@ -197,12 +196,12 @@ fn find<'a>(items: &'a [Value], content: &str) -> Option<&'a Value> {
 }
 
 fn remove(object: &mut Value, fields: &[&str]) {
-    object.as_object_mut().expect("an object").retain(|name, _| !fields.contains(&name.as_str()));
+    object.as_object_mut().unwrap().retain(|name, _| !fields.contains(&name.as_str()));
 }
 
 fn name_state(point: &Value, explanation: &Value, is_known: bool) -> String {
     let resumes = point["resume_position_ms"] != 0;
-    let name = match explanation["row"].as_str().expect("a status") {
+    let name = match explanation["row"].as_str().unwrap() {
         _ if point["erased"] == true => "erased",
         _ if !is_known => "untouched",
         _ if point["position_ms"].is_null() => "only marked",

@@ -22,9 +22,9 @@ async fn title_without_a_position_has_a_resume_point_with_an_etag() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let response = node.get_resume_point("metropolis").await;
     assert_eq!(response.status(), StatusCode::OK);
-    let tag = response.headers()[header::ETAG].to_str().expect("it is ASCII").to_owned();
-    let mut point: Value = response.json().await.expect("it is JSON");
-    let fields = point.as_object_mut().expect("an object");
+    let tag = response.headers()[header::ETAG].to_str().unwrap().to_owned();
+    let mut point: Value = response.json().await.unwrap();
+    let fields = point.as_object_mut().unwrap();
     let token = fields.remove("token");
     let anchor_ms = fields.remove("anchor_ms");
     assert!(fields.remove("version").is_some_and(|version| version.is_string()));
@@ -41,7 +41,7 @@ async fn title_without_a_position_has_a_resume_point_with_an_etag() {
     node.store_position("metropolis", 61_000).await;
     let played = node.get_with_header(RESUME_POINT, "If-None-Match", &tag).await;
     assert_eq!(played.status(), StatusCode::OK);
-    assert_eq!(played.json::<Value>().await.expect("it is JSON")["position_ms"], 61_000);
+    assert_eq!(played.json::<Value>().await.unwrap()["position_ms"], 61_000);
 }
 
 #[tokio::test]
@@ -81,8 +81,7 @@ async fn acknowledgement_has_its_durability_and_the_heartbeat_interval() {
             let response = node.post(&format!("/v1/heartbeats{query}"), "text/plain", body).await;
             assert!(response.status().is_success(), "{event} {query}");
             assert_eq!(response.headers()["playmark-durability"], durability, "{event} {query}");
-            let interval_ms =
-                response.headers()["playmark-heartbeat-interval-ms"].to_str().expect("a number");
+            let interval_ms = response.headers()["playmark-heartbeat-interval-ms"].to_str().unwrap();
             assert!(interval_ms.parse::<u64>().is_ok_and(|ms| ms >= 1_000), "{event} {query}: {interval_ms}");
         }
     }
@@ -139,5 +138,5 @@ async fn new_session_resumes_where_the_last_one_stopped() {
 
 async fn read_after(node: &HttpClient, content: &str, dot: &str) -> (u16, Value) {
     let response = node.get(&format!("{}?after={dot}", resume_point_path("ada", content))).await;
-    (response.status().as_u16(), response.json::<Value>().await.expect("it is JSON"))
+    (response.status().as_u16(), response.json::<Value>().await.unwrap())
 }

@@ -13,7 +13,7 @@ async fn tag(node: &HttpClient, path: &str) -> String {
     let response = node.get(path).await;
     assert_eq!(response.status(), StatusCode::OK, "{path}");
     assert_eq!(response.headers()[header::CACHE_CONTROL], "private, no-cache", "{path}");
-    let tag = response.headers()[header::ETAG].to_str().expect("it is ASCII").to_owned();
+    let tag = response.headers()[header::ETAG].to_str().unwrap().to_owned();
     assert!(tag.starts_with('"'), "{path}: a strong tag, and not {tag}");
     tag
 }
@@ -30,7 +30,7 @@ async fn matching_etag_returns_304_until_the_response_changes() {
             assert_eq!(not_modified.headers()[header::ETAG], before.as_str(), "{path}");
             assert_eq!(not_modified.headers()[header::CACHE_CONTROL], "private, no-cache", "{path}");
             assert!(!not_modified.headers().keys().any(|name| name.as_str().contains("token")), "{path}");
-            assert_eq!(not_modified.text().await.expect("it is read"), "", "{path}");
+            assert_eq!(not_modified.text().await.unwrap(), "", "{path}");
         }
         assert_eq!(
             node.get_with_header(path, "If-None-Match", "\"other\"").await.status(),

@@ -15,10 +15,10 @@ async fn sdk_files_are_served_with_etags() {
         assert!(header_text(&response, "content-type").starts_with(kind), "{path}");
         assert_eq!(header_text(&response, "cache-control"), "no-cache", "{path}");
         let tag = header_text(&response, "etag");
-        assert!(response.text().await.expect("it is text").contains(word), "{path}");
+        assert!(response.text().await.unwrap().contains(word), "{path}");
         let again = node.get_with_header(path, "if-none-match", &tag).await;
         assert_eq!(again.status(), StatusCode::NOT_MODIFIED, "{path}");
-        assert_eq!(again.headers()["etag"].to_str().expect("it is ASCII"), tag, "{path}");
+        assert_eq!(again.headers()["etag"].to_str().unwrap(), tag, "{path}");
         let other = node.get_with_header(path, "if-none-match", "\"other\"").await;
         assert_eq!(other.status(), StatusCode::OK, "{path}");
     }
@@ -33,11 +33,11 @@ async fn browsers_can_keep_the_compressed_module() {
         ("gzip".into(), "accept-encoding".into())
     );
     let versioned = header_text(&response, "content-location");
-    assert!(response.bytes().await.expect("it is read").len() < 14_500);
+    assert!(response.bytes().await.unwrap().len() < 14_500);
 
     let kept = node.get(&versioned).await;
     assert_eq!(kept.headers()["cache-control"], "public, max-age=31536000, immutable");
-    assert!(kept.text().await.expect("it is not compressed").contains("export{"));
+    assert!(kept.text().await.unwrap().contains("export{"));
     // After an upgrade, pages with the old URL still work.
     let old = node.get("/sdk/0123456789abcdef/playmark.js").await;
     assert_eq!(old.status(), StatusCode::OK);
@@ -45,5 +45,5 @@ async fn browsers_can_keep_the_compressed_module() {
 }
 
 fn header_text(response: &Response, name: &str) -> String {
-    response.headers()[name].to_str().expect("it is ASCII").to_owned()
+    response.headers()[name].to_str().unwrap().to_owned()
 }

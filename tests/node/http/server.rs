@@ -53,13 +53,13 @@ impl InProcessNode {
     async fn start_with(connections: usize, streams: usize, guard: RequestGuard) -> Self {
         // A server opens several files per core. On a large machine, a dozen would exceed the usual limit of 1,024.
         static TURNS: Semaphore = Semaphore::const_new(2);
-        let turn = TURNS.acquire().await.expect("the semaphore is never closed");
-        let home = TempDir::new().expect("a directory can be made");
+        let turn = TURNS.acquire().await.unwrap();
+        let home = TempDir::new().unwrap();
         let mut options = single_node_options(&home);
         options.deferral.window = Some(Window::FULL);
-        let node = playmark_node::Node::start(options, Clock::start()).expect("it starts");
+        let node = playmark_node::Node::start(options, Clock::start()).unwrap();
         let handle = node.handle();
-        let keys = TokenKeys::new(&[7; 32]).expect("it is long enough");
+        let keys = TokenKeys::new(&[7; 32]).unwrap();
         let mut app = AppState::new(handle.clone(), keys, Policy::default(), guard);
         let connections = Connections::new(connections, Vec::new());
         app.streams.max = streams;
@@ -68,9 +68,9 @@ impl InProcessNode {
         app.connections = connections.clone();
         // It has all routes, so that one address is enough.
         let routes = routes::Routes::new(app.into(), Listener::Operators);
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("it listens");
-        let workers = listener::Workers::start().expect("threads can be had");
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let workers = listener::Workers::start().unwrap();
         let (stop, stopped) = oneshot::channel();
         let server = tokio::spawn(listener::serve(listener, routes, None, connections, workers, async {
             let _ = stopped.await;
@@ -91,8 +91,8 @@ impl InProcessNode {
     /// Closes the store. RocksDB aborts a process that exits while another thread does that.
     pub(super) async fn stop(self) {
         drop(self.stop);
-        with_timeout(self.server).await.expect("it ends in order");
-        with_timeout(self.node.shut_down()).await.expect("the store is sound");
+        with_timeout(self.server).await.unwrap();
+        with_timeout(self.node.shut_down()).await.unwrap();
     }
 }
 
@@ -108,7 +108,7 @@ async fn node_shutting_down_stays_live_and_readable_but_rejects_writes() {
     assert_eq!(point["position_ms"], 61_000, "reads do not need the driver");
 
     let client = fixture.client();
-    with_timeout(fixture.node.shut_down()).await.expect("the store is sound");
+    with_timeout(fixture.node.shut_down()).await.unwrap();
     let heartbeat = client.post_heartbeat(&anonymous_heartbeat("metropolis", 99_000, "playing")).await;
     expect_problem(heartbeat, 503, "unavailable", "a heartbeat").await;
     assert!(client.get("/v1/admin/status").await.status().is_success(), "operators can read the status");
@@ -116,7 +116,7 @@ async fn node_shutting_down_stays_live_and_readable_but_rejects_writes() {
     expect_problem(point, 503, "unavailable", "a read after the store was closed").await;
     assert!(!fixture.handle.is_ready());
     drop(fixture.stop);
-    with_timeout(fixture.server).await.expect("it ends in order");
+    with_timeout(fixture.server).await.unwrap();
 }
 
 /// A pod that is scaled away deletes its volume after this wait.
@@ -128,7 +128,7 @@ async fn wait_for_peers_to_sync_includes_deferred_heartbeats() {
     client.store_heartbeat(&session_heartbeat(&session, 1, 600_000, "playing")).await;
     let deferred = client.post_heartbeat(&session_heartbeat(&session, 2, 601_000, "playing")).await;
     assert!(deferred.status().is_success() && !deferred.headers().contains_key("playmark-dot"));
-    fixture.handle.operator().wait_until_synced_by(&[]).await.expect("the store is sound");
+    fixture.handle.operator().wait_until_synced_by(&[]).await.unwrap();
     // Unlike a request for the profile, the feed promotes nothing.
     assert!(client.get_text("/v1/changes").await.contains("601000"));
     fixture.stop().await;
@@ -166,10 +166,10 @@ async fn heartbeat_interval_grows_as_the_write_queue_fills() {
     let client = fixture.client();
     let interval_ms = async || {
         let response = client.post_heartbeat(&anonymous_heartbeat("metropolis", 61_000, "playing")).await;
-        let header = response.headers()["playmark-heartbeat-interval-ms"].to_str().expect("a text");
-        header.parse::<u64>().expect("a number")
+        let header = response.headers()["playmark-heartbeat-interval-ms"].to_str().unwrap();
+        header.parse::<u64>().unwrap()
     };
-    let half = fixture.occupy_queue(INBOX_WRITES_MAX / 2).expect("the queue is empty");
+    let half = fixture.occupy_queue(INBOX_WRITES_MAX / 2).unwrap();
     assert!(interval_ms().await >= 4_000);
     drop(half);
     wait_until(async || interval_ms().await == 1_000).await;
@@ -200,8 +200,8 @@ async fn health_checks_succeed_at_the_connection_limit() {
     for partial_request in ["", "GET / HTTP/1.1\r\nX: ", &unread_responses] {
         let mut clients = Vec::new();
         for _ in 0..CONNECTIONS {
-            let mut client = TcpStream::connect(fixture.address).await.expect("it listens");
-            with_timeout(client.write_all(partial_request.as_bytes())).await.expect("it is open");
+            let mut client = TcpStream::connect(fixture.address).await.unwrap();
+            with_timeout(client.write_all(partial_request.as_bytes())).await.unwrap();
             clients.push(client);
         }
         for path in ["/healthz", "/readyz", "/metrics"] {
@@ -211,7 +211,7 @@ async fn health_checks_succeed_at_the_connection_limit() {
     }
     let metrics = fixture.client().get_text("/metrics").await;
     let prefix = "playmark_connections_closed_total{reason=\"server-limit\"} ";
-    let closed = metrics.lines().find_map(|line| line.strip_prefix(prefix)).expect("a metric");
+    let closed = metrics.lines().find_map(|line| line.strip_prefix(prefix)).unwrap();
     assert_ne!(closed, "0", "the limit was never reached");
     fixture.stop().await;
 }

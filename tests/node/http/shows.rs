@@ -12,7 +12,7 @@ async fn batch_read_and_new_session_know_a_title_that_is_only_marked() {
     mark(&node, "film", json!({"watched": true})).await;
     let request = json!({"contents": ["film", "other"]});
     let response = node.post_json("/v1/profiles/ada/resume-points:batchGet", &request).await;
-    let batch: Value = response.json().await.expect("it is JSON");
+    let batch: Value = response.json().await.unwrap();
     assert_eq!(batch["missing"], json!(["other"]));
     assert_eq!(batch["resume_points"][0]["watched"], true);
     assert_eq!(node.open_session("film").await["resume"]["watched"], true);
@@ -135,7 +135,7 @@ async fn finished_show_has_no_card_until_an_episode_plays_again() {
         // An import gives it an earlier event time, however fast the test runs.
         let left = json!({"profile": "ada", "content": first, "series": series, "position_ms": 10 * MINUTE,
             "time_ms": 1_400_000_000_000_u64});
-        node.try_post("/v1/import", "application/x-ndjson", left.to_string()).await.expect("it runs");
+        node.try_post("/v1/import", "application/x-ndjson", left.to_string()).await.unwrap();
         assert_eq!(row(&node, &format!("group=series&series={series}")).await, [card(&first, 10 * MINUTE)]);
         if series == "played" {
             finish(&node, &last, json!({"series": series})).await;
@@ -228,7 +228,7 @@ async fn undo_of_a_dismissal_puts_the_card_back_in_its_place() {
     play(&node, "later", 10 * MINUTE, json!({})).await;
     let cards = async || {
         let row = node.get_profile_path("continue-watching?group=series").await;
-        row["titles"].as_array().expect("a list").iter().map(card_of).collect::<Vec<_>>()
+        row["titles"].as_array().unwrap().iter().map(card_of).collect::<Vec<_>>()
     };
     let before = cards().await;
     assert_eq!(before.len(), 3);
@@ -257,7 +257,7 @@ async fn one_request_has_the_page_of_a_show() {
     node.put(&title_path("dismissed", "ada", "e3"), &json!({"dismissed": true})).await;
     let page = node.get_profile_path("series/a%2Fb").await;
     let fields = ["content", "resume_position_ms", "watched", "dismissed", "series"];
-    let titles = page["titles"].as_array().expect("a list").iter();
+    let titles = page["titles"].as_array().unwrap().iter();
     let titles: Vec<_> = titles.map(|title| json!(fields.map(|field| &title[field]))).collect();
     let expected = json!([
         ["e1", 0, true, false, "a/b"],
@@ -334,7 +334,7 @@ async fn titles_may_name_each_other_in_a_circle() {
 async fn play(node: &HttpClient, content: &str, position_ms: u64, fields: Value) {
     let mut heartbeat =
         json!({"profile": "ada", "content": content, "position_ms": position_ms, "duration_ms": 45 * MINUTE});
-    for (name, value) in fields.as_object().expect("an object") {
+    for (name, value) in fields.as_object().unwrap() {
         heartbeat[name] = value.clone();
     }
     assert!(node.post_heartbeat(&heartbeat).await.status().is_success(), "{heartbeat}");
@@ -358,10 +358,10 @@ fn card(content: &str, resume_position_ms: u64) -> Card {
 }
 
 fn card_of(item: &Value) -> Card {
-    card(item["content"].as_str().expect("an id"), item["resume_position_ms"].as_u64().expect("a position"))
+    card(item["content"].as_str().unwrap(), item["resume_position_ms"].as_u64().unwrap())
 }
 
 async fn row(node: &HttpClient, query: &str) -> Vec<Card> {
     let page = node.get_profile_path(&format!("continue-watching?{query}")).await;
-    page["titles"].as_array().expect("a list").iter().map(card_of).collect()
+    page["titles"].as_array().unwrap().iter().map(card_of).collect()
 }

@@ -17,11 +17,11 @@ const LEEWAY_S: u64 = 30;
 
 #[tokio::test]
 async fn stream_ends_when_its_key_is_revoked_or_restricted_and_others_continue() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let keys = KeyFile::empty(home.path());
     let gateway = keys.add_key("gateway", &["play", "events"], &["*"]).await;
     let partner = keys.add_key("partner", &["events"], &["ada"]).await;
-    let without_others = fs::read_to_string(&keys.file).expect("it is there").replace("\"ada\"", "\"bob\"");
+    let without_others = fs::read_to_string(&keys.file).unwrap().replace("\"ada\"", "\"bob\"");
     let sold = keys.add_key("sold", &["events"], &["ada"]).await;
     let operator = keys.add_key("operator", &["admin"], &[]).await;
     let node = keys.start_node(home.path()).await;
@@ -36,27 +36,27 @@ async fn stream_ends_when_its_key_is_revoked_or_restricted_and_others_continue()
     node.reload(&keys.file, &without_others, "file reloaded").await;
     expect_end(revoked, &sold, &gateway).await;
     assert!(!with_timeout(restricted.text()).await.unwrap().contains("secret"));
-    with_timeout(overview.text()).await.expect("it ends in order");
+    with_timeout(overview.text()).await.unwrap();
     kept.expect_event("secret").await;
 }
 
 #[tokio::test]
 async fn stream_ends_when_the_key_of_its_token_is_withdrawn() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let issuer = Issuer::new();
     let file = home.path().join("jwks.json");
-    fs::write(&file, issuer.keys("one", "two").to_string()).expect("a file can be written");
+    fs::write(&file, issuer.keys("one", "two").to_string()).unwrap();
     let node = issuer.serve(home.path()).with_setting("auth.jwks_file", &file).start().await;
     let follower = node.with_bearer(&issuer.sign("EdDSA", "one", &follower_claims("ada", &["ada"])));
     let stream = follow(&follower, "ada").await;
 
-    fs::write(&file, r#"{"keys":[]}"#).expect("a file can be written");
+    fs::write(&file, r#"{"keys":[]}"#).unwrap();
     expect_end(stream, &follower, &node.with_bearer(&issuer.sign("HS256", "", &ada_claims()))).await;
 }
 
 #[tokio::test]
 async fn stream_ends_when_its_token_expires() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let issuer = Issuer::new();
     let node = issuer.serve(home.path()).start().await;
     let player = node.with_bearer(&issuer.sign("HS256", "", &ada_claims()));
@@ -75,7 +75,7 @@ async fn stream_ends_when_its_token_expires() {
 
 #[tokio::test]
 async fn viewer_has_a_limited_number_of_streams() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let issuer = Issuer::new();
     let node = issuer.serve(home.path()).start().await;
     let client =
@@ -100,7 +100,7 @@ async fn viewer_has_a_limited_number_of_streams() {
 
 #[tokio::test]
 async fn limit_of_streams_can_be_disabled() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let node = ServeCommand::with_config(home.path(), "limits.streams_per_viewer = 0").start().await;
     let mut streams = Vec::new();
     for _ in 0..=LimitOptions::default().streams_per_viewer {
@@ -127,7 +127,7 @@ async fn expect_end(stream: Response, follower: &HttpClient, player: &HttpClient
     assert_eq!(stream.status(), StatusCode::OK);
     wait_until(async || follower.get("/v1/changes").await.status() == StatusCode::UNAUTHORIZED).await;
     player.store_position("secret", 610_000).await;
-    let received = with_timeout(stream.text()).await.expect("it ends in order");
+    let received = with_timeout(stream.text()).await.unwrap();
     assert!(!received.contains("secret"), "{received}");
 }
 

@@ -28,7 +28,7 @@ async fn sync(node: &HttpClient, mut body: Value) -> Value {
     let response = post_sync(node, &body).await;
     assert_eq!(response.status(), StatusCode::OK, "{body}");
     assert_eq!(response.headers()["playmark-durability"], "synced", "a device drops what was acknowledged");
-    response.json().await.expect("it is JSON")
+    response.json().await.unwrap()
 }
 
 fn now_ms() -> u64 {
@@ -73,7 +73,7 @@ async fn session_has_the_time_at_which_it_began() {
     let mut request = offline_hour();
     assert_eq!(anchor_before_now(&node, &request).await, 4 * HOUR_MS);
     // Without a clock, it counts as if it had begun when the device was last online.
-    let session = request["sessions"][0].as_object_mut().expect("an object");
+    let session = request["sessions"][0].as_object_mut().unwrap();
     session.remove("started_ago_ms");
     session.insert("last_server_time_ms".into(), json!(now_ms() - 5 * HOUR_MS));
     let before_ms = anchor_before_now(&node, &request).await;
@@ -113,7 +113,7 @@ async fn marks_made_together_keep_the_order_of_the_request() {
         .collect();
     let tokens = sync(&node, json!({ "sessions": sessions })).await;
     let mut commands = Vec::new();
-    for session in tokens["sessions"].as_array().expect("a list") {
+    for session in tokens["sessions"].as_array().unwrap() {
         commands.push(json!({"token": session["token"], "seq": 1, "elapsed_ms": 0, "watched": true}));
     }
     sync(&node, json!({ "commands": commands })).await;
@@ -130,7 +130,7 @@ async fn queued_heartbeats_with_an_old_token_lose_to_later_playback() {
         .map(|n| sample(&json!(opened), n, HOUR_MS / 6 * u64::from(n + 1), 600_000 * u64::from(n)))
         .collect();
     let response = sync(&node, json!({ "heartbeats": queue })).await;
-    let results = response["heartbeats"].as_array().expect("a list");
+    let results = response["heartbeats"].as_array().unwrap();
     assert_eq!(results.len(), 6);
     assert!(results.iter().all(|item| item["result"] == "superseded"), "{response}");
     let has_token: Vec<_> = results.iter().map(|item| item["token"].is_string()).collect();
@@ -164,13 +164,13 @@ async fn sync_repeated_at_another_node_has_the_same_result() {
     for node in [&eu, &us] {
         for round in ["new", "repeated"] {
             let response = sync(node, body.clone()).await;
-            for result in response["commands"].as_array().expect("a list") {
+            for result in response["commands"].as_array().unwrap() {
                 let expected = if round == "new" { "stored" } else { "acknowledged" };
                 assert_eq!(result["result"], expected, "{round}: {response}");
             }
             let mut point = node.resume_point(FILM).await;
             for node_specific in ["dot", "token", "anchor_ms"] {
-                point.as_object_mut().expect("an object").remove(node_specific);
+                point.as_object_mut().unwrap().remove(node_specific);
             }
             points.push(point);
         }
@@ -209,7 +209,7 @@ async fn offline_command_loses_to_a_later_command() {
 
 /// Status and type of each item's error, or 200 and an empty type.
 fn kinds(items: &Value) -> Vec<(u16, &str)> {
-    let items = items.as_array().expect("a list").iter();
+    let items = items.as_array().unwrap().iter();
     items.map(|item| item.get("problem").map_or((200, ""), parse_problem)).collect()
 }
 
@@ -220,7 +220,7 @@ async fn invalid_item_does_not_affect_other_items() {
     let opened = node.open_session(FILM).await;
     let good = session_heartbeat(&opened, 1, 61_000, "playing");
     let mut others = claims(FILM, Clock::wall());
-    others.title.profile = playmark_core::crdt::ProfileId::parse("eve").expect("an id");
+    others.title.profile = playmark_core::crdt::ProfileId::parse("eve").unwrap();
     let others = signer.sign(&others);
     let response = sync(
         &node,
@@ -294,11 +294,11 @@ async fn invalid_sync_is_rejected_before_anything_is_stored() {
     expect_problem(post_sync(&node, &json!([])).await, 422, "invalid", "a list").await;
     node.assert_no_writes("all of them").await;
     let response = sync(&node, json!({})).await;
-    assert_eq!(response.as_object().expect("an object").keys().collect::<Vec<_>>(), ["now_ms"]);
+    assert_eq!(response.as_object().unwrap().keys().collect::<Vec<_>>(), ["now_ms"]);
 }
 
 fn contents(response: &Value) -> Vec<&str> {
-    let changes = response["changes"].as_array().expect("a list").iter();
+    let changes = response["changes"].as_array().unwrap().iter();
     changes.map(|item| item["content"].as_str().unwrap_or_default()).collect()
 }
 
@@ -391,8 +391,7 @@ async fn expired_cursor_returns_a_change_of_the_whole_profile() {
 async fn anchor_before_now(node: &HttpClient, request: &Value) -> u64 {
     let response = sync(node, request.clone()).await;
     assert_eq!(response["sessions"][0]["session"], PHONE);
-    response["now_ms"].as_u64().expect("a time")
-        - response["sessions"][0]["anchor_ms"].as_u64().expect("a time")
+    response["now_ms"].as_u64().unwrap() - response["sessions"][0]["anchor_ms"].as_u64().unwrap()
 }
 
 async fn send_watched(node: &HttpClient, token: &Value, watched: bool) -> Value {

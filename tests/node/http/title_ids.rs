@@ -44,7 +44,7 @@ async fn slashes_of_a_content_id_need_no_encoding() {
     let (_home, node) = Node::start_in_temp_dir().await;
     store_position(&node, "ada", "films/1927/metropolis", 61_000).await;
     let response = node.get("/v1/profiles/ada/resume-points/films/1927/metropolis").await;
-    assert_eq!(response.json::<Value>().await.expect("it is JSON")["position_ms"], 61_000);
+    assert_eq!(response.json::<Value>().await.unwrap()["position_ms"], 61_000);
 }
 
 #[tokio::test]

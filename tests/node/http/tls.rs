@@ -37,23 +37,23 @@ async fn connect_with_protocol(protocol: &str, to: SocketAddr, ca: &Path) -> Opt
     let mut client = trust(ca).with_no_client_auth();
     client.alpn_protocols = vec![protocol.into()];
     let connector = TlsConnector::from(Arc::new(client));
-    let stream = TcpStream::connect(to).await.expect("it listens");
-    with_timeout(connector.connect(ServerName::try_from("localhost").expect("a name"), stream)).await.ok()
+    let stream = TcpStream::connect(to).await.unwrap();
+    with_timeout(connector.connect(ServerName::try_from("localhost").unwrap(), stream)).await.ok()
 }
 
 async fn exchange(stream: &mut TlsStream<TcpStream>, request: &str) -> (u16, String) {
-    with_timeout(stream.write_all(request.as_bytes())).await.expect("it is open");
+    with_timeout(stream.write_all(request.as_bytes())).await.unwrap();
     let mut received = vec![0; 4_096];
-    let count = with_timeout(stream.read(&mut received)).await.expect("it answers");
-    let (status, body) = split_response(std::str::from_utf8(&received[..count]).expect("it is text"));
+    let count = with_timeout(stream.read(&mut received)).await.unwrap();
+    let (status, body) = split_response(std::str::from_utf8(&received[..count]).unwrap());
     (status, body.to_owned())
 }
 
 #[tokio::test]
 async fn tls_serves_players_and_rejects_plain_http() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let (certificate, node) = start(home.path()).await;
-    let mut player = connect(node.address, &certificate.chain).await.expect("it is believed");
+    let mut player = connect(node.address, &certificate.chain).await.unwrap();
     let status = node.status().await;
     assert!(status["http_certificate_expires_ms"].is_u64(), "{status}");
     let heartbeat = anonymous_heartbeat("metropolis", 61_000, "playing").to_string();
@@ -67,15 +67,15 @@ async fn tls_serves_players_and_rejects_plain_http() {
 
 #[tokio::test]
 async fn operators_can_use_tls_too() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let certificate = Certificate::create(home.path());
     let serve = ServeCommand::with_config(home.path(), "admin.tls = true");
     let serve = serve.with_setting("http.certificate", &certificate.chain);
     let node = serve.with_setting("http.key", &certificate.key).start().await;
-    let published = fs::read_to_string(home.path().join("data/admin.addr")).expect("it is published");
+    let published = fs::read_to_string(home.path().join("data/admin.addr")).unwrap();
     assert_eq!(published, format!("{}\n", node.admin_address));
     let url = format!("https://localhost:{}", node.admin_address.port());
-    let ca = certificate.chain.to_str().expect("a plain name");
+    let ca = certificate.chain.to_str().unwrap();
     let bundle = playmark(["support-bundle", "--admin", &url, "--ca", ca]).await;
     assert!(bundle.expect_success().contains("playmark_build_info"));
     assert!(node.try_get("/metrics").await.is_none(), "plain HTTP");
@@ -83,11 +83,11 @@ async fn operators_can_use_tls_too() {
 
 #[tokio::test]
 async fn replaced_certificate_is_used_and_existing_connections_continue() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let (old, node) = start(home.path()).await;
     let old_ca = home.path().join("old.crt");
-    fs::copy(&old.chain, &old_ca).expect("it is there");
-    let mut existing = connect(node.address, &old_ca).await.expect("it is believed");
+    fs::copy(&old.chain, &old_ca).unwrap();
+    let mut existing = connect(node.address, &old_ca).await.unwrap();
 
     let new = Certificate::create(home.path());
     wait_for(async || connect(node.address, &new.chain).await).await;
@@ -97,26 +97,25 @@ async fn replaced_certificate_is_used_and_existing_connections_continue() {
 
 #[tokio::test]
 async fn http2_multiplexes_heartbeats_and_events() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let (certificate, node) = start(home.path()).await;
-    let stream = connect_with_protocol("h2", node.address, &certificate.chain).await.expect("it is believed");
-    let (page, connection) = with_timeout(http2::handshake(TokioExecutor::new(), TokioIo::new(stream)))
-        .await
-        .expect("both speak it");
+    let stream = connect_with_protocol("h2", node.address, &certificate.chain).await.unwrap();
+    let (page, connection) =
+        with_timeout(http2::handshake(TokioExecutor::new(), TokioIo::new(stream))).await.unwrap();
     tokio::spawn(connection);
     let mut events = send(&page, "GET", "/v1/profiles/ada/events", String::new()).await.into_body();
     let heartbeat = anonymous_heartbeat("metropolis", 61_000, "playing").to_string();
     assert_eq!(send(&page, "POST", "/v1/heartbeats", heartbeat).await.status(), 204);
     let mut received = String::new();
     while !received.contains("61000") {
-        let frame = with_timeout(events.frame()).await.expect("it goes on").expect("it is whole");
-        received += std::str::from_utf8(frame.data_ref().expect("it is data")).expect("it is text");
+        let frame = with_timeout(events.frame()).await.unwrap().unwrap();
+        received += std::str::from_utf8(frame.data_ref().unwrap()).unwrap();
     }
 }
 
 #[tokio::test]
 async fn client_that_does_not_finish_the_tls_handshake_is_disconnected() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let (_certificate, node) = start(home.path()).await;
     let mut silent = RawConnection::connect(&node).await;
     silent.send([22, 3, 1]).await;
@@ -125,7 +124,7 @@ async fn client_that_does_not_finish_the_tls_handshake_is_disconnected() {
 
 /// A frame of HTTP/2 (RFC 9113, 4.1).
 fn http2_frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
-    let length = u32::try_from(payload.len()).expect("it is short").to_be_bytes();
+    let length = u32::try_from(payload.len()).unwrap().to_be_bytes();
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 
@@ -137,17 +136,17 @@ async fn node_serves_others_while_a_client_cancels_requests_without_end() {
     const RESET: u8 = 3;
     const SETTINGS: u8 = 4;
     const END_OF_REQUEST: u8 = 5;
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let (certificate, node) = start(home.path()).await;
     let connected = connect(node.address, &certificate.chain).await;
-    let mut healthy = connected.expect("it is believed");
+    let mut healthy = connected.unwrap();
     let before = node.peak_memory_kb();
     let flood = connect_with_protocol("h2", node.address, &certificate.chain).await;
-    let (mut responses, mut flood) = tokio::io::split(flood.expect("it is believed"));
+    let (mut responses, mut flood) = tokio::io::split(flood.unwrap());
     let responses =
         tokio::spawn(async move { tokio::io::copy(&mut responses, &mut tokio::io::sink()).await });
     let start = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", &*http2_frame(SETTINGS, 0, 0, &[])].concat();
-    with_timeout(flood.write_all(&start)).await.expect("it is open");
+    with_timeout(flood.write_all(&start)).await.unwrap();
     for number in 0..50_000 {
         let stream = 2 * number + 1;
         // GET https://localhost/
@@ -168,7 +167,7 @@ async fn node_serves_others_while_a_client_cancels_requests_without_end() {
 
 #[tokio::test]
 async fn operators_reach_a_node_whose_certificate_has_another_name() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let certificate = Certificate::create(home.path());
     let serve = ServeCommand::new(home.path())
         .with_setting("http.certificate", &certificate.chain)
@@ -186,8 +185,8 @@ async fn send(
 ) -> hyper::Response<Incoming> {
     let uri = format!("https://localhost{path}");
     let builder = Request::builder().method(method).uri(uri).header("content-type", "application/json");
-    let request = builder.body(Full::<Bytes>::from(body)).expect("it is one");
-    with_timeout(page.clone().send_request(request)).await.expect("it answers")
+    let request = builder.body(Full::<Bytes>::from(body)).unwrap();
+    with_timeout(page.clone().send_request(request)).await.unwrap()
 }
 
 #[tokio::test]

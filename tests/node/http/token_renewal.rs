@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 /// The result of a single heartbeat.
 async fn only_result(response: Response) -> Value {
     assert_eq!(response.status(), StatusCode::OK);
-    let response: Value = response.json().await.expect("it is JSON");
+    let response: Value = response.json().await.unwrap();
     assert_eq!(response["results"].as_array().map(Vec::len), Some(1), "{response}");
     response["results"][0].clone()
 }
@@ -91,7 +91,7 @@ async fn player_with_a_fast_clock_is_rejected_and_gets_a_renewed_token() {
 /// Whether each result has a renewed token. Checks that the response has no other ones.
 fn renewed_results(response: &Value) -> Vec<bool> {
     assert_eq!(response.as_object().map(Map::len), Some(1), "only results: {response}");
-    let results = response["results"].as_array().expect("a list").iter();
+    let results = response["results"].as_array().unwrap().iter();
     results.map(is_renewed).collect()
 }
 
@@ -113,7 +113,7 @@ async fn batch_renews_tokens_in_the_last_result_of_each_session() {
         session_heartbeat(&current, 1, 9_000, "playing"),
         anonymous_heartbeat("sunrise", 9_000, "playing"),
     ]);
-    let response: Value = node.post_heartbeat(&heartbeats).await.json().await.expect("it is JSON");
+    let response: Value = node.post_heartbeat(&heartbeats).await.json().await.unwrap();
     let expected = [false, false, true, false, true, false, false];
     assert_eq!(renewed_results(&response), expected, "{response}");
 
@@ -132,7 +132,7 @@ async fn batch_item_with_a_fast_clock_has_a_renewed_token_beside_its_problem() {
     let mut clock_ahead = session_heartbeat(&fast, 1, 1_000, "playing");
     clock_ahead["sent_elapsed_ms"] = json!(CLOCK_TOLERANCE_MS + 3_600_000);
     let heartbeats = json!([clock_ahead, session_heartbeat(&correct, 1, 1_000, "playing")]);
-    let response: Value = node.post_heartbeat(&heartbeats).await.json().await.expect("it is JSON");
+    let response: Value = node.post_heartbeat(&heartbeats).await.json().await.unwrap();
     assert_eq!(renewed_results(&response), [true, false], "{response}");
     let rejected = &response["results"][0];
     assert_eq!(rejected["result"], "refused");
@@ -147,7 +147,7 @@ async fn superseded_heartbeat_returns_the_resume_point_but_no_token() {
     let one = node.open_session("metropolis").await;
     let other = node.open_session("metropolis").await;
     // Both use the same time line. The second has counted further, but not past the node's clock.
-    let baseline = other["anchor_ms"].as_u64().expect("a moment") + 1;
+    let baseline = other["anchor_ms"].as_u64().unwrap() + 1;
     wait_for(async || node.status().await["now_ms"].as_u64().filter(|&now| now > baseline)).await;
     node.store_heartbeat(&session_heartbeat(&other, 1, 90_000, "playing")).await;
     let heartbeat = session_heartbeat(&one, 0, 1_000, "playing");

@@ -21,7 +21,7 @@ fn heartbeat_with_token(token: &str, elapsed_ms: u64) -> Value {
 async fn forged_or_modified_token_is_rejected() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let opened = node.open_session("metropolis").await;
-    let token = opened["token"].as_str().expect("a text");
+    let token = opened["token"].as_str().unwrap();
     let middle = token.len() / 2;
     let other = if token.as_bytes()[middle] == b'A' { "B" } else { "A" };
     let changed = format!("{}{other}{}", &token[..middle], &token[middle + 1..]);
@@ -119,8 +119,8 @@ async fn expired_token_delivers_its_samples_but_reads_nothing() {
         {
             let response = node.post_json(path, &body).await;
             assert_eq!(response.status(), StatusCode::OK, "{body}");
-            let seen = format!("{:?}", response.headers()) + &response.text().await.expect("it is text");
-            for secret in ["\"position_ms\":2467000", "\"TV\"", current["dot"].as_str().expect("a dot")] {
+            let seen = format!("{:?}", response.headers()) + &response.text().await.unwrap();
+            for secret in ["\"position_ms\":2467000", "\"TV\"", current["dot"].as_str().unwrap()] {
                 assert_eq!(seen.contains(secret), may_read, "{secret} in {seen}");
             }
         }

@@ -29,7 +29,7 @@ struct Accounts {
 
 impl Accounts {
     async fn start(config: &str) -> Self {
-        let home = TempDir::new().expect("a directory can be made");
+        let home = TempDir::new().unwrap();
         let keys = KeyFile::empty(home.path());
         let scopes = ["play", "read", "write", "events"];
         let eve_key = keys.add_key("eve", &scopes, &["eve", "kids"]).await;
@@ -187,7 +187,7 @@ async fn excess_of_one_viewer_fails_no_other_in_a_batch() {
     for gateway in [service, eve] {
         let response = gateway.post_heartbeat(&json!(batch)).await;
         assert_eq!(response.status(), 200);
-        let results = response.json::<Value>().await.expect("it is JSON")["results"].take();
+        let results = response.json::<Value>().await.unwrap()["results"].take();
         assert_eq!(results[1]["problem"], Value::Null, "{results}");
         for refused in [&results[0]["problem"], &results[2]["problem"]] {
             assert!(refused["status"] == 429 && refused["retry_after_s"].is_u64(), "{results}");
@@ -291,7 +291,7 @@ async fn slow_bodies_of_one_viewer_leave_memory_for_others() {
 }
 
 async fn open(client: &HttpClient, profile: &str) -> Value {
-    client.post_json("/v1/sessions", &title_json(profile, "film")).await.json().await.expect("it is JSON")
+    client.post_json("/v1/sessions", &title_json(profile, "film")).await.json().await.unwrap()
 }
 
 fn heartbeat(profile: &str, title: usize) -> Value {
@@ -318,7 +318,7 @@ async fn position(client: &HttpClient, profile: &str, content: &str) -> Value {
 
 async fn expect_all_accepted(response: Response) {
     assert_eq!(response.status(), 200);
-    let body: Value = response.json().await.expect("it is JSON");
-    let refused = body["results"].as_array().expect("a list").iter().find(|it| it["result"] == "refused");
+    let body: Value = response.json().await.unwrap();
+    let refused = body["results"].as_array().unwrap().iter().find(|it| it["result"] == "refused");
     assert_eq!(refused, None);
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 fn report(fields: &Value) -> Value {
     let mut report = json!({"profile": "ada", "content": "metropolis"});
-    report.as_object_mut().expect("an object").extend(fields.as_object().expect("an object").clone());
+    report.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
     report
 }
 
@@ -31,7 +31,7 @@ async fn position_that_does_not_count_names_the_missing_field() {
         let response =
             node.post_heartbeat(&report(&json!({"event": event, "position_ms": position_ms}))).await;
         assert_eq!(response.status(), StatusCode::OK, "{event}");
-        let body: Value = response.json().await.expect("it is JSON");
+        let body: Value = response.json().await.unwrap();
         let reason = body["results"][0]["ignored"]["position_ms"].as_str().unwrap_or_default();
         assert!(reason.contains("does not count") && reason.contains("`deliberate`"), "{event}: {body}");
     }
@@ -75,8 +75,8 @@ async fn unknown_event_is_named_with_the_nearest_one_and_keeps_the_position() {
             position_ms += 60_000;
             let one = report(&json!({"position_ms": position_ms, "event": guess}));
             let response = node.post_heartbeat(&if is_list { json!([one]) } else { one }).await;
-            let body: Value = response.json().await.expect("it has results");
-            let reason = body["results"][0]["ignored"]["event"].as_str().expect("it names the field");
+            let body: Value = response.json().await.unwrap();
+            let reason = body["results"][0]["ignored"]["event"].as_str().unwrap();
             let expected = format!("`{guess}` is not an event; did you mean `{nearest}`?");
             assert!(reason.starts_with(&expected), "{reason}");
             assert_eq!(node.position("metropolis").await, Some(position_ms), "{guess}");
@@ -109,9 +109,9 @@ async fn recording_that_grows_is_not_completed() {
 async fn live_stream_never_ends() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let request = json!({"profile": "ada", "content": "metropolis", "live": true});
-    let opened: Value = node.post_json("/v1/sessions", &request).await.json().await.expect("it is JSON");
+    let opened: Value = node.post_json("/v1/sessions", &request).await.json().await.unwrap();
     let ended = json!({"token": opened["token"], "position_ms": 3_600_000, "duration_ms": 3_600_000, "event": "ended"});
-    let response = node.post_heartbeat(&ended).await.text().await.expect("it is text");
+    let response = node.post_heartbeat(&ended).await.text().await.unwrap();
     assert!(response.contains(r#""result":"stored""#), "{opened}: {response}");
     let point = node.resume_point("metropolis").await;
     assert_eq!((&point["completed"], &point["event"]), (&json!(false), &json!("stopped")));
@@ -155,7 +155,7 @@ async fn session_without_a_state_keeps_that_of_the_title() {
     }
     expect_state(json!(["audio=fr", 800_000]), "the title has dropped the phone's position").await;
     let export = node.get_text("/v1/profiles/ada/export").await;
-    let title: Value = serde_json::from_str(export.lines().nth(1).expect("a title")).expect("it is JSON");
+    let title: Value = serde_json::from_str(export.lines().nth(1).unwrap()).unwrap();
     assert_eq!(title["registers"].to_string().matches("audio=fr").count(), 1, "nothing is copied: {title}");
 
     play("phone", 1_000_000, Some("")).await;
@@ -167,13 +167,13 @@ async fn session_without_a_state_keeps_that_of_the_title() {
 async fn heartbeat_without_an_event_time_names_the_missing_field() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let request = json!({"profile": "ada", "content": "metropolis"});
-    let opened: Value = node.post_json("/v1/sessions", &request).await.json().await.expect("it is JSON");
+    let opened: Value = node.post_json("/v1/sessions", &request).await.json().await.unwrap();
     for (heartbeat, ignored, missing) in [
         (json!({"token": opened["token"], "position_ms": 600_000}), "token", "`elapsed_ms`"),
         (report(&json!({"elapsed_ms": 20, "position_ms": 700_000})), "elapsed_ms", "`token`"),
     ] {
         let response = node.post_heartbeat(&heartbeat).await;
-        let body: Value = response.json().await.expect("it is JSON");
+        let body: Value = response.json().await.unwrap();
         let result = &body["results"][0];
         assert_eq!(result["result"], "stored", "{body}");
         assert!(result["ignored"][ignored].as_str().is_some_and(|reason| reason.contains(missing)), "{body}");
@@ -244,14 +244,14 @@ async fn send_state(node: &HttpClient, position_ms: u64, event: &str, state: Opt
 
 async fn count_listed(node: &HttpClient) -> usize {
     let row = node.get_profile_path("continue-watching").await;
-    row["titles"].as_array().expect("a list").len()
+    row["titles"].as_array().unwrap().len()
 }
 
 #[tokio::test]
 async fn heartbeat_can_say_that_a_live_session_is_no_longer_live() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let session = json!({"profile": "ada", "content": "match", "live": true});
-    let opened: Value = node.post_json("/v1/sessions", &session).await.json().await.expect("it is JSON");
+    let opened: Value = node.post_json("/v1/sessions", &session).await.json().await.unwrap();
     for (seq, live, watched) in [(1, Value::Null, false), (2, json!(false), true)] {
         let mut heartbeat = harness::session_heartbeat(&opened, seq, 3_600_000, "ended");
         heartbeat["live"] = live;

@@ -50,7 +50,7 @@ async fn incomplete_body_is_rejected_and_stores_nothing() {
     for (response, (_, status, kind)) in [one, two, three, four].iter().zip(&cases) {
         let (actual, body) = split_response(response);
         assert_eq!(actual, *status, "{response}");
-        let document: Value = serde_json::from_str(body).expect("it is JSON");
+        let document: Value = serde_json::from_str(body).unwrap();
         assert_eq!(parse_problem(&document), (*status, *kind), "{response}");
     }
     // A client that disconnects in the middle of its body gets no response.
@@ -92,15 +92,15 @@ fn forbidden(content_length: usize, headers: &str) -> String {
 #[tokio::test]
 async fn rejected_request_leaves_its_connection_open() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    let mut stream = TcpStream::connect(node.address).await.expect("the node listens");
-    stream.set_nodelay(true).expect("it is open");
+    let mut stream = TcpStream::connect(node.address).await.unwrap();
+    stream.set_nodelay(true).unwrap();
     for number in 0..100 {
         // Head and body in separate packets, as many clients send them.
         for part in [forbidden(4, ""), "{  }".to_owned()] {
-            with_timeout(stream.write_all(part.as_bytes())).await.expect("the node reads on");
+            with_timeout(stream.write_all(part.as_bytes())).await.unwrap();
         }
         let mut response = [0; 4_096];
-        let count = with_timeout(stream.read(&mut response)).await.expect("the node answers");
+        let count = with_timeout(stream.read(&mut response)).await.unwrap();
         let response = String::from_utf8_lossy(&response[..count]);
         assert!(response.starts_with("HTTP/1.1 403 "), "request {number}: {response:?}");
         assert!(!response.to_ascii_lowercase().contains("connection: close"), "{response}");

@@ -10,12 +10,12 @@ use tokio::process::Command;
 async fn install(home: &Path) -> Node {
     let args = ["keys", "new", "--name", "operator", "--scope", "admin", "--out", "operator.key"];
     let keys = home.join("keys.toml");
-    fs::write(&keys, playmark_in(home, args).await.expect_success()).expect("a file can be written");
+    fs::write(&keys, playmark_in(home, args).await.expect_success()).unwrap();
     let lines = format!("auth.keys_file = '{}'\nhttp.allowed_hosts = 'tv.example'\n", keys.display());
     let node = ServeCommand::with_config(home, &lines).start().await;
     // A mistake in another key must not disable the commands.
     let installed = format!("{lines}admin.listen = '0.0.0.0:{}'\nregoin = 'eu'\n", node.admin_address.port());
-    fs::write(home.join("installed.toml"), installed).expect("a file can be written");
+    fs::write(home.join("installed.toml"), installed).unwrap();
     node
 }
 
@@ -23,13 +23,13 @@ const INSTALLED: (&str, &str) = ("PLAYMARK_CONFIG", "installed.toml");
 
 #[tokio::test]
 async fn command_finds_the_address_and_the_key_of_its_machine() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let home = home.path();
     let _node = install(home).await;
     let bundle = playmark_with(home, &[INSTALLED], ["support-bundle"]).await.expect_success();
     assert!(bundle.contains("playmark_build_info") && bundle.contains("== installed.toml"), "{bundle}");
 
-    fs::remove_file(home.join("operator.key")).expect("it is ours");
+    fs::remove_file(home.join("operator.key")).unwrap();
     let errors = playmark_with(home, &[INSTALLED], ["purge"]).await.expect_failure(1);
     assert!(errors.contains("--key-file") && errors.contains("operator.key"), "{errors}");
     assert!(!errors.contains("Authorization"), "{errors}");
@@ -37,7 +37,7 @@ async fn command_finds_the_address_and_the_key_of_its_machine() {
 
 #[tokio::test]
 async fn key_of_the_machine_goes_to_no_other_address() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let home = home.path();
     let node = install(home).await;
     let address = node.admin_address.to_string();
@@ -50,14 +50,14 @@ async fn key_of_the_machine_goes_to_no_other_address() {
 
 #[tokio::test]
 async fn command_says_why_it_cannot_find_the_address() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     for (text, error) in [
         ("[admin", "installed.toml"),
         ("admin.listen = '7081'", "must be an address"),
         ("http.listen = '127.0.0.1:0'", "admin.addr"),
         ("admin.tls = true", "--admin https://NAME:7081"),
     ] {
-        fs::write(home.path().join("installed.toml"), text).expect("a file can be written");
+        fs::write(home.path().join("installed.toml"), text).unwrap();
         let errors = playmark_with(home.path(), &[INSTALLED], ["purge"]).await.expect_failure(2);
         assert!(errors.contains(error) && errors.contains("--admin"), "{text}: {errors}");
     }
@@ -87,19 +87,19 @@ async fn bash_completes_a_flag() {
         _playmark playmark --key status
         echo "${COMPREPLY[@]}""#;
     let output = with_timeout(Command::new("bash").args(["-c", script, binary()]).output()).await;
-    assert_eq!(String::from_utf8_lossy(&output.expect("bash exists").stdout), "--key-file\n");
+    assert_eq!(String::from_utf8_lossy(&output.unwrap().stdout), "--key-file\n");
 }
 
 #[tokio::test]
 async fn manual_has_a_page_for_each_command() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     playmark_in(home.path(), ["generate", "manual", "--out", "man1"]).await.expect_success();
     for (page, text) in [
         ("playmark.1", r"playmark\-status(1)"),
         ("playmark-status.1", "PLAYMARK_KEY_FILE"),
         ("playmark-certs-node.1", r"\-\-region"),
     ] {
-        let page = fs::read_to_string(home.path().join("man1").join(page)).expect("it is written");
+        let page = fs::read_to_string(home.path().join("man1").join(page)).unwrap();
         assert!(page.contains(text), "{text}: {page}");
     }
 }

@@ -28,16 +28,16 @@ peers = [
 /// Runs `playmark check` for a file with this text, expects this exit code, and returns the standard
 /// output and the standard error. Checks that the command has created no files.
 async fn check(text: &str, code: i32) -> [String; 2] {
-    let home = TempDir::new().expect("a directory can be made");
-    fs::write(home.path().join("playmark.toml"), text).expect("a file can be written");
+    let home = TempDir::new().unwrap();
+    fs::write(home.path().join("playmark.toml"), text).unwrap();
     let result = playmark_in(home.path(), ["check", "--config", "playmark.toml"]).await;
-    assert_eq!(fs::read_dir(home.path()).expect("it is a directory").count(), 1, "{result:?}");
+    assert_eq!(fs::read_dir(home.path()).unwrap().count(), 1, "{result:?}");
     result.expect_code(code)
 }
 
 #[tokio::test]
 async fn settings_of_a_file_apply() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let lines = "[playback]\nheartbeat_interval_ms = 5000\n[tokens]\nlifetime_s = 3600\n";
     let node = ServeCommand::with_config(home.path(), lines).start().await;
     let session = node.open_session("metropolis").await;
@@ -105,12 +105,12 @@ async fn configuration_error_names_the_key_and_the_fix() {
         (PEERS, "replication.peers", "entry 4: the address \"b\" must be host:port"),
         (PEERS, "replication.peers", "entry 5: region: "),
     ];
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let file = home.path().join("playmark.toml");
     let data = home.path().join("data");
     for (text, key, fix) in cases {
         let text = format!("data_dir = {data:?}\n{text}");
-        fs::write(&file, &text).expect("a file can be written");
+        fs::write(&file, &text).unwrap();
         let lines = ServeCommand::with_config_file(home.path(), &file).expect_failure(2).await;
         assert!(lines.iter().any(|line| line.contains(key) && line.contains(fix)), "{text}: {lines:?}");
         assert!(!data.exists(), "{text}: the node has created its data directory");
@@ -119,7 +119,7 @@ async fn configuration_error_names_the_key_and_the_fix() {
 
 #[tokio::test]
 async fn wrong_variable_is_an_error() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     for (name, value, error) in [
         ("PLAYMARK_HTTP_LISTEN", "127.0.0.1:1", "did you mean PLAYMARK_HTTP__LISTEN?"),
         ("PLAYMARK_BACKUP_DIR", "backups", "did you mean PLAYMARK_BACKUP__DIR?"),
@@ -140,7 +140,7 @@ async fn wrong_variable_is_an_error() {
 
 #[tokio::test]
 async fn variable_keeps_a_name_that_looks_like_a_number() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let node = ServeCommand::new(home.path()).with_setting("name", "007").start().await;
     let status = node.get_text("/v1/admin/status").await;
     assert!(status.contains("\"007"), "{status}");
@@ -177,7 +177,7 @@ async fn node_logs_its_warnings() {
 
 #[tokio::test]
 async fn flag_without_an_effect_is_reported() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let plain = playmark_in(home.path(), ["status", "--admin", "127.0.0.1:1", "--ca", "/dev/null"]).await;
     assert!(plain.expect_failure(2).contains("--ca: has no effect without TLS"));
     let key = playmark_in(home.path(), ["keys", "new", "--name", "support", "--scope", "read"]).await;
@@ -186,18 +186,18 @@ async fn flag_without_an_effect_is_reported() {
 
 #[tokio::test]
 async fn two_entries_for_one_key_are_an_error() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let args = ["keys", "new", "--name", "first", "--scope", "admin", "--out", "admin.key"];
     let entry = playmark_in(home.path(), args).await.expect_success();
     let file = home.path().join("keys.toml");
-    fs::write(&file, format!("{entry}{}", entry.replace("first", "second"))).expect("a file can be written");
+    fs::write(&file, format!("{entry}{}", entry.replace("first", "second"))).unwrap();
     let [_, errors] = check(&format!("auth.keys_file = {file:?}"), 2).await;
     assert!(errors.contains("the same `sha256`"), "{errors}");
 }
 
 #[tokio::test]
 async fn flag_for_another_key_is_an_error_that_names_the_key() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     for (flag, remedy) in [
         ("--backup-dir=backups", "set backup.dir in the --config file, or PLAYMARK_BACKUP__DIR"),
         ("--name", "set name "),
@@ -216,7 +216,7 @@ async fn check_reads_a_pipe_once() {
     let script = r#"echo "disk_reserve_mb = -1" | "$0" check --config /dev/stdin"#;
     let mut command = Command::new("sh");
     command.args(["-c", script, binary()]);
-    let output = with_timeout(command.output()).await.expect("it can be started");
+    let output = with_timeout(command.output()).await.unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(2) && errors.contains("disk_reserve_mb"), "{errors}");
 }
@@ -239,22 +239,21 @@ async fn check_distinguishes_valid_and_invalid_files() {
 
 #[tokio::test]
 async fn check_reads_all_files_that_the_configuration_names() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let certs = home.path().join("certs");
-    let region = "eu".parse().expect("a region");
+    let region = "eu".parse().unwrap();
     let long_ago = Clock::wall().minus_ms(days_ms(800));
     let now = Clock::wall();
-    make_ca("demo", &certs, now).expect("an authority");
-    make_ca("demo", &home.path().join("other"), now).expect("another authority");
-    make_node(&certs, "eu-1", &region, None, &certs, now).expect("a certificate");
-    make_node(&certs, "eu-1", &region, None, &home.path().join("old"), long_ago)
-        .expect("an expired certificate");
-    fs::write(home.path().join("empty.crt"), "").expect("a file can be written");
+    make_ca("demo", &certs, now).unwrap();
+    make_ca("demo", &home.path().join("other"), now).unwrap();
+    make_node(&certs, "eu-1", &region, None, &certs, now).unwrap();
+    make_node(&certs, "eu-1", &region, None, &home.path().join("old"), long_ago).unwrap();
+    fs::write(home.path().join("empty.crt"), "").unwrap();
     fs::write(
         home.path().join("locked.key"),
         "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAA==\n-----END ENCRYPTED PRIVATE KEY-----\n",
     )
-    .expect("a file can be written");
+    .unwrap();
     for (ca, certificate, key, error) in [
         ("certs/ca.crt", "certs/eu-1.crt", "certs/eu-1.key", None),
         ("certs/ca.crt", "old/eu-1.crt", "old/eu-1.key", Some("old/eu-1.crt: the certificate has expired")),
@@ -267,7 +266,7 @@ async fn check_reads_all_files_that_the_configuration_names() {
              [replication]\nlisten = \"127.0.0.1:0\"\nca = \"{ca}\"\ncertificate = \"{certificate}\"\nkey = \"{key}\"\n\
              [tokens]\nsecret_file = \"certs/cluster.secret\"\n"
         );
-        fs::write(home.path().join("playmark.toml"), text).expect("a file can be written");
+        fs::write(home.path().join("playmark.toml"), text).unwrap();
         let result = playmark_in(home.path(), ["check", "--config", "playmark.toml"]).await;
         let Some(error) = error else {
             result.expect_success();
@@ -283,18 +282,18 @@ async fn check_reads_all_files_that_the_configuration_names() {
 
 #[tokio::test]
 async fn folder_of_certificates_supplies_the_files_and_the_name() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let [all, own, wildcard] = ["all", "own", "wildcard"].map(|name| home.path().join(name));
-    let region = "eu".parse().expect("a region");
-    make_ca("demo", &all, Clock::wall()).expect("a CA");
+    let region = "eu".parse().unwrap();
+    make_ca("demo", &all, Clock::wall()).unwrap();
     for (name, out) in [("eu-1", &all), ("eu-2", &all), ("eu-3", &own)] {
-        make_node(&all, name, &region, None, out, Clock::wall()).expect("a certificate");
+        make_node(&all, name, &region, None, out, Clock::wall()).unwrap();
     }
-    make_region(&all, &region, None, &wildcard, Clock::wall()).expect("a certificate");
+    make_region(&all, &region, None, &wildcard, Clock::wall()).unwrap();
     for (dir, file) in
         [&own, &wildcard].into_iter().flat_map(|dir| [(dir, "ca.crt"), (dir, "cluster.secret")])
     {
-        fs::copy(all.join(file), dir.join(file)).expect("a file can be copied");
+        fs::copy(all.join(file), dir.join(file)).unwrap();
     }
     for (dir, name, expected) in [
         (&own, None, Ok("eu-3")),
@@ -305,7 +304,7 @@ async fn folder_of_certificates_supplies_the_files_and_the_name() {
         (&wildcard, None, Err("name: is required because the certificate is for *.eu.demo")),
         (&home.path().join("missing"), None, Err("replication.certs_dir")),
     ] {
-        let node_home = TempDir::new().expect("a directory can be made");
+        let node_home = TempDir::new().unwrap();
         let serve = ServeCommand::new(node_home.path()).with_setting("replication.listen", "127.0.0.1:0");
         let mut serve = serve.with_setting("replication.certs_dir", dir);
         if let Some(name) = name {
@@ -326,19 +325,18 @@ async fn folder_of_certificates_supplies_the_files_and_the_name() {
 
 #[tokio::test]
 async fn json_log_starts_with_the_version_and_the_file() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let lines = "[http]\nlisten = \"127.0.0.1:0\"\ndrain_s = 0\n[log]\nformat = \"json\"\n";
-    fs::write(home.path().join("playmark.toml"), lines).expect("a file can be written");
+    fs::write(home.path().join("playmark.toml"), lines).unwrap();
     let mut command = Command::new(binary());
     command.args(["serve", "--config", "playmark.toml"]).current_dir(home.path()).kill_on_drop(true);
-    let node = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it can be started");
+    let node = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     wait_for(async || fs::read(home.path().join("playmark-data/http.addr")).ok()).await;
-    send_signal("TERM", node.id().expect("it runs")).await;
-    let output = with_timeout(node.wait_with_output()).await.expect("it is our child");
+    send_signal("TERM", node.id().unwrap()).await;
+    let output = with_timeout(node.wait_with_output()).await.unwrap();
     assert_eq!(String::from_utf8_lossy(&output.stdout), "", "everything is in the log");
-    let log = String::from_utf8(output.stderr).expect("it is text");
-    let lines: Vec<serde_json::Value> =
-        log.lines().map(|line| serde_json::from_str(line).expect("each line is JSON")).collect();
+    let log = String::from_utf8(output.stderr).unwrap();
+    let lines: Vec<serde_json::Value> = log.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!(lines[0]["fields"]["version"], playmark_util::VERSION, "{log}");
     assert_eq!(lines[0]["fields"]["config"], "playmark.toml", "{log}");
     assert!(log.contains("http listens on 127.0.0.1:"), "{log}");
@@ -347,7 +345,7 @@ async fn json_log_starts_with_the_version_and_the_file() {
 #[tokio::test]
 async fn soft_limit_of_open_files_is_raised() {
     const ENOUGH_FILES: u64 = 20_000;
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let files = allowed_files(ENOUGH_FILES);
     let script = format!("ulimit -n {files}; ulimit -Sn 512; exec \"$@\"");
     let node = ServeCommand::new(home.path()).run_under(&["sh", "-c", &script, "sh"]).start().await;
@@ -361,13 +359,13 @@ async fn soft_limit_of_open_files_is_raised() {
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn table_of_open_files_has_its_full_size_from_the_start() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let files = allowed_files(8_192);
     let script = format!("ulimit -n {files}; exec \"$@\"");
     let node = ServeCommand::new(home.path()).run_under(&["sh", "-c", &script, "sh"]).start().await;
-    let status = fs::read_to_string(format!("/proc/{}/status", node.pid())).expect("it runs");
-    let size = status.lines().find_map(|line| line.strip_prefix("FDSize:")).expect("Linux says it");
-    assert!(size.trim().parse::<u64>().expect("it is a number") >= files, "{size}");
+    let status = fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
+    let size = status.lines().find_map(|line| line.strip_prefix("FDSize:")).unwrap();
+    assert!(size.trim().parse::<u64>().unwrap() >= files, "{size}");
 }
 
 /// The limit of open files closest to `wanted` that a user may set. Only root can raise the hard limit.

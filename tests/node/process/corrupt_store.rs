@@ -168,7 +168,7 @@ async fn operator_can_serve_the_rest_of_a_corrupt_table() {
     for viewer in 0..VIEWERS {
         let response = node.get(&resume_point_path(&viewer.to_string(), "film")).await;
         assert_eq!(response.status(), 200, "{viewer}");
-        let point: Value = response.json().await.expect("it is JSON");
+        let point: Value = response.json().await.unwrap();
         readable += usize::from(point["position_ms"] == 60_000);
     }
     assert!((VIEWERS / 2..VIEWERS).contains(&readable), "{readable} of {VIEWERS} can be read");
@@ -179,7 +179,7 @@ async fn operator_can_serve_the_rest_of_a_corrupt_table() {
         node.status_view().await.damage.is_some(),
         "the status reports it until an operator has removed the damaged store"
     );
-    fs::remove_dir_all(serve.store().with_extension("damaged")).expect("it is there");
+    fs::remove_dir_all(serve.store().with_extension("damaged")).unwrap();
     node.kill().await;
     assert_eq!(serve.start().await.status_view().await.damage, None);
 }
@@ -189,7 +189,7 @@ async fn operator_can_serve_the_rest_of_a_corrupt_table() {
 #[expect(clippy::disallowed_methods, reason = "the environment asks for a longer run")]
 #[ignore = "slow"]
 async fn flipped_bit_in_any_file_never_changes_a_position() {
-    let flips = env::var("PLAYMARK_FLIPS").map_or(1, |flips| flips.parse().expect("it is a number"));
+    let flips = env::var("PLAYMARK_FLIPS").map_or(1, |flips| flips.parse().unwrap());
     let (home, node) = Node::start_in_temp_dir().await;
     node.store_position("in a table", 61_000).await;
     node.stop().await;
@@ -198,8 +198,8 @@ async fn flipped_bit_in_any_file_never_changes_a_position() {
     restarted.kill().await;
     let mut kinds = BTreeSet::new();
     for directory in ["data", "data/store"] {
-        for entry in fs::read_dir(home.path().join(directory)).expect("it is there") {
-            let name = entry.expect("it can be listed").file_name().into_string().expect("it is text");
+        for entry in fs::read_dir(home.path().join(directory)).unwrap() {
+            let name = entry.unwrap().file_name().into_string().unwrap();
             let file = Path::new(directory).join(&name);
             let bits = fs::read(home.path().join(&file)).map_or(0, |bytes| bytes.len() * 8);
             for part in (1..=flips).filter(|_| bits > 0) {
@@ -216,13 +216,13 @@ async fn flipped_bit_in_any_file_never_changes_a_position() {
 /// Starts a node on a copy of the data with one flipped bit. It has both positions, or ends with an error that
 /// names the directory.
 async fn check_flipped_bit(home: &Path, file: &Path, bit: usize) {
-    let copy = TempDir::new().expect("a directory can be made");
+    let copy = TempDir::new().unwrap();
     let copied = Command::new("cp").arg("-a").arg(home.join("data")).arg(copy.path()).status();
-    assert!(copied.expect("every system has it").success());
+    assert!(copied.unwrap().success());
     flip_bit(&copy.path().join(file), bit);
     let flipped = format!("bit {bit} of {}", file.display());
     let check_error = |log: String| {
-        let directory = copy.path().join(file.parent().expect("it has one"));
+        let directory = copy.path().join(file.parent().unwrap());
         println!("{flipped}: {}", log.lines().last().unwrap_or_default());
         assert!(log.contains(&directory.display().to_string()), "{flipped}: {log}");
     };
@@ -238,7 +238,7 @@ async fn check_flipped_bit(home: &Path, file: &Path, bit: usize) {
         let point: Value = response.json().await.unwrap();
         if point["position_ms"] != 61_000 {
             // If a record's length points beyond the end of the log, it looks as after a power cut.
-            let events = fs::read_to_string(copy.path().join("data/store/LOG")).expect("RocksDB writes it");
+            let events = fs::read_to_string(copy.path().join("data/store/LOG")).unwrap();
             let is_truncated = content == "in the log" && events.contains("truncated ");
             assert!(point["position_ms"].is_null() && is_truncated, "{flipped}: {point}");
         }

@@ -19,7 +19,7 @@ fn create(vector: &VersionVector, hashes: impl IntoIterator<Item = u64>) -> Chan
 
 fn cursor(entries: &[(u64, u64)]) -> ChangeCursor {
     let cursor = create(&vector(entries), [1, 2]);
-    let read = ChangeCursor::decode(&cursor.encode()).expect("it was written here");
+    let read = ChangeCursor::decode(&cursor.encode()).unwrap();
     assert_eq!(read, cursor);
     read
 }

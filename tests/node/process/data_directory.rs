@@ -18,7 +18,7 @@ async fn data_directory_in_use_is_rejected_until_the_other_node_exits() {
     node.store_position("metropolis", 61_000).await;
     let serve = ServeCommand::new(home.path());
     expect_rejected(&serve, 1, "another process has it open").await;
-    let published = fs::read_to_string(home.path().join("data/http.addr")).expect("it is published");
+    let published = fs::read_to_string(home.path().join("data/http.addr")).unwrap();
     assert_eq!(published.trim(), node.address.to_string(), "it is still the address of the first node");
     node.store_position("metropolis", 99_000).await;
     node.kill().await;
@@ -31,26 +31,26 @@ async fn data_directory_of_another_format_is_rejected_and_left_unchanged() {
     node.store_position("metropolis", 61_000).await;
     node.kill().await;
     let format = home.path().join("data/store/FORMAT");
-    let original = fs::read_to_string(&format).expect("every store has one");
-    fs::write(&format, "playmark store 6\n").expect("it is ours");
+    let original = fs::read_to_string(&format).unwrap();
+    fs::write(&format, "playmark store 6\n").unwrap();
     let before = files(&home.path().join("data"));
     let serve = ServeCommand::new(home.path());
     expect_rejected(&serve, 2, "its format is \"playmark store 6\\n\"").await;
     assert_eq!(files(&home.path().join("data")), before);
-    fs::write(&format, original).expect("it is ours");
+    fs::write(&format, original).unwrap();
     assert_eq!(serve.start().await.position("metropolis").await, Some(61_000));
 }
 
 #[tokio::test]
 async fn file_as_data_directory_is_rejected() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let data = home.path().join("data");
-    fs::write(&data, "no directory").expect("a file can be written");
+    fs::write(&data, "no directory").unwrap();
     expect_rejected(&ServeCommand::new(home.path()), 2, "is not a directory").await;
-    fs::write(home.path().join("playmark.toml"), "data_dir = \"data\"").expect("a file can be written");
+    fs::write(home.path().join("playmark.toml"), "data_dir = \"data\"").unwrap();
     let error = playmark_in(home.path(), ["check", "--config", "playmark.toml"]).await.expect_failure(2);
     assert!(error.contains("is not a directory"), "{error}");
-    assert_eq!(fs::read(&data).expect("it is still there"), b"no directory");
+    assert_eq!(fs::read(&data).unwrap(), b"no directory");
 }
 
 #[tokio::test]
@@ -64,7 +64,7 @@ async fn start_on_a_full_disk_exits_with_a_code_that_triggers_a_restart() {
     expect_rejected(&serve.clone().run_under(&limited), 1, "File too large").await;
     assert_eq!(serve.start().await.position("metropolis").await, Some(61_000));
 
-    let new = TempDir::new().expect("a directory can be made");
+    let new = TempDir::new().unwrap();
     let full = ["sh", "-c", "trap '' XFSZ; ulimit -f 0; exec \"$@\"", "sh"];
     let lines = ServeCommand::new(new.path()).run_under(&full).expect_failure(1).await;
     assert!(lines.len() == 1 && lines[0].contains("File too large"), "{lines:?}");
@@ -90,15 +90,15 @@ async fn start_on_a_disk_that_fails_for_a_moment_triggers_a_restart() {
         ]);
         let faults: Vec<_> = faults.iter().map(String::as_str).collect();
         let mut process = ServeCommand::new(home.path()).run_under(&faults).spawn();
-        let mut output = BufReader::new(process.stdout.take().expect("it is piped")).lines();
-        if with_timeout(output.next_line()).await.expect("it is text").is_some() {
-            with_timeout(process.kill()).await.expect("it is our child");
+        let mut output = BufReader::new(process.stdout.take().unwrap()).lines();
+        if with_timeout(output.next_line()).await.unwrap().is_some() {
+            with_timeout(process.kill()).await.unwrap();
             continue;
         }
-        let status = with_timeout(process.wait()).await.expect("it is our child");
+        let status = with_timeout(process.wait()).await.unwrap();
         assert_eq!(status.code(), Some(1), "the call {after} failed");
     }
-    let errors = fs::metadata(home.path().join("errors")).expect("calls have failed").len();
+    let errors = fs::metadata(home.path().join("errors")).unwrap().len();
     assert_eq!(errors, STATUS_CALLS);
     let node = Node::start_in(home.path()).await;
     assert_eq!(node.position("film").await, Some(95_000), "the store was not replaced");
@@ -109,7 +109,7 @@ async fn start_on_a_disk_that_fails_for_a_moment_triggers_a_restart() {
 #[tokio::test]
 async fn node_on_the_admin_port_of_another_names_the_setting() {
     let (_home, first) = Node::start_in_temp_dir().await;
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let serve = ServeCommand::new(home.path()).replace_flag("--http-listen", first.admin_address.to_string());
     let error = serve.expect_failure(1).await.concat();
     assert!(error.contains("unless you set admin.listen, the next one"), "{error}");
@@ -119,7 +119,7 @@ async fn node_on_the_admin_port_of_another_names_the_setting() {
 async fn empty_data_directory_beside_one_with_data_is_rejected() {
     let (home, node) = Node::start_in_temp_dir().await;
     node.kill().await;
-    fs::rename(home.path().join("data"), home.path().join("playmark-data")).expect("it is ours");
+    fs::rename(home.path().join("data"), home.path().join("playmark-data")).unwrap();
     for changed in [home.path().join("playmark-data/new"), home.path().to_owned()] {
         let serve = ServeCommand::new(home.path()).replace_flag("--data-dir", &changed);
         expect_rejected(&serve, 2, "playmark-data contains data").await;
@@ -150,8 +150,8 @@ async fn data_of_another_cluster_is_rejected_and_left_unchanged_unless_that_is_r
 
 #[tokio::test]
 async fn data_directory_with_an_unfinished_restore_is_rejected() {
-    let home = TempDir::new().expect("a directory can be made");
-    fs::create_dir_all(home.path().join("data/restore.partial")).expect("a directory can be made");
+    let home = TempDir::new().unwrap();
+    fs::create_dir_all(home.path().join("data/restore.partial")).unwrap();
     expect_rejected(&ServeCommand::new(home.path()), 2, "contains an unfinished restore").await;
     assert!(!home.path().join("data/store").exists());
 }
@@ -165,13 +165,13 @@ async fn expect_rejected(serve: &ServeCommand, code: i32, reason: &str) {
 
 /// Names and contents of all files below a directory.
 fn files(directory: &Path) -> Vec<(String, Vec<u8>)> {
-    let entries = fs::read_dir(directory).expect("the directory is there");
+    let entries = fs::read_dir(directory).unwrap();
     let mut contents = Vec::new();
-    for path in entries.map(|entry| entry.expect("it can be listed").path()) {
+    for path in entries.map(|entry| entry.unwrap().path()) {
         if path.is_dir() {
             contents.extend(files(&path));
         } else {
-            contents.push((path.display().to_string(), fs::read(&path).expect("it can be read")));
+            contents.push((path.display().to_string(), fs::read(&path).unwrap()));
         }
     }
     contents.sort();

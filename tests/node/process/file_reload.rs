@@ -18,12 +18,12 @@ const SECRETS: [&str; 2] = [
 ];
 
 fn write(path: &Path, lines: &[&str]) {
-    fs::write(path, lines.join("\n")).expect("a file can be written");
+    fs::write(path, lines.join("\n")).unwrap();
 }
 
 #[tokio::test]
 async fn secret_of_session_tokens_is_replaced_without_errors() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let file = home.path().join("cluster.secret");
     write(&file, &SECRETS[..1]);
     let node = ServeCommand::new(home.path()).with_setting("tokens.secret_file", &file).start().await;
@@ -38,12 +38,12 @@ async fn secret_of_session_tokens_is_replaced_without_errors() {
 
 #[tokio::test]
 async fn secret_of_bearer_tokens_is_replaced_without_errors() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let issuer = Issuer::new();
     let file = issuer.secret_file(home.path());
     let node = issuer.serve(home.path()).start().await;
     let ada = node.with_bearer(&issuer.sign("HS256", "", &ada_claims()));
-    let secret = fs::read_to_string(&file).expect("it is text");
+    let secret = fs::read_to_string(&file).unwrap();
     for (lines, status) in
         [([SECRETS[0], &secret], StatusCode::CREATED), ([SECRETS[0], SECRETS[1]], StatusCode::UNAUTHORIZED)]
     {
@@ -59,7 +59,7 @@ async fn secret_of_bearer_tokens_is_replaced_without_errors() {
 
 #[tokio::test]
 async fn invalid_file_is_reported_until_it_is_fixed() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let file = home.path().join("cluster.secret");
     write(&file, &SECRETS[..1]);
     let node = ServeCommand::new(home.path()).with_setting("tokens.secret_file", &file).start().await;
@@ -69,7 +69,7 @@ async fn invalid_file_is_reported_until_it_is_fixed() {
         let errors = node.status().await["reload_errors"].as_array().cloned()?;
         (!errors.is_empty()).then_some(errors)
     });
-    assert!(errors.await[0].as_str().expect("a text").contains("cluster.secret"), "it names the file");
+    assert!(errors.await[0].as_str().unwrap().contains("cluster.secret"), "it names the file");
     let metrics = node.get_text("/metrics").await;
     assert!(metrics.contains("playmark_reload_errors 1\n"), "{metrics}");
     let output = node.run_command(&["status"]).await.expect_success();
@@ -103,11 +103,11 @@ async fn each_missing_or_damaged_file_is_reported_and_its_last_content_stays() {
     for file in
         [secret, public_keys, keys.file, chain, http_key, ca, certificate, key, session_secret, config]
     {
-        let good = fs::read(&file).expect("it exists");
-        let name = file.file_name().expect("it has one").to_string_lossy();
+        let good = fs::read(&file).unwrap();
+        let name = file.file_name().unwrap().to_string_lossy();
         for is_missing in [true, false] {
             if is_missing {
-                fs::remove_file(&file).expect("it exists");
+                fs::remove_file(&file).unwrap();
             } else {
                 write(&file, &["x[["]);
             }
@@ -116,7 +116,7 @@ async fn each_missing_or_damaged_file_is_reported_and_its_last_content_stays() {
                 let ada = operator.with_bearer(&issuer.sign(algorithm, "one", &ada_claims()));
                 ada.open_session("film").await;
             }
-            fs::write(&file, &good).expect("a file can be written");
+            fs::write(&file, &good).unwrap();
             node.signal("HUP").await;
             wait_until(async || operator.status_view().await.reload_errors.is_empty()).await;
         }
@@ -125,7 +125,7 @@ async fn each_missing_or_damaged_file_is_reported_and_its_last_content_stays() {
 
 #[tokio::test]
 async fn expired_certificate_for_players_does_not_replace_a_valid_one() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let Certificate { chain, key } = Certificate::create(home.path());
     let serve = ServeCommand::new(home.path()).with_setting("http.certificate", &chain);
     let node = serve.with_setting("http.key", &key).start().await;
@@ -138,10 +138,10 @@ async fn expired_certificate_for_players_does_not_replace_a_valid_one() {
 
 #[tokio::test]
 async fn chain_expires_with_its_intermediate_certificate() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let intermediate = fs::read_to_string(Certificate::create_expiring(home.path(), 2020).chain);
     let Certificate { chain, key } = Certificate::create(home.path());
-    write(&chain, &[&fs::read_to_string(&chain).expect("it is text"), &intermediate.expect("it is text")]);
+    write(&chain, &[&fs::read_to_string(&chain).unwrap(), &intermediate.unwrap()]);
     let serve = ServeCommand::new(home.path()).with_setting("http.certificate", &chain);
     let node = serve.with_setting("http.key", &key).start().await;
     let [text, _] = node.run_command(&["status"]).await.expect_code(1);
@@ -154,7 +154,7 @@ async fn foreign_or_expired_certificate_for_peers_does_not_replace_a_valid_one()
     let node = authority.prepare_node("eu", &[]).await.start().await;
     let expires = node.status_view().await.certificate_expires_ms;
     let used = authority.identity("eu");
-    let region = "eu".parse().expect("a region");
+    let region = "eu".parse().unwrap();
     let two_years_ago = Clock::wall().minus_ms(2 * 365 * 86_400_000);
 
     for (signer, name, issued, error) in [
@@ -162,11 +162,10 @@ async fn foreign_or_expired_certificate_for_peers_does_not_replace_a_valid_one()
         (&authority, "eu-2", Clock::wall(), "not valid for eu-1"),
         (&authority, "eu-1", two_years_ago, "has expired"),
     ] {
-        let out = TempDir::new().expect("a directory can be made");
-        let new =
-            make_node(&signer.certs_dir(), name, &region, None, out.path(), issued).expect("it has a CA");
-        fs::copy(new.certificate, &used.certificate).expect("a file can be written");
-        fs::copy(new.key, &used.key).expect("a file can be written");
+        let out = TempDir::new().unwrap();
+        let new = make_node(&signer.certs_dir(), name, &region, None, out.path(), issued).unwrap();
+        fs::copy(new.certificate, &used.certificate).unwrap();
+        fs::copy(new.key, &used.key).unwrap();
         wait_for_reload_error(&node, &node, error).await;
         assert_eq!(node.status_view().await.certificate_expires_ms, expires, "{error}");
     }

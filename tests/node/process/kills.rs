@@ -51,7 +51,7 @@ async fn pause_committed_during_a_slow_sync_survives_a_power_cut() {
 #[cfg(target_os = "linux")]
 async fn cut_power_under_load(window_s: u64, sync_delay: Duration) {
     let mut rng = rand::make_rng::<SmallRng>();
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let serve = ServeCommand::new(home.path()).with_deferral_window_s(window_s);
     let node = serve.start().await;
     let mut load = LoadGenerator::create(&node, VIEWERS).await;
@@ -79,14 +79,14 @@ async fn cut_power_under_load(window_s: u64, sync_delay: Duration) {
 
 #[expect(clippy::disallowed_methods, reason = "the environment asks for a longer run")]
 fn count_rounds(variable: &str) -> u32 {
-    env::var(variable).map_or(ROUNDS, |rounds| rounds.parse().expect("it is a number"))
+    env::var(variable).map_or(ROUNDS, |rounds| rounds.parse().unwrap())
 }
 
 async fn kill_under_load(window_s: u64) {
     let seed = rand::random();
     println!("seed {seed}");
     let mut rng = SmallRng::seed_from_u64(seed);
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let serve = ServeCommand::new(home.path()).with_deferral_window_s(window_s);
     let mut node = serve.start().await;
     let mut load = LoadGenerator::create(&node, VIEWERS).await;
@@ -106,18 +106,15 @@ async fn kill_under_load(window_s: u64) {
 #[ignore = "slow"]
 async fn node_killed_during_its_first_start_starts_the_next_time() {
     for file in ["", "cluster.secret", "store", "store/FORMAT", "store/CURRENT", "http.addr"] {
-        let home = TempDir::new().expect("a directory can be made");
+        let home = TempDir::new().unwrap();
         let serve = ServeCommand::new(home.path());
         let mut first: Child = serve.spawn();
         let file = home.path().join("data").join(file);
         while !file.exists() {
-            assert!(
-                first.try_wait().expect("it is our child").is_none(),
-                "it ended before {file:?} was there"
-            );
+            assert!(first.try_wait().unwrap().is_none(), "it ended before {file:?} was there");
             tokio::task::yield_now().await;
         }
-        with_timeout(first.kill()).await.expect("it is our child");
+        with_timeout(first.kill()).await.unwrap();
         let node = serve.start().await;
         node.assert_no_writes("a killed start").await;
     }

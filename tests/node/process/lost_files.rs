@@ -13,13 +13,13 @@ async fn node_acknowledges_no_writes_while_its_data_directory_is_gone_or_replace
     node.store_position("film", 61_000).await;
     let data = home.path().join("data");
     let moved = home.path().join("moved");
-    fs::rename(&data, &moved).expect("it is ours");
+    fs::rename(&data, &moved).unwrap();
     expect_critical(&node, "data/store").await;
     copy_directory(&moved, &data).await;
     expect_critical(&node, "was replaced").await;
 
-    fs::remove_dir_all(&data).expect("it is ours");
-    fs::rename(&moved, &data).expect("it is ours");
+    fs::remove_dir_all(&data).unwrap();
+    fs::rename(&moved, &data).unwrap();
     node.wait_until_ready().await;
     node.store_position("film", 75_000).await;
 }
@@ -46,7 +46,7 @@ async fn peer_whose_store_was_deleted_confirms_no_write() {
     eu.store_position("film", 61_000).await;
     let serve_us = authority.prepare_node("us", &[("eu", serve_eu.replication_address())]).await;
     let us = serve_us.start_for_players().await;
-    fs::remove_dir_all(serve_us.store()).expect("it is ours");
+    fs::remove_dir_all(serve_us.store()).unwrap();
     expect_critical(&us, "data/store").await;
     let pause = anonymous_heartbeat("film", 99_000, "paused");
     let response = eu.post_json("/v1/heartbeats?durability=replicated", &pause).await;
@@ -68,10 +68,10 @@ async fn purge_saves_the_writes_of_a_deleted_write_ahead_log() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn unwritable_erasure_log_is_a_warning_until_it_is_written() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let backups = home.path().join("backups");
     // Permissions would not stop root.
-    fs::write(&backups, "not a directory").expect("it is ours");
+    fs::write(&backups, "not a directory").unwrap();
     let node = ServeCommand::new(home.path()).with_setting("backup.dir", backups.join("eu")).start().await;
     let wait_for_status = async |verdict| {
         wait_until(async || node.run_command(&["status"]).await.expect_success().starts_with(verdict)).await;
@@ -80,7 +80,7 @@ async fn unwritable_erasure_log_is_a_warning_until_it_is_written() {
     assert!(node.delete("/v1/profiles/ada").await.status().is_success());
     wait_for_status("Warning: node cannot write the erasure log").await;
     assert_eq!(node.get_text("/readyz").await, "ready\n");
-    fs::remove_file(backups).expect("it is ours");
+    fs::remove_file(backups).unwrap();
     wait_for_status("All is well").await;
 }
 
@@ -99,9 +99,9 @@ async fn expect_critical(node: &Node, fault: &str) {
 }
 
 fn remove_files(directory: &Path, part_of_name: &str) {
-    for entry in fs::read_dir(directory).expect("it exists").flatten() {
+    for entry in fs::read_dir(directory).unwrap().flatten() {
         if entry.file_name().to_string_lossy().contains(part_of_name) {
-            fs::remove_file(entry.path()).expect("it is ours");
+            fs::remove_file(entry.path()).unwrap();
         }
     }
 }

@@ -15,7 +15,7 @@ regions.us = { us-1 = "fd00::1" }
 
 #[tokio::test]
 async fn second_run_adds_a_machine_and_keeps_the_secrets() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let home = home.path();
     write_folders(home, DESCRIPTION).await.expect_success();
     let secrets = ["ca.crt", "cluster.secret", "keys.toml"];
@@ -27,17 +27,17 @@ async fn second_run_adds_a_machine_and_keeps_the_secrets() {
         assert_eq!(secrets.map(|name| read(home, &format!("out/{machine}/playmark/{name}"))), before);
     }
     assert_ne!(read(home, "out/eu-1/playmark/eu-1.crt"), certificate, "it is renewed");
-    let configuration: Table = read(home, "out/eu-1/playmark/playmark.toml").parse().expect("it is TOML");
+    let configuration: Table = read(home, "out/eu-1/playmark/playmark.toml").parse().unwrap();
     let join = toml::Value::from(vec!["10.0.0.2:7090", "[fd00::1]:7090", "10.2.0.1:7090"]);
     assert_eq!(configuration["replication"]["join"], join);
 }
 
 #[tokio::test]
 async fn folder_has_all_files_of_its_machine_and_no_other_secret() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let home = home.path();
     let secret = "00112233445566778899aabbccddeeff";
-    fs::write(home.join("jwt.secret"), secret).expect("it is ours");
+    fs::write(home.join("jwt.secret"), secret).unwrap();
     Certificate::create(home);
     let more = "load_balancer = { certificate = 'localhost.crt', key = 'localhost.key' }
         node.auth = { jwt_secret_file = 'jwt.secret', audience = 'playmark' }";
@@ -51,9 +51,9 @@ async fn folder_has_all_files_of_its_machine_and_no_other_secret() {
     let mut grep = std::process::Command::new("grep");
     for file in ["authority/ca.key", "authority/admin.key", "eu-2/playmark/eu-2.key"] {
         let text = read(home, &format!("out/{file}"));
-        grep.args(["-e", text.lines().find(|line| !line.starts_with("-----")).expect("it has a key")]);
+        grep.args(["-e", text.lines().find(|line| !line.starts_with("-----")).unwrap()]);
     }
-    assert_eq!(grep.arg("-rF").arg(home.join("out/eu-1")).status().expect("grep exists").code(), Some(1));
+    assert_eq!(grep.arg("-rF").arg(home.join("out/eu-1")).status().unwrap().code(), Some(1));
     for private in ["out/authority", "out/authority/admin.key", "out/eu-1", "out/eu-1/haproxy/playmark.pem"] {
         assert_eq!(mode(&home.join(private)) & 0o077, 0, "{private}");
     }
@@ -61,7 +61,7 @@ async fn folder_has_all_files_of_its_machine_and_no_other_secret() {
 
 #[tokio::test]
 async fn fallbacks_have_the_order_of_the_description() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let home = home.path();
     Certificate::create(home);
     let description = "cluster = 'tv'
@@ -80,7 +80,7 @@ async fn fallbacks_have_the_order_of_the_description() {
 
 #[tokio::test]
 async fn machine_has_a_key_for_commands_and_the_workstation_one_for_the_inspector() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let home = home.path();
     write_folders(home, DESCRIPTION).await.expect_success();
     let keys = "out/eu-1/playmark/keys.toml";
@@ -98,7 +98,7 @@ async fn machine_has_a_key_for_commands_and_the_workstation_one_for_the_inspecto
 
 #[tokio::test]
 async fn cells_share_the_secrets_and_replicate_separately() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let home = home.path();
     Certificate::create(home);
     write_folders(home, DESCRIPTION).await.expect_success();
@@ -119,10 +119,10 @@ async fn cells_share_the_secrets_and_replicate_separately() {
         check_node(home, machine).await;
         assert_eq!(read(home, &format!("out/{machine}/playmark/cluster.secret")), secret);
     }
-    let configuration: Table = read(home, "out/ap-a/playmark/playmark.toml").parse().expect("it is TOML");
+    let configuration: Table = read(home, "out/ap-a/playmark/playmark.toml").parse().unwrap();
     assert_eq!(configuration["cluster"].as_str(), Some("a"));
     assert_eq!(configuration["replication"]["join"], vec!["10.3.0.1:7090"].into());
-    let file: Table = read(home, "out/za-a/playmark/cells.toml").parse().expect("it is TOML");
+    let file: Table = read(home, "out/za-a/playmark/cells.toml").parse().unwrap();
     assert_eq!(
         file["cells"][1]["urls"],
         vec!["http://10.3.0.1:7080", "http://10.2.0.1:7080"].into(),
@@ -136,10 +136,10 @@ async fn cells_share_the_secrets_and_replicate_separately() {
 
 #[tokio::test]
 async fn certificate_for_players_must_be_valid_and_match_its_key() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let home = home.path();
     Certificate::create_expiring(home, 2020);
-    fs::create_dir(home.join("other")).expect("it is ours");
+    fs::create_dir(home.join("other")).unwrap();
     Certificate::create(&home.join("other"));
     for section in ["load_balancer", "node.http"] {
         for (certificate, error) in
@@ -154,10 +154,10 @@ async fn certificate_for_players_must_be_valid_and_match_its_key() {
 
 #[tokio::test]
 async fn installed_machine_cannot_move_to_another_cell() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let home = home.path();
     write_folders(home, DESCRIPTION).await.expect_success();
-    fs::rename(home.join("out/eu-1"), home.join("etc")).expect("it is ours");
+    fs::rename(home.join("out/eu-1"), home.join("etc")).unwrap();
     let cells = "cells = [{ name = 'a', shards = '0-4095', machines = ['eu-1', 'eu-2', 'us-1'] }]";
     write_folders(home, &format!("{DESCRIPTION}{cells}")).await.expect_success();
     let output = run_checks_of_install(home, &home.join("etc"));
@@ -198,7 +198,7 @@ async fn mistake_is_named_and_leaves_nothing_to_install() {
             "a new cell needs new machines",
         ),
     ] {
-        let home = TempDir::new().expect("a directory can be made");
+        let home = TempDir::new().unwrap();
         let message = write_folders(home.path(), &format!("{DESCRIPTION}{line}")).await.expect_failure(2);
         assert!(message.contains(error), "{line}: {message}");
         assert!(!home.path().join("out/eu-1/install").exists(), "{line}");
@@ -207,13 +207,13 @@ async fn mistake_is_named_and_leaves_nothing_to_install() {
 
 #[tokio::test]
 async fn other_cluster_and_other_files_are_not_overwritten() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let home = home.path();
     write_folders(home, DESCRIPTION).await.expect_success();
     let message = write_folders(home, &DESCRIPTION.replace("tv", "radio")).await.expect_failure(2);
     assert!(message.contains("belongs to another cluster, tv. To add cells"), "{message}");
 
-    fs::write(home.join("out/eu-1/notes"), "mine").expect("it is ours");
+    fs::write(home.join("out/eu-1/notes"), "mine").unwrap();
     let message = write_folders(home, DESCRIPTION).await.expect_failure(2);
     assert!(message.contains("notes, which would be lost"), "{message}");
     assert_eq!(read(home, "out/eu-1/notes"), "mine");
@@ -221,7 +221,7 @@ async fn other_cluster_and_other_files_are_not_overwritten() {
 
 #[tokio::test]
 async fn new_ca_is_announced_and_does_not_replace_an_installed_one() {
-    let [home, elsewhere] = [(); 2].map(|()| TempDir::new().expect("a directory can be made"));
+    let [home, elsewhere] = [(); 2].map(|()| TempDir::new().unwrap());
     for (directory, is_new) in [(&home, true), (&home, false), (&elsewhere, true)] {
         let output = write_folders(directory.path(), DESCRIPTION).await.expect_success();
         assert_eq!(output.contains("created a new CA"), is_new, "{output}");
@@ -235,7 +235,7 @@ async fn new_ca_is_announced_and_does_not_replace_an_installed_one() {
 
 #[tokio::test]
 async fn key_file_is_private_and_never_overwritten() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let args = ["keys", "new", "--name", "operator", "--scope", "admin", "--out", "admin.key"];
     let entry = playmark_in(home.path(), args).await.expect_success();
     let key = read(home.path(), "admin.key");
@@ -246,7 +246,7 @@ async fn key_file_is_private_and_never_overwritten() {
 }
 
 async fn write_folders(home: &Path, description: &str) -> CommandOutput {
-    fs::write(home.join("cluster.toml"), description).expect("it is ours");
+    fs::write(home.join("cluster.toml"), description).unwrap();
     playmark_in(home, ["generate", "machines", "cluster.toml", "--out", "out"]).await
 }
 
@@ -254,17 +254,17 @@ async fn write_folders(home: &Path, description: &str) -> CommandOutput {
 async fn check_node(home: &Path, machine: &str) {
     let folder = home.join(format!("out/{machine}/playmark"));
     let installed = read(&folder, "playmark.toml").replace("/etc/playmark", &folder.display().to_string());
-    fs::write(home.join("installed.toml"), installed).expect("it is ours");
+    fs::write(home.join("installed.toml"), installed).unwrap();
     playmark_in(home, ["check", "--config", "installed.toml"]).await.expect_success();
 }
 
 /// Runs `install` of `eu-1` with another folder for /etc. The script ends before it would change this machine.
 fn run_checks_of_install(home: &Path, etc: &Path) -> std::process::Output {
     let script = read(home, "out/eu-1/install").replace("/etc/", &format!("{}/", etc.display()));
-    let (checks, _) = script.split_once("\nneed playmark").expect("it needs the package");
+    let (checks, _) = script.split_once("\nneed playmark").unwrap();
     let mut shell = std::process::Command::new("sh");
     shell.args(["-c", checks]).arg(home.join("out/eu-1/install"));
-    shell.output().expect("sh exists")
+    shell.output().unwrap()
 }
 
 fn read(home: &Path, file: &str) -> String {
@@ -272,5 +272,5 @@ fn read(home: &Path, file: &str) -> String {
 }
 
 fn mode(path: &Path) -> u32 {
-    fs::metadata(path).expect("it exists").permissions().mode() & 0o777
+    fs::metadata(path).unwrap().permissions().mode() & 0o777
 }

@@ -34,16 +34,15 @@ async fn large_bodies_in_transit_are_limited_and_do_not_keep_small_ones_out() {
 async fn connections_are_limited_by_the_memory() {
     let (_home, node) = Node::start_with_config("memory_mb = 384").await;
     let metrics = node.get_text("/metrics").await;
-    let max =
-        metrics.lines().find_map(|line| line.strip_prefix("playmark_connections_max ")).expect("a metric");
-    assert!(max.parse::<u32>().expect("a number") <= 2_048, "{max}");
+    let max = metrics.lines().find_map(|line| line.strip_prefix("playmark_connections_max ")).unwrap();
+    assert!(max.parse::<u32>().unwrap() <= 2_048, "{max}");
 }
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn node_with_little_memory_declines_huge_pages() {
     let (_home, node) = Node::start_with_config("memory_mb = 384").await;
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).expect("the node runs");
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
     assert!(status.contains("THP_enabled:\t0"), "{status}");
 }
 
@@ -62,10 +61,10 @@ async fn profile_that_takes_several_commits_to_delete_is_erased_with_the_respons
     assert_eq!(node.delete("/v1/profiles/ada").await.status(), 202);
     assert_eq!(node.position("film 9 99").await, None);
     assert_eq!(node.history_titles().await, Vec::<String>::new());
-    let shard = playmark_core::crdt::ProfileId::parse("ada").expect("an id").shard();
+    let shard = playmark_core::crdt::ProfileId::parse("ada").unwrap().shard();
     wait_until(async || {
         let page = node.get_json(&format!("/v1/admin/shards/{shard}")).await;
-        page["registers"].as_array().expect("a list").len() == 1
+        page["registers"].as_array().unwrap().len() == 1
     })
     .await;
 }

@@ -20,16 +20,15 @@ fn create_commands(home: &Path, check_code: i32) {
         ("systemctl", String::new()),
     ] {
         let file = home.join(name);
-        fs::write(&file, format!("#!/bin/sh\necho {name} \"$@\" >>{}/log\n{end}\n", home.display()))
-            .expect("a file can be written");
-        fs::set_permissions(file, fs::Permissions::from_mode(0o755)).expect("it is ours");
+        fs::write(&file, format!("#!/bin/sh\necho {name} \"$@\" >>{}/log\n{end}\n", home.display())).unwrap();
+        fs::set_permissions(file, fs::Permissions::from_mode(0o755)).unwrap();
     }
 }
 
 #[tokio::test]
 async fn upgrade_restarts_the_node_only_if_its_configuration_is_valid() {
     for (check_code, is_restarted) in [(0, true), (2, false)] {
-        let home = TempDir::new().expect("a directory can be made");
+        let home = TempDir::new().unwrap();
         create_commands(home.path(), check_code);
         let path = home.path().display();
         let script = POSTINST
@@ -39,8 +38,8 @@ async fn upgrade_restarts_the_node_only_if_its_configuration_is_valid() {
         shell
             .args(["-c", &script, "postinst", "configure", "0.1.0"])
             .env("PATH", format!("{path}:/usr/bin:/bin"));
-        assert!(with_timeout(shell.status()).await.expect("every system has a shell").success());
-        let log = fs::read_to_string(home.path().join("log")).expect("it has run commands");
+        assert!(with_timeout(shell.status()).await.unwrap().success());
+        let log = fs::read_to_string(home.path().join("log")).unwrap();
         assert!(log.contains("playmark check --config /etc/playmark/playmark.toml"), "{log}");
         assert_eq!(log.contains("deb-systemd-invoke restart playmark.service"), is_restarted, "{log}");
     }

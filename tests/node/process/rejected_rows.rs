@@ -6,7 +6,7 @@ use tempfile::TempDir;
 
 #[tokio::test]
 async fn rejected_rows_are_critical_unless_a_stranger_sends_them() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let keys = KeyFile::empty(home.path());
     let operator = keys.add_key("operator", &["admin", "play"], &["*"]).await;
     let without_scope = keys.add_key("backend", &["write"], &["*"]).await;
@@ -14,7 +14,7 @@ async fn rejected_rows_are_critical_unless_a_stranger_sends_them() {
     let mut claims = ada_claims();
     claims["aud"] = json!("another service");
     let wrong_audience = issuer.sign("HS256", "", &claims);
-    let (unsigned, _) = wrong_audience.rsplit_once('.').expect("a JWT has three parts");
+    let (unsigned, _) = wrong_audience.rsplit_once('.').unwrap();
     let forged = format!("{unsigned}.AAAA");
 
     let serve = issuer.serve(home.path()).with_setting("auth.keys_file", &keys.file);

@@ -40,7 +40,7 @@ async fn request_of_a_trace_has_its_id() {
     {
         let traceparent = format!("00-{trace}-b7ad6b7169203331-01");
         let response = node.get_with_header("/healthz", "traceparent", &traceparent).await;
-        let id = response.headers()["x-request-id"].to_str().expect("it is text");
+        let id = response.headers()["x-request-id"].to_str().unwrap();
         assert_eq!(id.ends_with(trace), is_used, "{id} for {traceparent}");
     }
 }
@@ -49,21 +49,21 @@ async fn request_of_a_trace_has_its_id() {
 async fn status_can_be_json() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let output = node.run_command(&["status", "--json"]).await.expect_success();
-    let status: serde_json::Value = serde_json::from_str(&output).expect("it is only JSON");
+    let status: serde_json::Value = serde_json::from_str(&output).unwrap();
     assert_eq!(status["readiness"], "caught-up");
 }
 
 #[tokio::test]
 async fn support_bundle_has_no_secret() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let key = playmark(["keys", "new", "--name", "operator", "--scope", "admin"]).await;
     let output = key.expect_success();
     let (key, entry) = output.split_once('\n').expect("the key is on the first line");
     let secret = "00112233445566778899aabbccddeeff";
-    fs::write(path(&home, "key"), key).expect("it is ours");
-    fs::write(path(&home, "keys.toml"), entry).expect("it is ours");
-    fs::write(path(&home, "jwt.secret"), secret).expect("it is ours");
-    fs::write(path(&home, "cluster.secret"), secret.repeat(2)).expect("it is ours");
+    fs::write(path(&home, "key"), key).unwrap();
+    fs::write(path(&home, "keys.toml"), entry).unwrap();
+    fs::write(path(&home, "jwt.secret"), secret).unwrap();
+    fs::write(path(&home, "cluster.secret"), secret.repeat(2)).unwrap();
     let configuration = format!(
         "auth.audience = \"*\"\nauth.keys_file = \"{}\"\nauth.jwt_secret_file = \"{}\"\ntokens.secret_file = \"{}\"\n\
          # Formerly https://login.example.net/keys?key=8d1f\n",
@@ -79,7 +79,7 @@ async fn support_bundle_has_no_secret() {
     for expected in ["\"readiness\": \"caught-up\"", "playmark_build_info{", "jwt_secret_file", "MemTotal"] {
         assert!(bundle.contains(expected), "{expected} is not in\n{bundle}");
     }
-    let hash = entry.lines().find_map(|line| line.split_once("sha256 = ")).expect("keys are hashed").1;
+    let hash = entry.lines().find_map(|line| line.split_once("sha256 = ")).unwrap().1;
     for hidden in [key, hash.trim_matches('"'), secret, "8d1f"] {
         assert!(!bundle.contains(hidden), "{hidden} is in\n{bundle}");
     }

@@ -13,7 +13,7 @@ const INCARNATIONS: usize = 4;
 #[tokio::test]
 #[ignore = "slow"]
 async fn node_restarts_itself_after_store_failures_without_losing_acked_writes() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     // Limits files to 512 KB. The signal is ignored, so that writes fail with an error. Each
     // incarnation has a new log, and reaches the limit again.
     let limited = ["sh", "-c", "trap '' XFSZ; ulimit -f 1024; exec \"$@\"", "sh"];

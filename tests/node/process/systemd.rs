@@ -13,7 +13,7 @@ const UNIT: &str = include_str!("../../../cluster/deploy/packages/playmark.servi
 
 /// The command line of the unit, with this build and this configuration.
 fn command(configuration: &Path) -> Command {
-    let line = UNIT.lines().find_map(|line| line.strip_prefix("ExecStart=")).expect("it starts something");
+    let line = UNIT.lines().find_map(|line| line.strip_prefix("ExecStart=")).unwrap();
     let mut args = line.split(' ');
     assert_eq!(args.next(), Some("/usr/local/bin/playmark"));
     let mut command = Command::new(binary());
@@ -24,25 +24,23 @@ fn command(configuration: &Path) -> Command {
 #[tokio::test]
 async fn node_notifies_systemd_when_it_is_ready_and_when_it_stops() {
     assert!(UNIT.contains("Type=notify\n"), "systemd waits for the notification");
-    let (unit, _) = UNIT.split_once("[Service]").expect("it has both sections");
+    let (unit, _) = UNIT.split_once("[Service]").unwrap();
     assert!(unit.contains("StartLimitIntervalSec=0\n"), "systemd never gives up");
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let configuration = home.path().join("playmark.toml");
     let socket = home.path().join("notify");
-    std::fs::write(&configuration, "[http]\nlisten = \"127.0.0.1:0\"\ndrain_s = 0\n")
-        .expect("a file can be written");
-    let supervisor = UnixDatagram::bind(&socket).expect("the path is free");
+    std::fs::write(&configuration, "[http]\nlisten = \"127.0.0.1:0\"\ndrain_s = 0\n").unwrap();
+    let supervisor = UnixDatagram::bind(&socket).unwrap();
     let mut command = command(&configuration);
     command.env("NOTIFY_SOCKET", &socket).current_dir(home.path()).kill_on_drop(true);
     command.stdout(Stdio::null()).stderr(Stdio::null());
-    let mut node = command.spawn().expect("it can be started");
+    let mut node = command.spawn().unwrap();
     assert!(recv_notification(&supervisor).await.contains("READY=1"));
-    let address =
-        std::fs::read_to_string(home.path().join("playmark-data/http.addr")).expect("it is written");
+    let address = std::fs::read_to_string(home.path().join("playmark-data/http.addr")).unwrap();
     assert!(TcpStream::connect(address.trim()).await.is_ok(), "it serves players");
-    send_signal("TERM", node.id().expect("it runs")).await;
+    send_signal("TERM", node.id().unwrap()).await;
     assert!(recv_notification(&supervisor).await.contains("STOPPING=1"));
-    assert_eq!(with_timeout(node.wait()).await.expect("it is our child").code(), Some(0));
+    assert_eq!(with_timeout(node.wait()).await.unwrap().code(), Some(0));
     assert!(
         home.path().join("playmark-data/store").exists(),
         "the data directory is in the working directory"
@@ -51,6 +49,6 @@ async fn node_notifies_systemd_when_it_is_ready_and_when_it_stops() {
 
 async fn recv_notification(supervisor: &UnixDatagram) -> String {
     let mut buffer = [0; 1_024];
-    let count = with_timeout(supervisor.recv(&mut buffer)).await.expect("it is bound");
-    String::from_utf8(buffer[..count].to_vec()).expect("it is text")
+    let count = with_timeout(supervisor.recv(&mut buffer)).await.unwrap();
+    String::from_utf8(buffer[..count].to_vec()).unwrap()
 }

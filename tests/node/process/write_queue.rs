@@ -21,10 +21,10 @@ async fn writes_that_wait_for_a_peer_get_a_response_before_shutdown() {
     });
     wait_for(async || node.status().await["write_queue"]["len"].as_u64().filter(|&len| len > 0)).await;
     node.signal("TERM").await;
-    let response = with_timeout(waiting).await.expect("it does not panic").expect("it is answered");
+    let response = with_timeout(waiting).await.unwrap().unwrap();
     assert_eq!(
         (response.status(), &response.headers()["playmark-durability"]),
-        (StatusCode::NO_CONTENT, &"synced".parse().expect("a value"))
+        (StatusCode::NO_CONTENT, &"synced".parse().unwrap())
     );
     let (code, log) = node.wait_for_exit().await;
     assert_eq!(code, Some(0), "{log:?}");
@@ -42,6 +42,6 @@ async fn offline_commands_wait_only_once_for_a_missing_peer() {
     let response = node.post("/v1/sync?durability=replicated", "application/json", body).await;
     assert_eq!(
         (response.status(), &response.headers()["playmark-durability"]),
-        (StatusCode::OK, &"synced".parse().expect("a value"))
+        (StatusCode::OK, &"synced".parse().unwrap())
     );
 }

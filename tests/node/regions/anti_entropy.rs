@@ -11,15 +11,15 @@ use playmark_rocks::{RocksOptions, RocksStore};
 
 /// Deletes a title's rows, but not its index entries, from the store of a stopped node.
 pub(super) fn delete_rows(store: &Path, content: &str) {
-    let mut store = RocksStore::open(store, RocksOptions::default()).expect("it has ended");
-    let title = TitleId::parse("ada", content).expect("both are ids");
-    let rows = store.title(&title).expect("the disk can be read");
+    let mut store = RocksStore::open(store, RocksOptions::default()).unwrap();
+    let title = TitleId::parse("ada", content).unwrap();
+    let rows = store.title(&title).unwrap();
     assert!(!rows.is_empty(), "it was there");
     let mut batch = Batch::default();
     for (slot, _) in rows {
         batch.registers.insert(title.key(slot), None);
     }
-    store.commit(&batch, CommitMode::Synced).expect("the disk can be written");
+    store.commit(&batch, CommitMode::Synced).unwrap();
 }
 
 #[tokio::test]

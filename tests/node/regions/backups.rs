@@ -17,17 +17,17 @@ use tokio::process::Command;
 /// Makes a backup, and returns its path.
 pub(crate) async fn create_backup(node: &Node) -> PathBuf {
     let output = node.run_command(&["backup"]).await.expect_success();
-    PathBuf::from(output.split_once(": ").expect("it says where it is, and how much").0)
+    PathBuf::from(output.split_once(": ").unwrap().0)
 }
 
 pub(crate) async fn restore(from: &Path, data: &Path, extra_args: &[&str]) -> CommandOutput {
-    let [from, data] = [from, data].map(|path| path.to_str().expect("a plain name"));
+    let [from, data] = [from, data].map(|path| path.to_str().unwrap());
     playmark([&["restore", "--from", from, "--data-dir", data], extra_args].concat()).await
 }
 
 /// Returns the only erasure log in a directory.
 pub(crate) fn erasure_log(directory: &Path) -> PathBuf {
-    let files = fs::read_dir(directory).expect("it is there").flatten().map(|entry| entry.path());
+    let files = fs::read_dir(directory).unwrap().flatten().map(|entry| entry.path());
     let mut logs: Vec<_> = files.filter(|file| file.extension().is_some_and(|it| it == "erasures")).collect();
     assert_eq!(logs.len(), 1, "{logs:?}");
     logs.remove(0)
@@ -56,11 +56,11 @@ impl Pair {
 
 #[tokio::test]
 async fn files_restored_by_root_belong_to_the_owner_of_the_parent_directory() {
-    let backups = TempDir::new().expect("a directory can be made");
-    let home = TempDir::new().expect("a directory can be made");
+    let backups = TempDir::new().unwrap();
+    let home = TempDir::new().unwrap();
     let node = ServeCommand::new(home.path()).with_setting("backup.dir", backups.path()).start().await;
     let backup = create_backup(&node).await;
-    let service = TempDir::new().expect("a directory can be made");
+    let service = TempDir::new().unwrap();
     // Only root may do this. For other users, all files have one owner anyway.
     let _ = chown(service.path(), Some(12_345), Some(12_345));
     let data = service.path().join("data");
@@ -72,7 +72,7 @@ async fn files_restored_by_root_belong_to_the_owner_of_the_parent_directory() {
 
 #[tokio::test]
 async fn cluster_recovers_from_one_backup_and_resent_heartbeats() {
-    let backups = TempDir::new().expect("a directory can be made");
+    let backups = TempDir::new().unwrap();
     let Pair { authority, serve_eu, eu, serve_us, us, .. } = Pair::start(&backups).await;
     us.store_films(20).await;
     let session: Value = us.open_session("film 3").await;
@@ -87,7 +87,7 @@ async fn cluster_recovers_from_one_backup_and_resent_heartbeats() {
     eu.kill().await;
     us.kill().await;
     for serve in [&serve_eu, &serve_us] {
-        fs::remove_dir_all(serve.store().parent().expect("it is in the data directory")).expect("it is ours");
+        fs::remove_dir_all(serve.store().parent().unwrap()).unwrap();
     }
 
     let data = serve_eu.store().with_file_name("");
@@ -128,7 +128,7 @@ async fn backup_on_another_file_system_is_restored_and_leaves_no_checkpoint() {
 #[tokio::test]
 async fn restored_node_serves_only_after_it_has_caught_up_with_its_peers() {
     let authority = Authority::create().await;
-    let backups = TempDir::new().expect("a directory can be made");
+    let backups = TempDir::new().unwrap();
     let serve_eu = authority.prepare_node("eu", &[]).await.with_setting("backup.dir", backups.path());
     let eu = serve_eu.start().await;
     eu.store_position("film", 61_000).await;
@@ -155,13 +155,13 @@ async fn restored_node_serves_only_after_it_has_caught_up_with_its_peers() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn node_seeded_from_a_peer_has_later_writes_and_erasures_and_purges_on_time() {
-    let backups = TempDir::new().expect("a directory can be made");
+    let backups = TempDir::new().unwrap();
     let Pair { authority: _authority, eu, serve_us, us, .. } = Pair::start(&backups).await;
     us.store_films(3).await;
     eu.wait_until_position("film 2", 61_002).await;
     us.kill().await;
     let data = serve_us.store().with_file_name("");
-    fs::remove_dir_all(&data).expect("it is ours");
+    fs::remove_dir_all(&data).unwrap();
 
     let backup = create_backup(&eu).await;
     restore(&backup, &data, &[]).await.expect_success();
@@ -188,14 +188,14 @@ async fn node_seeded_from_a_peer_has_later_writes_and_erasures_and_purges_on_tim
 #[tokio::test]
 async fn empty_node_initialises_no_cluster_beside_a_peer_that_has_data_and_does_not_serve() {
     let authority = Authority::create().await;
-    let backups = TempDir::new().expect("a directory can be made");
+    let backups = TempDir::new().unwrap();
     let serve_eu = authority.prepare_node("eu", &[]).await.with_setting("backup.dir", backups.path());
     let eu = serve_eu.start().await;
     eu.store_position("film", 61_000).await;
     let backup = create_backup(&eu).await;
     eu.kill().await;
     let data = serve_eu.store().with_file_name("");
-    fs::remove_dir_all(&data).expect("it is ours");
+    fs::remove_dir_all(&data).unwrap();
     restore(&backup, &data, &[]).await.expect_success();
     let _eu = serve_eu.start().await;
 
@@ -208,7 +208,7 @@ async fn empty_node_initialises_no_cluster_beside_a_peer_that_has_data_and_does_
 
 #[tokio::test]
 async fn restore_rejects_corrupt_backups_and_existing_data() {
-    let [home, backups, other_home] = [(); 3].map(|()| TempDir::new().expect("a directory can be made"));
+    let [home, backups, other_home] = [(); 3].map(|()| TempDir::new().unwrap());
     let node = ServeCommand::new(home.path()).with_setting("backup.dir", backups.path()).start().await;
     node.store_position("film", 61_000).await;
     let backup = create_backup(&node).await;
@@ -218,12 +218,12 @@ async fn restore_rejects_corrupt_backups_and_existing_data() {
 
     let target = other_home.path().join("data");
     let running = target.join("restore.partial");
-    fs::create_dir_all(&running).expect("it is ours");
+    fs::create_dir_all(&running).unwrap();
     let output = restore(&backup, &target, &[]).await.expect_failure(1);
     assert!(output.contains("left by another restore"), "{output}");
     fs::remove_dir(&running).expect("the files of another restore stay");
     // As on a new disk, which cannot be renamed.
-    fs::create_dir(target.join("lost+found")).expect("it is ours");
+    fs::create_dir(target.join("lost+found")).unwrap();
 
     let output = restore(&backups.path().join("nowhere"), &target, &[]).await.expect_failure(1);
     assert!(output.contains("manifest.json"), "{output}");
@@ -236,38 +236,38 @@ async fn restore_rejects_corrupt_backups_and_existing_data() {
     fs::write(backup.join("manifest.json"), manifest).unwrap();
 
     let store = backup.join("store");
-    let files = fs::read_dir(&store).expect("it is there").map(|entry| entry.expect("it is there").path());
-    let found = files.max_by_key(|path| fs::metadata(path).expect("it is there").len());
-    let largest = found.expect("a store has files");
-    let mut bytes = fs::read(&largest).expect("it can be read");
+    let files = fs::read_dir(&store).unwrap().map(|entry| entry.unwrap().path());
+    let found = files.max_by_key(|path| fs::metadata(path).unwrap().len());
+    let largest = found.unwrap();
+    let mut bytes = fs::read(&largest).unwrap();
     bytes[7] ^= 1;
     // Backup files are hard links to the node's own. Replace the file, to damage only the backup.
-    fs::remove_file(&largest).expect("it is ours");
-    fs::write(&largest, bytes).expect("it is ours");
+    fs::remove_file(&largest).unwrap();
+    fs::write(&largest, bytes).unwrap();
     let output = restore(&backup, &target, &[]).await.expect_failure(1);
     assert!(output.contains("the backup is damaged"), "{output}");
-    let remaining: Vec<_> = fs::read_dir(&target).expect("it is there").skip(1).collect();
+    let remaining: Vec<_> = fs::read_dir(&target).unwrap().skip(1).collect();
     assert!(remaining.is_empty(), "a failed restore leaves no files: {remaining:?}");
 }
 
 #[tokio::test]
 async fn restore_without_space_for_a_file_names_that_file() {
-    let [home, backups, other_home] = [(); 3].map(|()| TempDir::new().expect("a directory can be made"));
+    let [home, backups, other_home] = [(); 3].map(|()| TempDir::new().unwrap());
     let node = ServeCommand::new(home.path()).with_setting("backup.dir", backups.path()).start().await;
     let backup = create_backup(&node).await;
     // A limit for the size of files fails writes as a full disk does.
     let mut limited = Command::new("sh");
     limited.args(["-c", r#"trap "" XFSZ; ulimit -f 1; exec "$0" "$@""#, binary()]);
     limited.args(["restore", "--from"]).arg(backup).arg("--data-dir").arg(other_home.path().join("data"));
-    let output = with_timeout(limited.output()).await.expect("it can be started");
-    let error = String::from_utf8(output.stderr).expect("it is text");
+    let output = with_timeout(limited.output()).await.unwrap();
+    let error = String::from_utf8(output.stderr).unwrap();
     let target = other_home.path().join("data/restore.partial/store");
-    assert!(error.contains(target.to_str().expect("a plain name")), "{error}");
+    assert!(error.contains(target.to_str().unwrap()), "{error}");
 }
 
 #[tokio::test]
 async fn node_backs_itself_up_and_removes_old_backups() {
-    let [home, backups] = [(); 2].map(|()| TempDir::new().expect("a directory can be made"));
+    let [home, backups] = [(); 2].map(|()| TempDir::new().unwrap());
     for name in [
         "node-1000000000000/manifest.json",
         "node-1100000000000/manifest.json",
@@ -276,14 +276,14 @@ async fn node_backs_itself_up_and_removes_old_backups() {
         "node-0-1000/manifest.json",
     ] {
         let file = backups.path().join(name);
-        fs::create_dir(file.parent().expect("it is in a directory")).expect("it is ours");
-        fs::write(file, "").expect("it is ours");
+        fs::create_dir(file.parent().unwrap()).unwrap();
+        fs::write(file, "").unwrap();
     }
     let configuration = format!("backup = {{ dir = {:?}, interval_h = 1, keep = 2 }}", backups.path());
     let node = ServeCommand::with_config(home.path(), &configuration).start().await;
     let names = wait_for(async || {
-        let entries = fs::read_dir(backups.path()).expect("it is there").flatten();
-        let mut names: Vec<_> = entries.map(|entry| entry.file_name().into_string().expect("text")).collect();
+        let entries = fs::read_dir(backups.path()).unwrap().flatten();
+        let mut names: Vec<_> = entries.map(|entry| entry.file_name().into_string().unwrap()).collect();
         names.sort();
         (!names.contains(&"node-1000000000000".into())).then_some(names)
     })
@@ -291,7 +291,7 @@ async fn node_backs_itself_up_and_removes_old_backups() {
     let [other, old, new, erasures] = &names[..] else { panic!("{names:?}") };
     assert_eq!([other, old], ["node-0-1000", "node-1100000000000"]);
     assert!(erasures.ends_with(".erasures"), "{erasures}");
-    let made_at_ms: u64 = new.strip_prefix("node-").expect("its own").parse().expect("a time");
+    let made_at_ms: u64 = new.strip_prefix("node-").unwrap().parse().unwrap();
     wait_for(async || {
         let metrics = node.get_text("/metrics").await;
         let name = "playmark_backup_last_success_timestamp_seconds ";
@@ -303,9 +303,9 @@ async fn node_backs_itself_up_and_removes_old_backups() {
 
 #[tokio::test]
 async fn backup_without_a_schedule_removes_interrupted_ones() {
-    let [home, backups] = [(); 2].map(|()| TempDir::new().expect("a directory can be made"));
+    let [home, backups] = [(); 2].map(|()| TempDir::new().unwrap());
     let interrupted = backups.path().join("node-1200000000000.partial");
-    fs::create_dir(&interrupted).expect("it is ours");
+    fs::create_dir(&interrupted).unwrap();
     let node = ServeCommand::new(home.path()).with_setting("backup.dir", backups.path()).start().await;
     create_backup(&node).await;
     assert!(!interrupted.exists());
@@ -313,9 +313,9 @@ async fn backup_without_a_schedule_removes_interrupted_ones() {
 
 #[tokio::test]
 async fn metrics_have_the_time_of_the_last_upload() {
-    let [home, backups] = [(); 2].map(|()| TempDir::new().expect("a directory can be made"));
-    let marker = fs::File::create(backups.path().join("uploaded")).expect("it is ours");
-    marker.set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_secs(1_234)).expect("it is ours");
+    let [home, backups] = [(); 2].map(|()| TempDir::new().unwrap());
+    let marker = fs::File::create(backups.path().join("uploaded")).unwrap();
+    marker.set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_secs(1_234)).unwrap();
     let configuration = format!("backup.dir = {:?}", backups.path());
     let node = ServeCommand::with_config(home.path(), &configuration).start().await;
     let line = "\nplaymark_upload_last_success_timestamp_seconds 1234\n";
@@ -329,31 +329,31 @@ fn bucket_is_refused_as_the_directory() {
         let error = read(dir).expect_err(dir).to_string();
         assert!(error.contains("backup.dir") && error.contains("Backups in S3"), "{error}");
     }
-    read("/mnt/nas:1/backups").expect("it is a directory");
+    read("/mnt/nas:1/backups").unwrap();
 }
 
 #[tokio::test]
 async fn backup_from_the_future_neither_stops_the_schedule_nor_displaces_new_backups() {
-    let [home, backups] = [(); 2].map(|()| TempDir::new().expect("a directory can be made"));
+    let [home, backups] = [(); 2].map(|()| TempDir::new().unwrap());
     let future = backups.path().join("node-7000000000000");
-    fs::create_dir(&future).expect("it is ours");
-    fs::write(future.join("manifest.json"), "").expect("it is ours");
+    fs::create_dir(&future).unwrap();
+    fs::write(future.join("manifest.json"), "").unwrap();
     let configuration = format!("backup = {{ dir = {:?}, interval_h = 1, keep = 1 }}", backups.path());
     let _node = ServeCommand::with_config(home.path(), &configuration).start().await;
     wait_until(async || !future.exists()).await;
-    let entries = fs::read_dir(backups.path()).expect("it is there").flatten();
+    let entries = fs::read_dir(backups.path()).unwrap().flatten();
     assert_eq!(entries.filter(|entry| entry.path().join("manifest.json").exists()).count(), 1);
 }
 
 #[tokio::test]
 async fn backups_on_request_are_all_kept() {
-    let [home, backups] = [(); 2].map(|()| TempDir::new().expect("a directory can be made"));
+    let [home, backups] = [(); 2].map(|()| TempDir::new().unwrap());
     let configuration = format!("backup = {{ dir = {:?}, keep = 1 }}", backups.path());
     let node = ServeCommand::with_config(home.path(), &configuration).start().await;
     for _ in 0..2 {
         node.run_command(&["backup"]).await.expect_success();
     }
-    let entries = fs::read_dir(backups.path()).expect("it is there").flatten();
+    let entries = fs::read_dir(backups.path()).unwrap().flatten();
     assert_eq!(entries.filter(|entry| entry.path().join("manifest.json").exists()).count(), 2);
 }
 
@@ -366,7 +366,7 @@ async fn backup_without_a_configured_directory_fails() {
 
 #[tokio::test]
 async fn restore_applies_erasures_that_are_newer_than_the_backup() {
-    let backups = TempDir::new().expect("a directory can be made");
+    let backups = TempDir::new().unwrap();
     let Pair { authority: _authority, serve_eu, eu, us, .. } = Pair::start(&backups).await;
     for film in ["kept", "erased", "sentinel"] {
         us.store_position(film, 61_000).await;
@@ -389,19 +389,18 @@ async fn restore_applies_erasures_that_are_newer_than_the_backup() {
     us.kill().await;
 
     let data = serve_eu.store().with_file_name("");
-    fs::remove_dir_all(&data).expect("it is ours");
+    fs::remove_dir_all(&data).unwrap();
     // From within the backup.
-    let args = ["restore", "--from", ".", "--data-dir", data.to_str().expect("a plain name"), "--last-copy"];
-    fs::write(backups.path().join("spoilt.erasures"), "no erasure\n").expect("it is ours");
+    let args = ["restore", "--from", ".", "--data-dir", data.to_str().unwrap(), "--last-copy"];
+    fs::write(backups.path().join("spoilt.erasures"), "no erasure\n").unwrap();
     let output = playmark_in(&backup, args).await.expect_failure(1);
     assert!(output.contains("spoilt.erasures") && output.contains("line 1"), "{output}");
-    fs::remove_file(backups.path().join("spoilt.erasures")).expect("it is ours");
+    fs::remove_file(backups.path().join("spoilt.erasures")).unwrap();
     // The same profile in another cluster.
     let foreign =
         r#"{"profile":"ada","time_ms":7000000000000,"counter":0,"writer":"00","accepted_ms":7000000000000}"#;
     let watermark = r#"{"cluster":"other","cluster_id":"00000000-0000-7000-8000-000000000001","complete_ms":7000000000000}"#;
-    fs::write(backups.path().join("other.erasures"), format!("{foreign}\n{watermark}\n"))
-        .expect("it is ours");
+    fs::write(backups.path().join("other.erasures"), format!("{foreign}\n{watermark}\n")).unwrap();
     let output = playmark_in(&backup, args).await.expect_success();
     assert!(output.contains("applied 2 from 1 log(s), complete up to"), "{output}");
     let eu = serve_eu.start().await;
@@ -414,11 +413,10 @@ async fn restore_applies_erasures_that_are_newer_than_the_backup() {
 
 #[tokio::test]
 async fn upload_of_a_new_cluster_does_not_replace_the_erasure_log_of_a_lost_one() {
-    let [home, backups, new_home, new_backups, bucket] =
-        [(); 5].map(|()| TempDir::new().expect("a directory can be made"));
+    let [home, backups, new_home, new_backups, bucket] = [(); 5].map(|()| TempDir::new().unwrap());
     let upload_log = |directory: &TempDir| {
         let log = erasure_log(directory.path());
-        fs::copy(&log, bucket.path().join(log.file_name().expect("it has a name"))).expect("it is ours");
+        fs::copy(&log, bucket.path().join(log.file_name().unwrap())).unwrap();
     };
     let serve = ServeCommand::new(home.path()).with_setting("backup.dir", backups.path());
     let node = serve.start().await;
@@ -453,16 +451,16 @@ async fn upload_of_a_new_cluster_does_not_replace_the_erasure_log_of_a_lost_one(
 
 #[tokio::test]
 async fn restore_that_could_bring_erased_data_back_says_so_and_needs_force() {
-    let [home, backups, elsewhere] = [(); 3].map(|()| TempDir::new().expect("a directory can be made"));
+    let [home, backups, elsewhere] = [(); 3].map(|()| TempDir::new().unwrap());
     // The log of this node ends an hour ago.
     let configuration = format!("backup.dir = {:?}\ntesting.clock_offset_ms = -3600000", backups.path());
     let node = ServeCommand::with_config(home.path(), &configuration).start().await;
     create_backup(&node).await;
-    let earlier_log = fs::read(erasure_log(backups.path())).expect("a backup has a log");
+    let earlier_log = fs::read(erasure_log(backups.path())).unwrap();
     node.store_position("film", 61_000).await;
     let backup = elsewhere.path().join("backup");
     copy_directory(&create_backup(&node).await, &backup).await;
-    let current_log = fs::read(erasure_log(backups.path())).expect("a backup has a log");
+    let current_log = fs::read(erasure_log(backups.path())).unwrap();
 
     let data = elsewhere.path().join("data");
     for (log, flags, reason) in [
@@ -473,13 +471,13 @@ async fn restore_that_could_bring_erased_data_back_says_so_and_needs_force() {
         (Some(current_log), &["--last-copy"], "min ago"),
     ] {
         if let Some(log) = log {
-            fs::write(elsewhere.path().join("node.erasures"), log).expect("it is ours");
+            fs::write(elsewhere.path().join("node.erasures"), log).unwrap();
         }
         let output = restore(&backup, &data, flags).await.expect_failure(2);
         assert!(output.contains(reason) && output.contains("--force"), "{output}");
         assert!(!data.exists());
     }
-    fs::remove_file(elsewhere.path().join("node.erasures")).expect("it is ours");
+    fs::remove_file(elsewhere.path().join("node.erasures")).unwrap();
     let output = restore(&backup, &data, &["--last-copy", "--force"]).await.expect_success();
     assert!(output.contains("erased data has reappeared"), "{output}");
     assert_eq!(Node::start_in(elsewhere.path()).await.position("film").await, Some(61_000));
@@ -488,14 +486,14 @@ async fn restore_that_could_bring_erased_data_back_says_so_and_needs_force() {
 #[tokio::test]
 async fn restored_node_without_configured_peers_does_not_serve_the_backup() {
     let authority = Authority::create().await;
-    let backups = TempDir::new().expect("a directory can be made");
+    let backups = TempDir::new().unwrap();
     // The first node of a cluster needs no address, because the others dial it.
     let serve = authority.prepare_node("eu", &[]).await.with_setting("backup.dir", backups.path());
     let eu = serve.start().await;
     let backup = create_backup(&eu).await;
     eu.kill().await;
     let data = serve.store().with_file_name("");
-    fs::remove_dir_all(&data).expect("it is ours");
+    fs::remove_dir_all(&data).unwrap();
     restore(&backup, &data, &[]).await.expect_success();
     let alone = ServeCommand::new(&authority.home_dir("eu")).with_setting("cluster", "demo");
     let errors = alone.expect_failure(2).await;
@@ -504,7 +502,7 @@ async fn restored_node_without_configured_peers_does_not_serve_the_backup() {
 }
 
 fn owner(path: &Path) -> u32 {
-    fs::metadata(path).expect("it is there").uid()
+    fs::metadata(path).unwrap().uid()
 }
 
 #[tokio::test]

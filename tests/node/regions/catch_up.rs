@@ -17,8 +17,8 @@ use crate::transport::wan_emulator::WanEmulator;
 
 /// An address that does not respond while the socket exists.
 async fn unreachable_address() -> (UdpSocket, SocketAddr) {
-    let socket = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
-    let address = socket.local_addr().expect("it is bound");
+    let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let address = socket.local_addr().unwrap();
     (socket, address)
 }
 
@@ -94,7 +94,7 @@ async fn copying_node_shows_its_progress_and_never_suggests_init() {
     assert_not_ready(&us, "catching-up").await;
     // The donor's next dial can take 8 s. Until then, the node cannot know that a cluster exists.
     let log = us.log();
-    let (_, since_copying) = log.split_once("catching up with a peer").expect("the copy has begun");
+    let (_, since_copying) = log.split_once("catching up with a peer").unwrap();
     let said = us.run_command(&["status"]).await.expect_failure(1) + since_copying;
     assert!(!said.contains("playmark init"), "{said}");
     us.run_command(&["init", "--force"]).await.expect_failure(1);
@@ -111,7 +111,7 @@ async fn fresh_nodes_ask_for_playmark_init_and_serve_afterwards() {
     for node in [&eu, &us] {
         assert_not_ready(node, "uninitialized").await;
         let problem = expect_problem(node.get("/readyz").await, 503, "unavailable", "readiness").await;
-        assert!(problem["detail"].as_str().expect("a text").contains("`playmark init`"), "{problem}");
+        assert!(problem["detail"].as_str().unwrap().contains("`playmark init`"), "{problem}");
     }
     for round in ["new", "repeated"] {
         let output = us.run_command(&["init"]).await.expect_success();
@@ -145,7 +145,7 @@ async fn restarted_node_without_peers_serves_its_data_after_a_timeout() {
     let serve = authority.prepare_node("eu", &[]).await;
     let (_socket, address) = unreachable_address().await;
 
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     drop(serve);
     for (init_cluster, solo_timeout, initial, expected) in [
         (false, Duration::ZERO, Readiness::Uninitialized, Readiness::Uninitialized),
@@ -161,12 +161,12 @@ async fn restarted_node_without_peers_serves_its_data_after_a_timeout() {
             "init_cluster {init_cluster}, solo_timeout {solo_timeout:?}"
         );
         if init_cluster {
-            handle.operator().init_cluster().await.expect("the node runs");
+            handle.operator().init_cluster().await.unwrap();
             // The driver answers this query after the command.
             handle.operator().status().await;
         }
         wait_until(async || handle.health().readiness == Some(expected)).await;
-        with_timeout(node.shut_down()).await.expect("the store is sound");
+        with_timeout(node.shut_down()).await.unwrap();
     }
 }
 
@@ -184,5 +184,5 @@ fn start_with_peer(
     let replication = Some(Replication { listen, identity, advertise, peers, join, solo_timeout });
     let options =
         playmark_node::Options { name: Authority::name("eu"), replication, ..single_node_options(home) };
-    playmark_node::Node::start(options, Clock::start()).expect("the directory is ours")
+    playmark_node::Node::start(options, Clock::start()).unwrap()
 }

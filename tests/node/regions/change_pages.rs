@@ -22,8 +22,8 @@ async fn title_is_reported_although_an_earlier_page_has_passed_all_its_dots() {
     // The origin with the latest write is read last.
     eu.store_position("nosferatu", 99_000).await;
 
-    let first: Value = eu.get_text("/v1/changes?limit=1").await.parse().expect("it is one line of JSON");
-    let cursor = first["cursor"].as_str().expect("each line has a cursor");
+    let first: Value = eu.get_text("/v1/changes?limit=1").await.parse().unwrap();
+    let cursor = first["cursor"].as_str().unwrap();
     let rest = eu.get_text(&format!("/v1/changes?cursor={cursor}")).await;
     let pages = format!("{first}\n{rest}");
     assert!(pages.contains(r#""position_ms":300000"#), "{pages}");

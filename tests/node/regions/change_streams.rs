@@ -43,7 +43,7 @@ async fn cursor_of_a_lost_region_misses_no_events_of_other_regions() {
     // The last write may be lost with the killed node. Writes of the others must arrive.
     let mut stream = EventStream::open_after(&ap, &cursor).await;
     loop {
-        let event = stream.next().await.expect("the stream goes on");
+        let event = stream.next().await.unwrap();
         if event.content() == "nosferatu" {
             break;
         }
@@ -63,8 +63,8 @@ async fn change_feed_continues_at_any_node() {
         // Read each page in another region.
         let (_, reader) = cluster.nodes()[(number + 1) % 3];
         let response = reader.get(&format!("/v1/changes?cursor={cursor}")).await;
-        cursor = response.headers()["playmark-cursor"].to_str().expect("it is ASCII").to_owned();
-        let text = response.text().await.expect("it is text");
+        cursor = response.headers()["playmark-cursor"].to_str().unwrap().to_owned();
+        let text = response.text().await.unwrap();
         let titles: Vec<_> = text.lines().map(|line| line.contains(&format!("\"{region}\""))).collect();
         assert_eq!(titles, [true], "{region}: {text}");
     }

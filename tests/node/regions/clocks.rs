@@ -33,7 +33,7 @@ async fn node_an_hour_ahead_of_two_others_rejects_writes_until_it_is_fixed() {
     let ThreeRegions { authority: _authority, eu, us, ap, serve_ap, .. } = cluster;
     ap.stop().await;
     let file = serve_ap.store().with_file_name("wrong.toml");
-    fs::write(&file, clock_offset(HOUR_MS)).expect("a file can be written");
+    fs::write(&file, clock_offset(HOUR_MS)).unwrap();
     let serve_ap = serve_ap.with_flag("--config", &file);
 
     let ap = serve_ap.start().await;
@@ -56,7 +56,7 @@ async fn node_an_hour_ahead_of_two_others_rejects_writes_until_it_is_fixed() {
     ap.wait_until_position("film", 95_000).await;
 
     ap.stop().await;
-    fs::write(&file, clock_offset(0)).expect("a file can be written");
+    fs::write(&file, clock_offset(0)).unwrap();
     let ap = serve_ap.start().await;
     ap.wait_until_ready().await;
     ap.store_position("film", 99_000).await;
@@ -74,7 +74,7 @@ async fn node_whose_clock_makes_valid_tokens_expire_leaves_reads_to_others() {
     let serve_ap = serve_ap.with_lines(&clock_offset(2 * HOUR_MS)).with_setting("auth.audience", "playmark");
     let ap = serve_ap.with_setting("auth.jwt_secret_file", secret).start().await;
     wait_until(async || {
-        let reason = ap.get("/readyz").await.text().await.expect("it is text");
+        let reason = ap.get("/readyz").await.text().await.unwrap();
         reason.contains("because its clock is off")
     })
     .await;
@@ -94,8 +94,8 @@ async fn two_nodes_with_clocks_months_apart_keep_all_acked_writes() {
     let eu = serve_eu.start().await;
     let serve_us = authority.prepare_node("us", &[("eu", serve_eu.replication_address())]).await;
     let file = serve_us.store().with_file_name("wrong.toml");
-    fs::create_dir_all(file.parent().expect("it has one")).expect("a directory can be made");
-    fs::write(&file, clock_offset(MONTHS_MS)).expect("a file can be written");
+    fs::create_dir_all(file.parent().unwrap()).unwrap();
+    fs::write(&file, clock_offset(MONTHS_MS)).unwrap();
     let serve_us = serve_us.with_flag("--config", &file);
     let us = serve_us.start().await;
     us.wait_until_ready().await;
@@ -109,7 +109,7 @@ async fn two_nodes_with_clocks_months_apart_keep_all_acked_writes() {
     }
 
     us.stop().await;
-    fs::write(&file, clock_offset(0)).expect("a file can be written");
+    fs::write(&file, clock_offset(0)).unwrap();
     let us = serve_us.start().await;
     us.wait_until_ready().await;
     us.store_position("film", 99_000).await;
@@ -121,11 +121,11 @@ async fn two_nodes_with_clocks_months_apart_keep_all_acked_writes() {
 
 #[tokio::test]
 async fn single_node_warns_if_its_clock_is_behind_its_data() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let file = home.path().join("clock.toml");
     let serve = ServeCommand::new(home.path()).with_flag("--config", &file);
     for (offset_ms, warns) in [(0, false), (0, false), (-30_000, true)] {
-        fs::write(&file, clock_offset(offset_ms)).expect("a file can be written");
+        fs::write(&file, clock_offset(offset_ms)).unwrap();
         let node = serve.start().await;
         node.store_position("film", 61_000).await;
         // The status comes from the turn that also checks the clock.
@@ -139,7 +139,7 @@ async fn single_node_warns_if_its_clock_is_behind_its_data() {
 
 #[tokio::test]
 async fn erasure_by_a_clock_that_was_ahead_deletes_earlier_offline_sessions_but_not_later_ones() {
-    let home = TempDir::new().expect("a directory can be made");
+    let home = TempDir::new().unwrap();
     let node = ServeCommand::with_config(home.path(), &clock_offset(72 * HOUR_MS)).start().await;
     for path in ["/v1/profiles/ada", "/v1/profiles/ada/titles/film", "/v1/profiles/ada/history?from_ms=1"] {
         assert_eq!(node.delete(path).await.status(), 202, "{path}");
@@ -154,9 +154,7 @@ async fn erasure_by_a_clock_that_was_ahead_deletes_earlier_offline_sessions_but_
 
 /// Uploads a session that began without a token. Returns the result of its heartbeat.
 async fn upload_offline_session(node: &Node, started_ago_ms: i64, position_ms: u64) -> Value {
-    let sync = async |body: Value| {
-        node.post_json("/v1/sync", &body).await.json::<Value>().await.expect("it is JSON")
-    };
+    let sync = async |body: Value| node.post_json("/v1/sync", &body).await.json::<Value>().await.unwrap();
     let session = json!({
         "content": "film", "session": position_ms.to_string(), "elapsed_ms": 0, "started_ago_ms": started_ago_ms,
     });

@@ -113,14 +113,14 @@ async fn volume_of_another_cluster_is_refused_and_its_erasure_log_does_no_harm()
     erase(&us, "ada/account").await;
     drop((eu, us));
     let volume = machines.authority.dir().join("volume");
-    fs::rename(data_dir(&machines.us), &volume).expect("it is ours");
-    fs::remove_dir_all(machines.authority.dir().join("backups")).expect("it is ours");
+    fs::rename(data_dir(&machines.us), &volume).unwrap();
+    fs::remove_dir_all(machines.authority.dir().join("backups")).unwrap();
 
     let (eu, us) = machines.start_cluster().await;
     eu.store_position("film", 61_000).await;
     let backup = create_backup(&eu).await;
     us.kill().await;
-    fs::rename(&volume, wipe(&machines.us)).expect("it is ours");
+    fs::rename(&volume, wipe(&machines.us)).unwrap();
     let us = machines.start_us().await;
     expect_refusal(&us).await;
     // Once it serves alone, the node logs the other cluster's erasures into this one's directory.
@@ -156,7 +156,7 @@ async fn erasures_of_a_renamed_clone_do_not_reach_the_original() {
 
 #[tokio::test]
 async fn restore_of_a_cell_ignores_a_rehearsal_of_the_cluster_that_it_replaces() {
-    let backups = TempDir::new().expect("a directory can be made");
+    let backups = TempDir::new().unwrap();
     let lines = format!("backup.dir = {:?}", backups.path());
     let mut service = Service::start_with_config("demo=0-4095", &lines).await;
     erase(service.cell("demo"), "ada/account").await;
@@ -210,7 +210,7 @@ async fn restore_repeats_an_erasure_that_a_rolled_back_peer_has_lost() {
     erase(&eu, "ada/titles/film%200").await;
     drop((eu, us));
 
-    fs::rename(snapshot, wipe(&machines.eu)).expect("it is ours");
+    fs::rename(snapshot, wipe(&machines.eu)).unwrap();
     let eu = machines.eu.start().await;
     let us = machines.seed_us(&backup, &[]).await;
     wait_until_merged(&eu, &us).await;
@@ -223,9 +223,9 @@ async fn log_of_a_successor_does_not_stand_in_for_the_lost_log_of_the_backup() {
     let (eu, us) = machines.start_cluster().await;
     let backup = create_backup(&eu).await;
     drop((eu, us));
-    for entry in fs::read_dir(machines.authority.dir().join("backups")).expect("it exists").flatten() {
+    for entry in fs::read_dir(machines.authority.dir().join("backups")).unwrap().flatten() {
         if entry.path().is_file() {
-            fs::remove_file(entry.path()).expect("it is ours");
+            fs::remove_file(entry.path()).unwrap();
         }
     }
     let (eu, _us) = machines.start_cluster().await;
@@ -261,7 +261,7 @@ async fn cluster_keeps_its_data_and_its_backups_with_a_new_ca() {
     eu.stop().await;
 
     let new = Machines::prepare().await;
-    fs::rename(data_dir(&old.eu), data_dir(&new.eu)).expect("it is ours");
+    fs::rename(data_dir(&old.eu), data_dir(&new.eu)).unwrap();
     let eu = new.eu.start().await;
     let us = new.seed_us(&backup, &[]).await;
     wait_until_merged(&eu, &us).await;
@@ -299,7 +299,7 @@ async fn node_that_catches_up_over_a_link_from_before_init_keeps_its_id() {
     // What `eu` sends after it was initialised, and has accepted a write.
     let vector = [(Origin::from_random(2), Version::from_u64(1))].into_iter().collect();
     let status = Message::Status(Status { vector, is_catching_up: false, ..Status::default() });
-    link.send(wire::encode(&status), Priority::Control).expect("there is room");
+    link.send(wire::encode(&status), Priority::Control).unwrap();
     wait_until(async || us.status_view().await.readiness == "catching-up").await;
     let cluster_id = us.status_view().await.cluster_id;
 
@@ -367,7 +367,7 @@ fn data_dir(serve: &ServeCommand) -> PathBuf {
 fn wipe(serve: &ServeCommand) -> PathBuf {
     let data = data_dir(serve);
     if data.exists() {
-        fs::remove_dir_all(&data).expect("it is ours");
+        fs::remove_dir_all(&data).unwrap();
     }
     data
 }

@@ -60,7 +60,7 @@ async fn nodes_discover_all_members_from_one_address_and_save_them() {
     cluster.us.kill().await;
     let us = cluster.serve_us.start().await;
     wait_until_linked(&us, 1).await;
-    let peer = find_peer(&cluster.ap, "us-1").await.expect("it is a member");
+    let peer = find_peer(&cluster.ap, "us-1").await.unwrap();
     assert_eq!(peer.replica, Some(us.status_view().await.replica), "the same replica at another address");
     wait_for(async || (find_peer(&cluster.ap, "eu-1").await?.state != "up").then_some(())).await;
 }

@@ -16,7 +16,7 @@ const CLOCK_OFFSET: &str = "PLAYMARK_TESTING__CLOCK_OFFSET_MS";
 async fn get_erasure(node: &HttpClient, dot: &str) -> Option<Value> {
     let response = node.get(&format!("/v1/erasures/{dot}")).await;
     let exists = response.status() == StatusCode::OK;
-    exists.then_some(response.json().await.expect("it is JSON"))
+    exists.then_some(response.json().await.unwrap())
 }
 
 async fn wait_until_complete(node: &Node, dot: &str) -> Value {
@@ -24,7 +24,7 @@ async fn wait_until_complete(node: &Node, dot: &str) -> Value {
 }
 
 fn is_confirmed(erasure: &Value, region: &str) -> Option<bool> {
-    let replicas = erasure["replicas"].as_array().expect("a list");
+    let replicas = erasure["replicas"].as_array().unwrap();
     replicas
         .iter()
         .find(|replica| replica["region"] == region)
@@ -46,7 +46,7 @@ async fn erasure_completes_after_an_offline_region_has_returned() {
         .delete(&format!("{}?durability=replicated", title_path("titles", "ada", "metropolis")))
         .await;
     assert_eq!(response.headers()["playmark-durability"], "replicated");
-    let dot = response.headers()["playmark-dot"].to_str().expect("it is ASCII").to_owned();
+    let dot = response.headers()["playmark-dot"].to_str().unwrap().to_owned();
     let erasure = wait_for(async || {
         let erasure = get_erasure(&cluster.eu, &dot).await?;
         (is_confirmed(&erasure, "us") == Some(true)).then_some(erasure)
@@ -81,7 +81,7 @@ async fn settings_and_erasures_of_a_profile_apply_in_all_regions() {
     let response = cluster.eu.put("/v1/profiles/ada/settings", &paused).await;
     assert_eq!(response.status(), StatusCode::OK);
     let erased = cluster.eu.delete("/v1/profiles/ada").await;
-    let dot = erased.headers()["playmark-dot"].to_str().expect("it is ASCII").to_owned();
+    let dot = erased.headers()["playmark-dot"].to_str().unwrap().to_owned();
     for (region, node) in cluster.nodes() {
         wait_until_complete(node, &dot).await;
         assert!(node.position("metropolis").await.is_none(), "{region}");
@@ -130,7 +130,7 @@ impl TwoRegions {
 async fn erase(node: &Node, path: &str) -> String {
     let response = node.delete(&format!("/v1/profiles/{path}")).await;
     assert_eq!(response.status(), StatusCode::ACCEPTED, "{path}");
-    response.headers()["playmark-dot"].to_str().expect("it is ASCII").to_owned()
+    response.headers()["playmark-dot"].to_str().unwrap().to_owned()
 }
 
 async fn read(node: &Node, profile: &str) -> reqwest::Response {
@@ -138,13 +138,13 @@ async fn read(node: &Node, profile: &str) -> reqwest::Response {
 }
 
 async fn position(node: &Node, profile: &str) -> Option<u64> {
-    read(node, profile).await.json::<Value>().await.expect("it is JSON")["position_ms"].as_u64()
+    read(node, profile).await.json::<Value>().await.unwrap()["position_ms"].as_u64()
 }
 
 /// Opens a session, and reports from a player whose clock is this far ahead. Returns the heartbeat.
 async fn play(node: &Node, profile: &str, ahead_ms: u32, position_ms: u64) -> Value {
     let request = json!({ "profile": profile, "content": "film", "series": "films" });
-    let session = node.post_json("/v1/sessions", &request).await.json().await.expect("it is JSON");
+    let session = node.post_json("/v1/sessions", &request).await.json().await.unwrap();
     let heartbeat = session_heartbeat(&session, ahead_ms, position_ms, "stopped");
     let response = node.post_heartbeat(&heartbeat).await;
     assert!(response.status().is_success(), "{response:?}");
@@ -155,7 +155,7 @@ async fn play(node: &Node, profile: &str, ahead_ms: u32, position_ms: u64) -> Va
 async fn erasure_covers_a_report_that_is_timestamped_ahead_and_has_not_arrived() {
     let TwoRegions { eu, ap, link, _authority } = TwoRegions::start_partitioned().await;
     let paths = ["title/titles/film", "series/series/films", "span/history?from_ms=1", "profile"];
-    let profiles = paths.map(|path| path.split('/').next().expect("it has a profile"));
+    let profiles = paths.map(|path| path.split('/').next().unwrap());
     let mut last = String::new();
     for (profile, path) in profiles.into_iter().zip(paths) {
         play(&eu, profile, 4_900, 200_000).await;
@@ -178,7 +178,7 @@ async fn repeated_erasures_do_not_add_up_their_margins() {
         erase(&ap, path).await;
     }
     assert_eq!(position(&ap, "ada").await, None);
-    let anchor_ms = ap.open_session("film").await["anchor_ms"].as_u64().expect("a time");
+    let anchor_ms = ap.open_session("film").await["anchor_ms"].as_u64().unwrap();
     assert!(anchor_ms < Clock::wall().as_ms() + MARGIN_MS + 100);
 }
 
@@ -215,7 +215,7 @@ async fn sessions_that_begin_right_after_an_erasure_count() {
     wait_until(async || Clock::wall().ms_since(erased_at) > 2_000).await;
     let offline = json!({ "content": "film", "session": "tablet", "elapsed_ms": 1, "started_ago_ms": 1 });
     let synced = ap.post_json("/v1/sync", &json!({ "profile": "bob", "sessions": [offline] })).await;
-    let synced: Value = synced.json().await.expect("it is JSON");
+    let synced: Value = synced.json().await.unwrap();
     ap.post_heartbeat(&session_heartbeat(&synced["sessions"][0], 1, 300_000, "stopped")).await;
     assert_eq!(position(&ap, "bob").await, Some(300_000), "{synced}");
 }

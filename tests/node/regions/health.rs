@@ -43,7 +43,7 @@ async fn status_and_overview_of_one_node_show_the_troubles_of_another() {
     wait_for_eu(&us, |health| health.is_ready == Some(true) && health.alarms.is_empty()).await;
     let text = us.run_command(&["status"]).await.expect_success();
     assert!(text.starts_with("All is well: 2 nodes in 2 regions\n"), "{text}");
-    let row = text.lines().find(|line| line.starts_with("eu-1 ")).expect("it has a row");
+    let row = text.lines().find(|line| line.starts_with("eu-1 ")).unwrap();
     assert!(row.contains(" yes ") && row.contains("B ") && row.ends_with(" d left"), "{text}");
 
     eu.kill().await;

@@ -21,7 +21,7 @@ async fn invalid_frames_close_the_link_and_do_not_affect_clients() {
     let mut options = transport_options(&authority, "us", 7);
     options.join = vec![serve.replication_address().to_string()];
     options.backoff_max = options.backoff_min;
-    let transport = Transport::start(options, events).expect("a transport");
+    let transport = Transport::start(options, events).unwrap();
     let sending = tokio::spawn(async move {
         let mut number = 0_u8;
         while let Some(event) = link_events.recv().await {

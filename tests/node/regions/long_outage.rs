@@ -10,8 +10,7 @@ const DAY_MS: u64 = 86_400_000;
 /// The same node, with its clock moved forward by days.
 fn with_clock_ahead(serve: &ServeCommand, days: u64) -> ServeCommand {
     let file = serve.store().with_file_name(format!("day-{days}.toml"));
-    fs::write(&file, format!("[testing]\nclock_offset_ms = {}\n", days * DAY_MS))
-        .expect("a file can be written");
+    fs::write(&file, format!("[testing]\nclock_offset_ms = {}\n", days * DAY_MS)).unwrap();
     serve.clone().with_flag("--config", &file)
 }
 
@@ -36,7 +35,7 @@ async fn node_offline_for_months_loses_no_writes_and_restores_no_deleted_title()
         eu.delete(&format!("{}?durability=replicated", title_path("titles", "ada", "deleted"))).await;
     assert_eq!(
         (response.status(), &response.headers()["playmark-durability"]),
-        (StatusCode::ACCEPTED, &"replicated".parse().expect("a value"))
+        (StatusCode::ACCEPTED, &"replicated".parse().unwrap())
     );
     us.stop().await;
     eu.stop().await;

@@ -15,7 +15,7 @@ const ORIGINS: u64 = 3_000;
 
 /// Adds many origins, whose writes are all superseded, to a stopped node.
 fn add_origins(store: &Path) {
-    let mut store = RocksStore::open(store, RocksOptions::default()).expect("it has ended");
+    let mut store = RocksStore::open(store, RocksOptions::default()).unwrap();
     let first = Version::new(WallTime::from_ms(1_700_000_000_000), 0).as_u64();
     let mut batch = Batch::default();
     for number in 1..=ORIGINS {
@@ -23,7 +23,7 @@ fn add_origins(store: &Path) {
         batch.vector.advance(origin, Version::from_u64(first + number));
     }
     assert!(encode(1, &batch.vector).len() > FRAME_BYTES_MAX);
-    store.commit(&batch, CommitMode::Synced).expect("the disk can be written");
+    store.commit(&batch, CommitMode::Synced).unwrap();
 }
 
 #[tokio::test]

@@ -115,11 +115,10 @@ async fn client_without_a_certificate_is_rejected() {
 #[tokio::test]
 async fn datagrams_that_are_not_quic_are_ignored() {
     let cluster = ThreeRegions::start().await;
-    let socket = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
+    let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     for length in (0..1_400).step_by(7) {
-        let noise: Vec<_> =
-            (0..length).map(|index| u8::try_from(index * 31 % 251).expect("below 251")).collect();
-        socket.send_to(&noise, cluster.eu_address).await.expect("the loopback takes it");
+        let noise: Vec<_> = (0..length).map(|index| u8::try_from(index * 31 % 251).unwrap()).collect();
+        socket.send_to(&noise, cluster.eu_address).await.unwrap();
     }
     assert_unaffected(&cluster, "with noise").await;
 }

@@ -80,6 +80,6 @@ async fn region_replicates_its_last_writes_before_it_shuts_down() {
 
 fn sync_body(token: &serde_json::Value, list: &str, fields: &serde_json::Value) -> String {
     let mut item = json!({"token": token, "seq": 1, "elapsed_ms": 1});
-    item.as_object_mut().expect("an object").extend(fields.as_object().expect("an object").clone());
+    item.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
     json!({"profile": "ada", list: [item]}).to_string()
 }

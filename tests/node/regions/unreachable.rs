@@ -19,7 +19,7 @@ async fn region_that_has_shut_down_is_not_named_as_soon_as_one_that_has_crashed(
     let ap = cluster.serve_ap.start().await;
     ap.wait_until_ready().await;
     let after_restart = unreachable(&ap).await;
-    assert!(after_restart.as_array().expect("a list").contains(&named[0]), "{after_restart}");
+    assert!(after_restart.as_array().unwrap().contains(&named[0]), "{after_restart}");
 }
 
 async fn unreachable(node: &HttpClient) -> Value {

@@ -27,7 +27,7 @@ async fn verify_reports_equal_nodes() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn verify_names_a_row_that_one_node_has_lost() {
-    let homes = [(); 2].map(|()| TempDir::new().expect("a directory can be made"));
+    let homes = [(); 2].map(|()| TempDir::new().unwrap());
     let content = "film 7";
     let [serve_first, serve_second] = [&homes[0], &homes[1]].map(|home| ServeCommand::new(home.path()));
     let first = serve_first.start().await;
@@ -60,7 +60,7 @@ async fn verify_fails_while_a_write_has_not_reached_every_node() {
 #[ignore = "slow"]
 async fn verify_compares_large_shards_in_pages() {
     const TITLES: usize = 17_000;
-    let homes = [(); 2].map(|()| TempDir::new().expect("a directory can be made"));
+    let homes = [(); 2].map(|()| TempDir::new().unwrap());
     let [serve_first, serve_second] = [&homes[0], &homes[1]]
         .map(|home| ServeCommand::with_config(home.path(), "[limits]\ntitles_per_profile = 20000\n"));
     let first = serve_first.start().await;
@@ -87,7 +87,7 @@ async fn verify_compares_large_shards_in_pages() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn verify_names_a_setting_that_differs() {
-    let homes = [(); 3].map(|()| TempDir::new().expect("a directory can be made"));
+    let homes = [(); 3].map(|()| TempDir::new().unwrap());
     let secret = homes[0].path().join("data/cluster.secret");
     let first = Node::start_in(homes[0].path()).await;
     let second = Node::start_in(homes[1].path()).await;

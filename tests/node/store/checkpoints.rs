@@ -15,10 +15,10 @@ const BATCHES_MAX: u64 = 300;
 /// a second one, which a quiet node never fills.
 #[tokio::test]
 async fn checkpoint_that_begins_during_a_flush_ends_without_further_writes() {
-    let home = tempfile::tempdir().expect("a temporary directory can be made");
+    let home = tempfile::tempdir().unwrap();
     let directory = home.path().join("store");
     let options = RocksOptions { wal_bytes: 64 * 1024, ..RocksOptions::default() };
-    let mut store = RocksStore::open(&directory, options).expect("it is new");
+    let mut store = RocksStore::open(&directory, options).unwrap();
     let mut number = 0;
     for round in 0..20 {
         // RocksDB starts a flush together with a new log.
@@ -27,13 +27,13 @@ async fn checkpoint_that_begins_during_a_flush_ends_without_further_writes() {
             number += 1;
             let registers = workload::batch(&store, number).registers;
             let batch = Batch { registers, ..Batch::default() };
-            store.commit(&batch, CommitMode::Buffered).expect("the disk is sound");
+            store.commit(&batch, CommitMode::Buffered).unwrap();
         }
         let reader = store.share_reader();
         let copy = home.path().join(round.to_string());
         let checkpoint = thread::spawn(move || reader.checkpoint(&copy));
         wait_until(async || checkpoint.is_finished()).await;
-        checkpoint.join().expect("it does not panic").expect("the disk is sound");
+        checkpoint.join().unwrap().unwrap();
     }
 }
 
@@ -62,8 +62,8 @@ fn checkpoint_of_a_busy_store_is_complete_and_not_taken_for_damage() {
 /// The name of the latest write-ahead log.
 fn last_log(store: &Path) -> String {
     let mut last = String::new();
-    for entry in fs::read_dir(store).expect("it is there") {
-        let path = entry.expect("it can be listed").path();
+    for entry in fs::read_dir(store).unwrap() {
+        let path = entry.unwrap().path();
         if path.extension().is_some_and(|extension| extension == "log") {
             last = last.max(path.display().to_string());
         }

@@ -22,7 +22,7 @@ pub(super) fn directory() -> Option<PathBuf> {
 
 /// Prints the number in one write, so that a kill cannot truncate it.
 pub(super) fn acknowledge(number: u64) {
-    std::io::stdout().write_all(format!("acknowledged {number}\n").as_bytes()).expect("the parent listens");
+    std::io::stdout().write_all(format!("acknowledged {number}\n").as_bytes()).unwrap();
 }
 
 /// A running child, and the last batch it acknowledged.
@@ -40,14 +40,14 @@ impl RunningChild {
 
     /// Like `start`, but runs the child under another program.
     pub(super) fn start_under(wrapper: &[&str], test: &str, directory: &Path) -> Self {
-        let binary = env::current_exe().expect("a running binary has a path");
+        let binary = env::current_exe().unwrap();
         let test_args = ["--include-ignored", "--exact", test, "--nocapture", "--test-threads=1"];
         let mut args =
             wrapper.iter().map(OsStr::new).chain([binary.as_os_str()]).chain(test_args.map(OsStr::new));
-        let mut command = Command::new(args.next().expect("this binary is one of them"));
+        let mut command = Command::new(args.next().unwrap());
         command.args(args).env(STORE_DIR_VARIABLE, directory).stdin(Stdio::null()).stdout(Stdio::piped());
-        let mut process = command.spawn().expect("this binary can be run again");
-        let output = BufReader::new(process.stdout.take().expect("it was asked for"));
+        let mut process = command.spawn().unwrap();
+        let output = BufReader::new(process.stdout.take().unwrap());
         Self { process, output, acknowledged: None }
     }
 
@@ -59,7 +59,7 @@ impl RunningChild {
 
     /// Kills the child when the condition holds or the child has exited.
     pub(super) fn kill_when(&mut self, condition: impl Fn() -> bool) -> Option<u64> {
-        while !condition() && self.process.try_wait().expect("the child is ours").is_none() {
+        while !condition() && self.process.try_wait().unwrap().is_none() {
             std::thread::yield_now();
         }
         self.kill()
@@ -67,13 +67,13 @@ impl RunningChild {
 
     /// Waits until the child exits.
     pub(super) fn wait(&mut self) -> ExitStatus {
-        self.process.wait().expect("the child is ours")
+        self.process.wait().unwrap()
     }
 
     /// Kills the child, and returns the last acknowledged number.
     pub(super) fn kill(&mut self) -> Option<u64> {
-        self.process.kill().expect("the child is ours");
-        self.process.wait().expect("the child is ours");
+        self.process.kill().unwrap();
+        self.process.wait().unwrap();
         self.read_until(|_| false)
     }
 
@@ -81,12 +81,12 @@ impl RunningChild {
     pub(super) fn read_until(&mut self, is_enough: impl Fn(u64) -> bool) -> Option<u64> {
         while !self.acknowledged.is_some_and(&is_enough) {
             let mut line = String::new();
-            if self.output.read_line(&mut line).expect("the child says text") == 0 {
+            if self.output.read_line(&mut line).unwrap() == 0 {
                 break;
             }
             // The first one is on the line with the name of the test.
             if let Some((_, number)) = line.trim_end().split_once("acknowledged ") {
-                self.acknowledged = Some(number.parse().expect("a number was acknowledged"));
+                self.acknowledged = Some(number.parse().unwrap());
             }
         }
         self.acknowledged

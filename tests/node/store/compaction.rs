@@ -31,8 +31,8 @@ const VALUE_BYTES: usize = 200;
 #[tokio::test]
 #[ignore = "slow"]
 async fn disk_space_of_deleted_registers_is_reclaimed_without_new_writes() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let mut store = RocksStore::open(directory.path(), OPTIONS).expect("it is new");
+    let directory = tempfile::tempdir().unwrap();
+    let mut store = RocksStore::open(directory.path(), OPTIONS).unwrap();
     let mut rng = SmallRng::seed_from_u64(1);
     commit_all(&mut store, |batch, key, version| {
         let mut value = vec![0; VALUE_BYTES];
@@ -62,11 +62,11 @@ fn commit_all(store: &mut RocksStore, mut change: impl FnMut(&mut Batch, Key, Ve
     for first in (0..BATCHES).map(|batch| batch * each) {
         let mut batch = Batch::default();
         for number in first..first + each {
-            let title = TitleId::parse("ada", &format!("film/{number:06}")).expect("both are ids");
+            let title = TitleId::parse("ada", &format!("film/{number:06}")).unwrap();
             let slot = Slot { kind: 1, id: [7; 16] };
             change(&mut batch, title.key(slot), Version::from_u64(number + 1));
         }
-        store.commit(&batch, CommitMode::Buffered).expect("the device is sound");
+        store.commit(&batch, CommitMode::Buffered).unwrap();
     }
 }
 

@@ -11,7 +11,7 @@ use crate::store::workload;
 #[ignore = "slow"]
 fn rocks_store_passes_the_conformance_suite() {
     for (seed, options) in [(1, RocksOptions::default()), (2, workload::small_buffers())] {
-        let directory = tempfile::tempdir().expect("a temporary directory can be made");
+        let directory = tempfile::tempdir().unwrap();
         conformance::check(open(directory.path(), options), seed, |store, _| {
             drop(store);
             open(directory.path(), options)
@@ -21,7 +21,7 @@ fn rocks_store_passes_the_conformance_suite() {
 
 #[test]
 fn log_is_synced_only_on_request() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let directory = tempfile::tempdir().unwrap();
     let mut store = open(directory.path(), RocksOptions::default());
     let reader = store.share_reader();
     let mut batch = Batch::default();
@@ -29,19 +29,19 @@ fn log_is_synced_only_on_request() {
 
     let before = reader.wal_syncs();
     for _ in 0..10 {
-        store.commit(&batch, CommitMode::Buffered).expect("the device is sound");
+        store.commit(&batch, CommitMode::Buffered).unwrap();
     }
     assert_eq!(reader.wal_syncs(), before);
-    store.commit(&batch, CommitMode::Synced).expect("the device is sound");
+    store.commit(&batch, CommitMode::Synced).unwrap();
     assert_eq!(reader.wal_syncs(), before + 1);
-    store.commit(&batch, CommitMode::Buffered).expect("the device is sound");
-    store.sync().expect("the device is sound");
+    store.commit(&batch, CommitMode::Buffered).unwrap();
+    store.sync().unwrap();
     assert_eq!(reader.wal_syncs(), before + 2);
-    store.commit(&batch, CommitMode::Buffered).expect("the device is sound");
-    store.commit(&Batch::default(), CommitMode::Synced).expect("the device is sound");
+    store.commit(&batch, CommitMode::Buffered).unwrap();
+    store.commit(&Batch::default(), CommitMode::Synced).unwrap();
     assert_eq!(reader.wal_syncs(), before + 3, "an empty batch syncs what came before it");
 }
 
 fn open(directory: &Path, options: RocksOptions) -> RocksStore {
-    RocksStore::open(directory, options).expect("the directory is ours alone")
+    RocksStore::open(directory, options).unwrap()
 }

@@ -19,8 +19,8 @@ const ROUNDS: u64 = 600;
 #[test]
 #[ignore = "slow"]
 fn titles_and_spans_are_read_from_a_consistent_snapshot() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let mut store = workload::open(directory.path(), small_buffers()).expect("it is new");
+    let directory = tempfile::tempdir().unwrap();
+    let mut store = workload::open(directory.path(), small_buffers()).unwrap();
     commit_round(&mut store, 1);
     let done = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -32,15 +32,15 @@ fn titles_and_spans_are_read_from_a_consistent_snapshot() {
         }
         done.store(true, Ordering::Release);
         for reader in readers {
-            assert!(reader.join().expect("a reader's assertion held") > 0);
+            assert!(reader.join().unwrap() > 0);
         }
     });
 }
 
 #[test]
 fn reader_sees_all_earlier_commits() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let mut store = workload::open(directory.path(), small_buffers()).expect("it is new");
+    let directory = tempfile::tempdir().unwrap();
+    let mut store = workload::open(directory.path(), small_buffers()).unwrap();
     let reader = reader(&store);
     for round in 1..100 {
         commit_round(&mut store, round);
@@ -67,7 +67,7 @@ fn commit_round(store: &mut CachedStore<RocksStore>, round: u64) {
         batch.vector.advance(origin, version);
         batch.registers.insert(key, Some(register));
     }
-    store.commit(&batch, CommitMode::Buffered).expect("the device is sound");
+    store.commit(&batch, CommitMode::Buffered).unwrap();
 }
 
 /// Reads until the writer is done. Returns the number of reads.
@@ -88,21 +88,21 @@ fn read_rounds(reader: &CachedReader<RocksReader>, done: &AtomicBool) -> u64 {
 }
 
 fn title(reader: &CachedReader<RocksReader>) -> Vec<u64> {
-    let title = reader.title(&key(0, 0).title).expect("the device is sound");
+    let title = reader.title(&key(0, 0).title).unwrap();
     title.iter().map(|(_, register)| decode_round(&register.value)).collect()
 }
 
 fn entries(reader: &CachedReader<RocksReader>) -> Vec<u64> {
     let origin = register(&key(0, 0), Version::ZERO, vec![]).dot.origin;
     let span = Span { origin, after: Version::ZERO, up_to: Version::from_u64(u64::MAX) };
-    let entries = reader.changes(span, usize::MAX).expect("the device is sound");
+    let entries = reader.changes(span, usize::MAX).unwrap();
     entries.iter().map(|(version, _)| version.as_u64() / u64::from(SLOTS)).collect()
 }
 
 fn vector(store: &dyn Read) -> VersionVector {
-    store.vector().expect("the device is sound")
+    store.vector().unwrap()
 }
 
 fn decode_round(value: &[u8]) -> u64 {
-    u64::from_be_bytes(value.try_into().expect("the value is a number"))
+    u64::from_be_bytes(value.try_into().unwrap())
 }

@@ -18,7 +18,7 @@ const FLIPS: usize = 16;
 
 #[test]
 fn register_with_an_invalid_checksum_is_counted_and_not_returned() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let directory = tempfile::tempdir().unwrap();
     let mut store = open(directory.path());
     let corrupt = key(0, 0);
     let valid = key(0, 1);
@@ -28,7 +28,7 @@ fn register_with_an_invalid_checksum_is_counted_and_not_returned() {
         Register { value: b"rot".as_slice().into(), ..register(&corrupt, version, vec![]) };
     batch.registers.insert(corrupt.clone(), Some(corrupt_register));
     batch.registers.insert(valid.clone(), Some(register(&valid, version, vec![])));
-    store.commit(&batch, CommitMode::Buffered).expect("the device is sound");
+    store.commit(&batch, CommitMode::Buffered).unwrap();
 
     let reader = store.share_reader();
     assert_eq!(store.register(&corrupt).expect("rot is no error"), None);
@@ -39,10 +39,10 @@ fn register_with_an_invalid_checksum_is_counted_and_not_returned() {
 
 #[test]
 fn values_of_an_unknown_format_are_reported_as_corrupt() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let directory = tempfile::tempdir().unwrap();
     let mut store = open(directory.path());
     let batch = workload::batch(&store, 1);
-    store.commit(&batch, CommitMode::Buffered).expect("the device is sound");
+    store.commit(&batch, CommitMode::Buffered).unwrap();
     drop(store);
     for family in ["titles", "changes", "vector", "metadata"] {
         set_unknown_format(directory.path(), family);
@@ -52,10 +52,10 @@ fn values_of_an_unknown_format_are_reported_as_corrupt() {
     restore_format(directory.path(), "vector");
     let store = open(directory.path());
     let found = batch.registers.iter().find_map(|(key, register)| register.as_ref().map(|_| key));
-    let key = found.expect("the batch puts a register");
+    let key = found.unwrap();
     assert_corrupt(&store.register(&key));
     assert_corrupt(&store.title(&key.title));
-    let spans = store.vector().expect("its format is known").missing_in(&VersionVector::default());
+    let spans = store.vector().unwrap().missing_in(&VersionVector::default());
     assert_corrupt(&store.changes(spans[0], 1));
     assert_corrupt(&store.metadata("last"));
 }
@@ -63,11 +63,11 @@ fn values_of_an_unknown_format_are_reported_as_corrupt() {
 /// Peers reveal the loss, because their version vectors are ahead for the store's own origin.
 #[test]
 fn flipped_bit_in_the_log_loses_only_later_batches() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let directory = tempfile::tempdir().unwrap();
     commit_batches(directory.path(), 100);
     let log = largest(directory.path(), "log");
-    let bytes = log.metadata().expect("it is there").len();
-    flip_bit(&log, usize::try_from(bytes / 2).expect("the log is small"));
+    let bytes = log.metadata().unwrap().len();
+    flip_bit(&log, usize::try_from(bytes / 2).unwrap());
     let store = open(directory.path());
     let last_batch = workload::last(&store);
     assert!((1..100).contains(&last_batch), "{last_batch} of 100 batches stand");
@@ -78,19 +78,19 @@ fn flipped_bit_in_the_log_loses_only_later_batches() {
 
 #[test]
 fn flipped_bit_in_a_table_never_changes_a_result() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let directory = tempfile::tempdir().unwrap();
     commit_batches(directory.path(), 100);
     // Opening the store flushes the log to tables.
     drop(open(directory.path()));
     let mut model = Model::default();
     model.advance_to(100);
     let table = largest(directory.path(), "sst");
-    let valid = fs::read(&table).expect("it is there");
+    let valid = fs::read(&table).unwrap();
     let mut detected = 0;
     for part in 0..FLIPS {
         flip_bit(&table, valid.len() * part / FLIPS);
         detected += usize::from(count_unreadable(directory.path(), &model) > 0);
-        fs::write(&table, &valid).expect("it can be written");
+        fs::write(&table, &valid).unwrap();
     }
     // The other bits are never read.
     assert!(detected > FLIPS / 2, "{detected} of {FLIPS} flipped bits were met");
@@ -116,23 +116,23 @@ fn salvage_reads_the_latest_of_several_records_of_a_register() {
 /// next start.
 #[test]
 fn store_with_a_torn_list_of_files_is_repaired_without_a_loss() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let mut store = RocksStore::open(directory.path(), workload::small_buffers()).expect("it is new");
+    let directory = tempfile::tempdir().unwrap();
+    let mut store = RocksStore::open(directory.path(), workload::small_buffers()).unwrap();
     for number in 1..=300 {
         let batch = workload::batch(&store, number);
-        store.commit(&batch, CommitMode::Synced).expect("the device is sound");
+        store.commit(&batch, CommitMode::Synced).unwrap();
     }
     drop(store);
-    let manifests = fs::read_dir(directory.path()).expect("the store is there").flatten();
+    let manifests = fs::read_dir(directory.path()).unwrap().flatten();
     let found = manifests.map(|file| file.path()).find(|path| path.to_string_lossy().contains("MANIFEST"));
-    let manifest = found.expect("there is one");
-    let bytes = fs::metadata(&manifest).expect("it is there").len();
-    flip_bit(&manifest, usize::try_from(bytes).expect("it is small") - 2);
+    let manifest = found.unwrap();
+    let bytes = fs::metadata(&manifest).unwrap().len();
+    flip_bit(&manifest, usize::try_from(bytes).unwrap() - 2);
     let opened = RocksStore::open(directory.path(), workload::small_buffers());
     assert!(matches!(opened, Err(StoreError::Corrupt(_))), "{opened:?}");
 
     let repaired = RocksReader::open_corrupt(directory.path(), workload::small_buffers());
-    drop(repaired.expect("the tables and the log are intact"));
+    drop(repaired.unwrap());
     let mut model = Model::default();
     model.advance_to(300);
     model.assert_matches(&open(directory.path()));
@@ -157,14 +157,14 @@ fn count_unreadable(directory: &Path, model: &Model) -> usize {
 }
 
 fn open(directory: &Path) -> RocksStore {
-    RocksStore::open(directory, RocksOptions::default()).expect("the directory is ours alone")
+    RocksStore::open(directory, RocksOptions::default()).unwrap()
 }
 
 fn commit_batches(directory: &Path, batches: u64) {
     let mut store = open(directory);
     for number in 1..=batches {
         let batch = workload::batch(&store, number);
-        store.commit(&batch, CommitMode::Buffered).expect("the device is sound");
+        store.commit(&batch, CommitMode::Buffered).unwrap();
     }
 }
 
@@ -199,24 +199,23 @@ pub(crate) fn corrupt_titles_of(directory: &Path, profile: &str) {
 }
 
 fn change_values(directory: &Path, family: &str, change: impl Fn(&[u8], &mut [u8])) {
-    let families = rocksdb::DB::list_cf(&rocksdb::Options::default(), directory).expect("it is a database");
-    let db = rocksdb::DB::open_cf(&rocksdb::Options::default(), directory, families)
-        .expect("no process has it open");
-    let handle = db.cf_handle(family).expect("the family is there");
+    let families = rocksdb::DB::list_cf(&rocksdb::Options::default(), directory).unwrap();
+    let db = rocksdb::DB::open_cf(&rocksdb::Options::default(), directory, families).unwrap();
+    let handle = db.cf_handle(family).unwrap();
     for entry in db.iterator_cf(handle, rocksdb::IteratorMode::Start) {
-        let (key, mut value) = entry.expect("the device is sound");
+        let (key, mut value) = entry.unwrap();
         change(&key, &mut value);
-        db.put_cf(handle, key, value).expect("the device is sound");
+        db.put_cf(handle, key, value).unwrap();
     }
 }
 
 /// The largest file with this extension.
 fn largest(directory: &Path, extension: &str) -> PathBuf {
-    workload::files(directory, extension).into_iter().max_by_key(|(_, bytes)| *bytes).expect("there is one").0
+    workload::files(directory, extension).into_iter().max_by_key(|(_, bytes)| *bytes).unwrap().0
 }
 
 fn flip_bit(path: &Path, offset: usize) {
-    let mut bytes = fs::read(path).expect("it is there");
+    let mut bytes = fs::read(path).unwrap();
     bytes[offset] ^= 1;
-    fs::write(path, bytes).expect("it can be written");
+    fs::write(path, bytes).unwrap();
 }

@@ -42,7 +42,7 @@ fn acked_batches_survive_a_killed_process() {
     if let Some(directory) = child::directory() {
         return commit_until_killed(&directory);
     }
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let directory = tempfile::tempdir().unwrap();
     // A seed would not reproduce the test, because the time of each kill depends on the scheduler.
     let mut rng = rand::make_rng::<SmallRng>();
     let mut model = Model::default();
@@ -69,7 +69,7 @@ fn store_opens_after_a_process_was_killed_while_creating_it() {
         return commit_until_killed(&directory);
     }
     for file in ["", "FORMAT.new", "FORMAT", "LOCK", "IDENTITY", "MANIFEST-000001", "CURRENT", "000008.log"] {
-        let parent = tempfile::tempdir().expect("a temporary directory can be made");
+        let parent = tempfile::tempdir().unwrap();
         let directory = parent.path().join("store");
         let mut child = RunningChild::start(
             "store::crash::store_opens_after_a_process_was_killed_while_creating_it",
@@ -91,7 +91,7 @@ fn failed_log_write_stops_all_writes_and_loses_no_acked_batch() {
     if let Some(directory) = child::directory() {
         return commit_until_error(&directory);
     }
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let directory = tempfile::tempdir().unwrap();
     // Limits files to 1 MB. The signal is ignored, so that writes fail with an error.
     let limited = ["sh", "-c", "trap '' XFSZ; ulimit -f 2048; exec \"$@\"", "sh"];
     let test = "store::crash::failed_log_write_stops_all_writes_and_loses_no_acked_batch";
@@ -107,17 +107,17 @@ pub(super) fn commit_until_killed(directory: &Path) {
     let mut store =
         workload::open(directory, workload::small_buffers()).expect("a crash leaves a store that opens");
     for number in workload::last(store.reader()) + 1.. {
-        commit(&mut store, number).expect("the device is sound");
+        commit(&mut store, number).unwrap();
         acknowledge(number);
         if number % SYNCED_ONE_IN == SYNCED_ONE_IN / 2 {
-            store.sync().expect("the device is sound");
+            store.sync().unwrap();
         }
     }
 }
 
 fn commit_until_error(directory: &Path) {
     // Large write buffers, so that only the log grows.
-    let mut store = workload::open(directory, RocksOptions::default()).expect("the directory is new");
+    let mut store = workload::open(directory, RocksOptions::default()).unwrap();
     let mut number = 1;
     let error = loop {
         match commit(&mut store, number) {

@@ -15,23 +15,23 @@ use crate::store::{
 
 #[test]
 fn directory_is_created_with_its_parents() {
-    let parent = tempfile::tempdir().expect("a temporary directory can be made");
+    let parent = tempfile::tempdir().unwrap();
     let directory = parent.path().join("a/b/store");
-    drop(open(&directory).expect("it can be made"));
-    open(&directory).expect("it is there");
+    drop(open(&directory).unwrap());
+    open(&directory).unwrap();
 }
 
 #[test]
 fn directory_is_locked_until_store_and_readers_are_dropped() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    let store = open(directory.path()).expect("it is new");
+    let directory = tempfile::tempdir().unwrap();
+    let store = open(directory.path()).unwrap();
     let reader = store.share_reader();
     for holder in [Box::new(store) as Box<dyn std::fmt::Debug>, Box::new(reader)] {
         let error = expect_locked(directory.path());
         assert!(error.contains(&directory.path().display().to_string()), "{error}");
         drop(holder);
     }
-    open(directory.path()).expect("no process has it open");
+    open(directory.path()).unwrap();
 }
 
 #[test]
@@ -39,28 +39,28 @@ fn directory_is_locked_until_the_other_process_exits() {
     if let Some(directory) = child::directory() {
         return crash::commit_until_killed(&directory);
     }
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
+    let directory = tempfile::tempdir().unwrap();
     let test = "store::directory::directory_is_locked_until_the_other_process_exits";
     let mut child = RunningChild::start(test, directory.path());
-    child.read_until(|_| true).expect("the child opened it");
+    child.read_until(|_| true).unwrap();
     expect_locked(directory.path());
     child.kill();
-    open(directory.path()).expect("no process has it open");
+    open(directory.path()).unwrap();
 }
 
 #[test]
 fn missing_store_is_not_created_on_reopen() {
-    let parent = tempfile::tempdir().expect("a temporary directory can be made");
+    let parent = tempfile::tempdir().unwrap();
     let [mounted, moved] = ["store", "gone"].map(|name| parent.path().join(name));
-    drop(open(&mounted).expect("it is new"));
-    fs::rename(&mounted, &moved).expect("it is ours");
+    drop(open(&mounted).unwrap());
+    fs::rename(&mounted, &moved).unwrap();
     assert!(matches!(reopen(&mounted), Err(StoreError::Io(_))), "it may come back");
     fs::create_dir(&mounted).expect("a mount point stays");
     assert!(matches!(reopen(&mounted), Err(StoreError::Io(_))), "it may come back");
     assert_eq!(files(&mounted), []);
-    fs::remove_dir(&mounted).expect("it is empty");
-    fs::rename(&moved, &mounted).expect("it is ours");
-    let reopened = reopen(&mounted).expect("it is back");
+    fs::remove_dir(&mounted).unwrap();
+    fs::rename(&moved, &mounted).unwrap();
+    let reopened = reopen(&mounted).unwrap();
     assert!(matches!(reopen(&mounted), Err(StoreError::Io(_))), "its holder may end");
     drop(reopened);
 }
@@ -68,9 +68,9 @@ fn missing_store_is_not_created_on_reopen() {
 #[test]
 fn store_of_another_format_is_rejected_and_left_unchanged() {
     for format in ["playmark store 6\n", "", "playmark store 7"] {
-        let directory = tempfile::tempdir().expect("a temporary directory can be made");
-        drop(open(directory.path()).expect("it is new"));
-        fs::write(directory.path().join("FORMAT"), format).expect("the file can be written");
+        let directory = tempfile::tempdir().unwrap();
+        drop(open(directory.path()).unwrap());
+        fs::write(directory.path().join("FORMAT"), format).unwrap();
         let before = files(directory.path());
         let error = expect_cannot_open(directory.path());
         assert!(error.contains("its format is") && error.contains("playmark store 7"), "{error}");
@@ -80,8 +80,8 @@ fn store_of_another_format_is_rejected_and_left_unchanged() {
 
 #[test]
 fn foreign_database_is_rejected_and_left_unchanged() {
-    let directory = tempfile::tempdir().expect("a temporary directory can be made");
-    drop(rocksdb::DB::open_default(directory.path()).expect("it is new"));
+    let directory = tempfile::tempdir().unwrap();
+    drop(rocksdb::DB::open_default(directory.path()).unwrap());
     let before = files(directory.path());
     let error = expect_cannot_open(directory.path());
     assert!(error.contains("not a playmark store"), "{error}");
@@ -90,11 +90,11 @@ fn foreign_database_is_rejected_and_left_unchanged() {
 
 #[test]
 fn file_instead_of_a_directory_is_rejected() {
-    let parent = tempfile::tempdir().expect("a temporary directory can be made");
+    let parent = tempfile::tempdir().unwrap();
     let file = parent.path().join("store");
-    fs::write(&file, "text").expect("the file can be written");
+    fs::write(&file, "text").unwrap();
     expect_cannot_open(&file);
-    assert_eq!(fs::read(&file).expect("it is still there"), b"text");
+    assert_eq!(fs::read(&file).unwrap(), b"text");
 }
 
 fn open(directory: &Path) -> Result<RocksStore, StoreError> {
@@ -118,10 +118,9 @@ fn expect_cannot_open(directory: &Path) -> String {
 
 /// Names and contents of the files in a directory.
 fn files(directory: &Path) -> Vec<(PathBuf, Vec<u8>)> {
-    let entries = fs::read_dir(directory).expect("the directory is there");
-    let paths = entries.map(|entry| entry.expect("it can be listed").path());
-    let mut files: Vec<_> =
-        paths.map(|path| (path.clone(), fs::read(path).expect("it can be read"))).collect();
+    let entries = fs::read_dir(directory).unwrap();
+    let paths = entries.map(|entry| entry.unwrap().path());
+    let mut files: Vec<_> = paths.map(|path| (path.clone(), fs::read(path).unwrap())).collect();
     files.sort();
     files
 }

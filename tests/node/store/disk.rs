@@ -13,8 +13,8 @@ pub(crate) struct Disk {
 
 impl Disk {
     pub(crate) fn new() -> Self {
-        let home = tempfile::tempdir().expect("a temporary directory can be made");
-        fs::create_dir(home.path().join("saved")).expect("the directory is new");
+        let home = tempfile::tempdir().unwrap();
+        fs::create_dir(home.path().join("saved")).unwrap();
         let library = home.path().join("disk.so");
         let mut compiler = Command::new("cc");
         // The declarations of the C library say that no path is null, and the compiler believes it.

@@ -95,7 +95,7 @@ fn failed_file_operation_of_any_kind_loses_and_changes_nothing() {
         compare_after_crash(&store, &mut model, acknowledged);
         check_copy(&store);
         if model.last() > BATCHES_MAX {
-            fs::remove_dir_all(&store).expect("it is closed");
+            fs::remove_dir_all(&store).unwrap();
             model = Model::default();
         }
     }
@@ -128,7 +128,7 @@ fn use_store(directory: &Path) {
         if number == first + BATCHES / 2
             && none_if_io_error(store.tables().share_reader().checkpoint(&copy_path(directory))).is_some()
         {
-            fs::write(complete_path(directory), number.to_string()).expect("this file cannot fail");
+            fs::write(complete_path(directory), number.to_string()).unwrap();
         }
     }
 }
@@ -157,11 +157,11 @@ fn check_copy(store: &Path) {
     let copy = copy_path(store);
     if let Ok(number) = fs::read_to_string(complete_path(store)) {
         let mut model = Model::default();
-        model.advance_to(number.parse().expect("it is a number"));
-        model.assert_matches(&RocksStore::open(&copy, workload::small_buffers()).expect("it is complete"));
-        fs::remove_file(complete_path(store)).expect("it is there");
+        model.advance_to(number.parse().unwrap());
+        model.assert_matches(&RocksStore::open(&copy, workload::small_buffers()).unwrap());
+        fs::remove_file(complete_path(store)).unwrap();
     }
     if copy.exists() {
-        fs::remove_dir_all(copy).expect("it is closed");
+        fs::remove_dir_all(copy).unwrap();
     }
 }

@@ -90,7 +90,7 @@ fn synced_batches_survive_a_power_cut_at_any_operation() {
                 // starts.
                 repaired += 1;
                 drop(RocksReader::open_corrupt(&disk.store(), workload::small_buffers()));
-                RocksStore::open(&disk.store(), workload::small_buffers()).expect("it was repaired")
+                RocksStore::open(&disk.store(), workload::small_buffers()).unwrap()
             }
             opened => opened.expect("a power cut leaves a store that opens"),
         };

@@ -54,13 +54,13 @@ pub(super) fn files(directory: &Path, extension: &str) -> Vec<(PathBuf, u64)> {
 
 /// The number of the last committed batch, or 0.
 pub(super) fn last(store: &dyn Read) -> u64 {
-    try_last(store).expect("the device is sound")
+    try_last(store).unwrap()
 }
 
 /// As [`last`], for a device that can fail.
 pub(super) fn try_last(store: &dyn Read) -> Result<u64, StoreError> {
     let Some(value) = store.metadata(LAST)? else { return Ok(0) };
-    Ok(u64::from_be_bytes(value.try_into().expect("the note is a number")))
+    Ok(u64::from_be_bytes(value.try_into().unwrap()))
 }
 
 /// The batch with this number. It depends only on the number and the content of `store`.
@@ -75,7 +75,7 @@ pub(super) fn batch(store: &dyn Read, number: u64) -> Batch {
         if batch.registers.get(&key).is_some() {
             continue;
         }
-        if let Some(previous) = store.register(&key).expect("the device is sound") {
+        if let Some(previous) = store.register(&key).unwrap() {
             batch.changes.push((Dot { origin: ORIGIN, version: previous.dot.version }, None));
         }
         let version = Version::from_u64(number * REGISTERS_MAX + n);
@@ -104,7 +104,7 @@ impl Model {
     pub(super) fn advance_to(&mut self, number: u64) {
         for number in last(&self.store) + 1..=number {
             let batch = batch(&self.store, number);
-            self.store.commit(&batch, CommitMode::Synced).expect("memory does not fail");
+            self.store.commit(&batch, CommitMode::Synced).unwrap();
         }
     }
 
@@ -129,8 +129,8 @@ impl Model {
             assert_eq!(read(store, &title), self.title(&title), "{title} after {}", self.last());
         }
         assert_eq!(entries(store), entries(&self.store), "the index after {}", self.last());
-        let expected = self.store.vector().expect("memory can be read");
-        assert_eq!(store.vector().expect("the device is sound"), expected);
+        let expected = self.store.vector().unwrap();
+        assert_eq!(store.vector().unwrap(), expected);
         assert_eq!(last(store), self.last());
     }
 }
@@ -142,17 +142,17 @@ pub(super) fn titles() -> impl Iterator<Item = TitleId> {
 
 fn entries(store: &dyn Read) -> Vec<(Version, IndexEntry)> {
     let span = Span { origin: ORIGIN, after: Version::ZERO, up_to: Version::from_u64(u64::MAX) };
-    store.changes(span, usize::MAX).expect("the device is sound")
+    store.changes(span, usize::MAX).unwrap()
 }
 
 fn read(store: &dyn Read, title: &TitleId) -> Vec<(Slot, Register)> {
-    store.title(title).expect("the device is sound")
+    store.title(title).unwrap()
 }
 
 /// One of the keys that the batches use.
 pub(super) fn key(title: u64, slot: u8) -> Key {
     let title = TitleId::parse(&format!("viewer {}", title % 7), &format!("film/{title}"));
-    title.expect("both are ids").key(Slot { kind: 1, id: [slot; 16] })
+    title.unwrap().key(Slot { kind: 1, id: [slot; 16] })
 }
 
 /// A register with a valid checksum.

@@ -17,17 +17,16 @@ use playmark_util::clock::Clock;
 use super::fixtures::{Authority, Node, create_directory};
 
 fn mode(path: &Path) -> u32 {
-    fs::metadata(path).expect("a file").permissions().mode() & 0o777
+    fs::metadata(path).unwrap().permissions().mode() & 0o777
 }
 
 #[test]
 fn keys_and_secrets_are_readable_only_by_their_owner() {
     let out = create_directory().join("made/if/missing");
-    let ca = make_ca("demo", &out, Clock::wall()).expect("an authority");
-    let node =
-        make_node(&out, "eu-1", &"eu".parse().expect("a region"), None, &out, Clock::wall()).expect("a node");
+    let ca = make_ca("demo", &out, Clock::wall()).unwrap();
+    let node = make_node(&out, "eu-1", &"eu".parse().unwrap(), None, &out, Clock::wall()).unwrap();
     let secret = create_directory().join("cluster.secret");
-    make_secret(&secret).expect("a secret");
+    make_secret(&secret).unwrap();
     for private in [&ca.key, &ca.secret, &node.key, &secret] {
         assert_eq!(mode(private), 0o600, "{}", private.display());
     }
@@ -36,8 +35,8 @@ fn keys_and_secrets_are_readable_only_by_their_owner() {
 
     let first = fs::read_to_string(ca.secret);
     let second = fs::read_to_string(secret);
-    let first = first.expect("a file");
-    let second = second.expect("a file");
+    let first = first.unwrap();
+    let second = second.unwrap();
     assert_ne!(first, second);
     assert_eq!(first.trim_end().len(), 64);
     assert!(first.trim_end().bytes().all(|byte| byte.is_ascii_hexdigit()), "{first}");
@@ -46,9 +45,9 @@ fn keys_and_secrets_are_readable_only_by_their_owner() {
 #[test]
 fn existing_files_are_not_overwritten() {
     let out = create_directory();
-    let region = "eu".parse().expect("a region");
-    make_ca("demo", &out, Clock::wall()).expect("an authority");
-    make_node(&out, "eu-1", &region, None, &out, Clock::wall()).expect("a node");
+    let region = "eu".parse().unwrap();
+    make_ca("demo", &out, Clock::wall()).unwrap();
+    make_node(&out, "eu-1", &region, None, &out, Clock::wall()).unwrap();
     let before = read_files(&out);
     for error in [
         make_ca("demo", &out, Clock::wall()).expect_err("it is there"),
@@ -58,7 +57,7 @@ fn existing_files_are_not_overwritten() {
         assert!(matches!(error, CertsError::Exists { .. }), "{error}");
     }
     // One existing file is enough to refuse the whole set.
-    fs::remove_file(out.join("ca.key")).expect("a file");
+    fs::remove_file(out.join("ca.key")).unwrap();
     make_ca("demo", &out, Clock::wall()).expect_err("the others are there");
     assert!(!out.join("ca.key").exists());
     assert_eq!(read_files(&out).len(), before.len() - 1);
@@ -69,7 +68,7 @@ fn existing_files_are_not_overwritten() {
 async fn certificate_of_a_region_links_any_of_its_nodes_and_no_other() {
     let demo = Authority::new("demo");
     let out = create_directory();
-    let [ca, out_text] = [&demo.directory, &out].map(|path| path.to_str().expect("a plain name"));
+    let [ca, out_text] = [&demo.directory, &out].map(|path| path.to_str().unwrap());
     playmark(["certs", "region", "--ca", ca, "--region", "eu", "--out", out_text]).await.expect_success();
     let identity = TlsPaths {
         ca: demo.directory.join("ca.crt"),
@@ -83,21 +82,21 @@ async fn certificate_of_a_region_links_any_of_its_nodes_and_no_other() {
     assert_eq!(a.wait_up().await.0.name, demo.name("b"));
     assert_eq!(b.wait_up().await.0.name, demo.name("a"));
 
-    let stranger = NodeName::new("a", "us".parse().expect("a region"), "demo").expect("a name");
+    let stranger = NodeName::new("a", "us".parse().unwrap(), "demo").unwrap();
     check_identity(&identity, &stranger, Clock::wall()).expect_err("it is in another region");
 }
 
 #[test]
 fn invalid_names_and_ca_files_are_rejected_with_a_short_error() {
-    let region = "eu".parse().expect("a region");
+    let region = "eu".parse().unwrap();
     let out = create_directory();
     let empty = create_directory();
     let wrong = create_directory();
-    make_ca("demo", &out, Clock::wall()).expect("an authority");
-    let node = make_node(&out, "eu-1", &region, None, &empty, Clock::wall()).expect("a node");
+    make_ca("demo", &out, Clock::wall()).unwrap();
+    let node = make_node(&out, "eu-1", &region, None, &empty, Clock::wall()).unwrap();
     // A node's certificate is not a CA, even in place of the CA file.
-    fs::copy(&node.certificate, wrong.join("ca.crt")).expect("a file");
-    fs::copy(&node.key, wrong.join("ca.key")).expect("a file");
+    fs::copy(&node.certificate, wrong.join("ca.crt")).unwrap();
+    fs::copy(&node.key, wrong.join("ca.key")).unwrap();
     for (error, expected) in [
         (make_ca("two words", &create_directory(), Clock::wall()).map(|_| ()), "cluster \"two words\""),
         (make_ca("42", &create_directory(), Clock::wall()).map(|_| ()), "letter"),
@@ -111,6 +110,6 @@ fn invalid_names_and_ca_files_are_rejected_with_a_short_error() {
 }
 
 fn read_files(out: &Path) -> Vec<(Vec<u8>, PathBuf)> {
-    let files = fs::read_dir(out).expect("a directory").map(|file| file.expect("a file").path());
-    files.map(|path| (fs::read(&path).expect("a file"), path)).collect::<Vec<_>>()
+    let files = fs::read_dir(out).unwrap().map(|file| file.unwrap().path());
+    files.map(|path| (fs::read(&path).unwrap(), path)).collect::<Vec<_>>()
 }

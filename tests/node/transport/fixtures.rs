@@ -32,7 +32,7 @@ pub(crate) fn create_directory() -> PathBuf {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let number = NEXT.fetch_add(1, Ordering::Relaxed);
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("certs-{}-{number}", std::process::id()));
-    std::fs::create_dir_all(&path).expect("a directory can be made");
+    std::fs::create_dir_all(&path).unwrap();
     path
 }
 
@@ -45,12 +45,12 @@ pub(crate) struct Authority {
 impl Authority {
     pub(crate) fn new(cluster: &str) -> Self {
         let directory = create_directory();
-        certs::make_ca(cluster, &directory, Clock::wall()).expect("an authority");
+        certs::make_ca(cluster, &directory, Clock::wall()).unwrap();
         Self { directory, cluster: cluster.to_owned() }
     }
 
     pub(crate) fn name(&self, name: &str) -> NodeName {
-        NodeName::new(name, "eu".parse().expect("a region"), &self.cluster).expect("a name")
+        NodeName::new(name, "eu".parse().unwrap(), &self.cluster).unwrap()
     }
 
     pub(crate) fn certify(&self, name: &str) -> TlsPaths {
@@ -58,9 +58,8 @@ impl Authority {
     }
 
     pub(crate) fn certify_at(&self, name: &str, now: WallTime) -> TlsPaths {
-        let region = "eu".parse().expect("a region");
-        let files =
-            certs::make_node(&self.directory, name, &region, None, &create_directory(), now).expect("a node");
+        let region = "eu".parse().unwrap();
+        let files = certs::make_node(&self.directory, name, &region, None, &create_directory(), now).unwrap();
         TlsPaths { ca: self.directory.join("ca.crt"), certificate: files.certificate, key: files.key }
     }
 
@@ -120,7 +119,7 @@ impl Node {
 
     pub(crate) fn start_with(options: TransportOptions, events_max: usize) -> Self {
         let (sender, events) = mpsc::channel(events_max);
-        Self { transport: Transport::start(options, sender).expect("a transport"), events }
+        Self { transport: Transport::start(options, sender).unwrap(), events }
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
@@ -128,7 +127,7 @@ impl Node {
     }
 
     pub(crate) async fn next_event(&mut self) -> LinkEvent {
-        with_timeout(self.events.recv()).await.expect("the transport runs")
+        with_timeout(self.events.recv()).await.unwrap()
     }
 
     pub(crate) async fn wait_up(&mut self) -> (PeerHello, Link) {

@@ -30,8 +30,8 @@ async fn frames_of_each_priority_arrive_in_order_in_both_directions() {
 
     for priority in Priority::ALL {
         for number in 0..50 {
-            to_b.send(frame_bytes(priority, number), priority).expect("there is room");
-            to_a.send(frame_bytes(priority, number), priority).expect("there is room");
+            to_b.send(frame_bytes(priority, number), priority).unwrap();
+            to_a.send(frame_bytes(priority, number), priority).unwrap();
         }
     }
     for (node, id) in [(&mut a, to_b.id()), (&mut b, to_a.id())] {
@@ -45,11 +45,11 @@ async fn frames_of_each_priority_arrive_in_order_in_both_directions() {
         }
     }
 
-    let status = a.status(&demo.name("b")).expect("a configured peer");
+    let status = a.status(&demo.name("b")).unwrap();
     assert_eq!((status.state, status.last_error), (PeerState::Up, None));
     assert!(status.bytes_sent > 50 * 1_500 && status.bytes_received > 50 * 1_500);
     assert!(status.rtt.is_some());
-    let inbound = b.status(&demo.name("a")).expect("a peer that dialled in");
+    let inbound = b.status(&demo.name("a")).unwrap();
     assert_eq!((inbound.state, inbound.address), (PeerState::Up, Some(a.address().to_string())));
 }
 
@@ -60,7 +60,7 @@ async fn frames_up_to_the_size_limit_are_sent() {
     let (_a, to_b, _to_a) = link_to(&mut b, &demo).await;
 
     for length in [0, 1, FRAME_BYTES_MAX] {
-        to_b.send(vec![7; length], Priority::Bulk).expect("there is room");
+        to_b.send(vec![7; length], Priority::Bulk).unwrap();
         assert_eq!(b.next_frame().await.1, vec![7; length]);
     }
     let bytes = FRAME_BYTES_MAX + 1;
@@ -79,13 +79,13 @@ async fn nodes_that_dial_each_other_concurrently_keep_one_link() {
         let (_, to_a) = b.wait_up().await;
         // Enough round trips for another dial by either side. Only frames may arrive.
         for number in 0..200_u8 {
-            to_b.send(vec![number], Priority::Control).expect("the link is established");
+            to_b.send(vec![number], Priority::Control).unwrap();
             assert_eq!(b.next_frame().await, (to_a.id(), vec![number]), "round {round}");
-            to_a.send(vec![number], Priority::Control).expect("the link is established");
+            to_a.send(vec![number], Priority::Control).unwrap();
             assert_eq!(a.next_frame().await, (to_b.id(), vec![number]), "round {round}");
         }
         for (node, peer) in [(&a, "b"), (&b, "a")] {
-            let status = node.status(&demo.name(peer)).expect("a configured peer");
+            let status = node.status(&demo.name(peer)).unwrap();
             assert_eq!((status.state, status.last_error), (PeerState::Up, None), "round {round}");
         }
     }
@@ -100,7 +100,7 @@ async fn full_queue_rejects_frames_until_the_peer_reads() {
 
     // Capacity of the stream's window and of the queue behind it.
     let window = 2 * 1_024 * 1_024 / FRAME_BYTES_MAX;
-    let sent_min = u32::try_from(window + QUEUE_FRAMES_MAX).expect("few") - 1;
+    let sent_min = u32::try_from(window + QUEUE_FRAMES_MAX).unwrap() - 1;
     let mut sent = 0_u32;
     loop {
         let frame = [&sent.to_be_bytes(), &noise(sent.into(), FRAME_BYTES_MAX - 4)[..]].concat();
@@ -115,8 +115,8 @@ async fn full_queue_rejects_frames_until_the_peer_reads() {
     assert!(sent < sent_min + 64, "{sent} frames are on the way or wait, and the peer reads none");
 
     // Urgent frames overtake all of these, on both sides.
-    to_b.send("urgent", Priority::Control).expect("its queue is empty");
-    to_a.send("back", Priority::Control).expect("its queue is empty");
+    to_b.send("urgent", Priority::Control).unwrap();
+    to_a.send("back", Priority::Control).unwrap();
     assert_eq!(a.next_frame().await.1, b"back");
     let mut bulk = 0;
     let mut urgent_after = None;
@@ -129,7 +129,7 @@ async fn full_queue_rejects_frames_until_the_peer_reads() {
             }
         }
     }
-    assert!(urgent_after.expect("it has come") < sent, "before the bulk that was queued before it");
+    assert!(urgent_after.unwrap() < sent, "before the bulk that was queued before it");
     wait_until(async || to_b.capacity(Priority::Bulk) == QUEUE_FRAMES_MAX).await;
 }
 
@@ -172,7 +172,7 @@ fn full_frames(priority: Priority, count: u64) -> Vec<(Vec<u8>, Priority)> {
 
 fn send_all(link: &Link, frames: Vec<(Vec<u8>, Priority)>) {
     for (frame, priority) in frames {
-        link.send(frame, priority).expect("there is room");
+        link.send(frame, priority).unwrap();
     }
 }
 
@@ -266,8 +266,8 @@ async fn later_process_of_a_replica_keeps_the_link() {
 #[tokio::test]
 async fn link_from_a_join_address_clears_its_error() {
     let demo = Authority::new("demo");
-    let silent = std::net::UdpSocket::bind("127.0.0.1:0").expect("a port is free");
-    let address = silent.local_addr().expect("it is bound");
+    let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap();
     // With this backoff, `a` dials only once.
     let year = Duration::from_hours(365 * 24);
     let options = join_options(&demo, "a", 1, address);

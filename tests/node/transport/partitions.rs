@@ -25,7 +25,7 @@ async fn link_stays_up_while_its_owner_reads_nothing() {
     let (_, to_b) = a.wait_up().await;
     let (_, to_a) = b.wait_up().await;
     for number in 0..40_u8 {
-        to_b.send(vec![number; 50_000], Priority::Control).expect("there is room");
+        to_b.send(vec![number; 50_000], Priority::Control).unwrap();
     }
     // The owner of `b` receives nothing for longer than the idle timeouts.
     let result = tokio::time::timeout(Duration::from_secs(4), a.events.recv()).await;
@@ -52,6 +52,6 @@ async fn peer_can_replace_a_link_that_only_the_other_side_considers_up() {
     assert_eq!(id, before.id());
     let (_, to_b) = a.wait_up().await;
     let (_, to_a) = b.wait_up().await;
-    to_b.send("well again", Priority::Delta).expect("the link is established");
+    to_b.send("well again", Priority::Delta).unwrap();
     assert_eq!(with_timeout(b.next_frame()).await, (to_a.id(), b"well again".to_vec()));
 }

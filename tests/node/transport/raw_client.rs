@@ -20,7 +20,7 @@ pub(crate) struct RawClient {
 
 impl RawClient {
     pub(crate) fn bind() -> Self {
-        Self { endpoint: quinn::Endpoint::client(LOOPBACK).expect("an endpoint") }
+        Self { endpoint: quinn::Endpoint::client(LOOPBACK).unwrap() }
     }
 
     /// Connects to a node with the identity in `paths`.
@@ -30,9 +30,9 @@ impl RawClient {
         name: &NodeName,
         paths: &TlsPaths,
     ) -> Result<quinn::Connection, quinn::ConnectionError> {
-        let chain = vec![CertificateDer::from_pem_file(&paths.certificate).expect("a certificate")];
-        let key = PrivateKeyDer::from_pem_file(&paths.key).expect("a key");
-        let tls = trust(&paths.ca).with_client_auth_cert(chain, key).expect("an identity");
+        let chain = vec![CertificateDer::from_pem_file(&paths.certificate).unwrap()];
+        let key = PrivateKeyDer::from_pem_file(&paths.key).unwrap();
+        let tls = trust(&paths.ca).with_client_auth_cert(chain, key).unwrap();
         self.connect_with(address, name, tls).await
     }
 
@@ -53,12 +53,12 @@ impl RawClient {
         mut tls: rustls::ClientConfig,
     ) -> Result<quinn::Connection, quinn::ConnectionError> {
         tls.alpn_protocols = vec![ALPN.to_vec()];
-        let quic = QuicClientConfig::try_from(tls).expect("a suite for QUIC");
+        let quic = QuicClientConfig::try_from(tls).unwrap();
         let mut config = quinn::ClientConfig::new(Arc::new(quic));
         let mut transport = quinn::TransportConfig::default();
         transport.keep_alive_interval(Some(Duration::from_millis(500)));
         config.transport_config(Arc::new(transport));
-        with_timeout(self.endpoint.connect_with(config, address, &name.to_string()).expect("a dial")).await
+        with_timeout(self.endpoint.connect_with(config, address, &name.to_string()).unwrap()).await
     }
 }
 
@@ -71,7 +71,7 @@ pub(crate) fn encode_hello(name: &NodeName, replica: u128) -> Vec<u8> {
 pub(crate) fn encode_hello_after(name: &NodeName, replica: u128, uptime: Duration) -> Vec<u8> {
     let id = ReplicaId::from_random(replica);
     let origin = Origin::from_random(replica);
-    let uptime_ms = u64::try_from(uptime.as_millis()).expect("a short time");
+    let uptime_ms = u64::try_from(uptime.as_millis()).unwrap();
     encode(
         1,
         &(
@@ -98,8 +98,8 @@ pub(crate) async fn send_frame(
     length: usize,
     bytes: &[u8],
 ) -> quinn::SendStream {
-    let mut stream = connection.open_uni().await.expect("a stream");
-    let length = u32::try_from(length).expect("a small number");
+    let mut stream = connection.open_uni().await.unwrap();
+    let length = u32::try_from(length).unwrap();
     // Fails if the node has closed the connection. The test notices that itself.
     let _ = stream.write_all(&[&length.to_be_bytes()[..], bytes].concat()).await;
     stream

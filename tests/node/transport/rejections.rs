@@ -47,8 +47,7 @@ async fn rejected_client_is_reported_for_the_peer_with_its_address() {
     let demo = Authority::new("demo");
     let other_ca = Authority::new("demo");
     let client = RawClient::bind();
-    let a =
-        Node::dial(demo.options("a", 1), demo.peer("b", client.endpoint.local_addr().expect("an address")));
+    let a = Node::dial(demo.options("a", 1), demo.peer("b", client.endpoint.local_addr().unwrap()));
     wait_for(async || a.status(&demo.name("b")).filter(|status| status.state == PeerState::Dialing)).await;
 
     let mut paths = other_ca.certify("b");
@@ -86,9 +85,9 @@ async fn renewed_certificate_is_loaded_without_a_restart() {
     a.wait_for_error(&demo.name("b"), &["rejected the handshake", "xpired"]).await;
 
     let renewed = demo.certify("b");
-    fs::copy(renewed.certificate, &paths.certificate).expect("a file");
+    fs::copy(renewed.certificate, &paths.certificate).unwrap();
     // Until the key is copied too, the files do not match and the old ones stay in use.
-    fs::copy(renewed.key, &paths.key).expect("a file");
+    fs::copy(renewed.key, &paths.key).unwrap();
     a.wait_up().await;
     b.wait_up().await;
     assert!(b.transport.certificate_expires() > Clock::wall());
@@ -113,8 +112,7 @@ async fn second_replica_with_a_name_is_rejected_before_its_link_is_up() {
 
         let clone = Node::dial(demo.options("b", second), demo.peer("a", a.address()));
         clone.wait_for_error(&demo.name("a"), &["code 21", "two nodes have the same name"]).await;
-        to_b.send("still here", playmark_transport::Priority::Control)
-            .expect("the first link is established");
+        to_b.send("still here", playmark_transport::Priority::Control).unwrap();
         drop(b);
         let (id, reason) = a.wait_down().await;
         assert_eq!(id, to_b.id());
@@ -134,8 +132,7 @@ async fn second_replica_with_a_name_is_rejected_while_the_first_restarts() {
     a.wait_down().await;
 
     let minute = Duration::from_mins(1);
-    let connection =
-        client.connect(a.address(), &demo.name("a"), &demo.certify("b")).await.expect("a certificate");
+    let connection = client.connect(a.address(), &demo.name("a"), &demo.certify("b")).await.unwrap();
     let _stream = send_hello(&connection, &encode_hello_after(&demo.name("b"), 3, minute)).await;
     assert_eq!(wait_closed(&connection).await.0, 21, "it ran beside the first one");
     connect_peer(&mut a, &demo, &client).await;
@@ -147,15 +144,14 @@ async fn hello_of_another_cluster_is_rejected() {
     let other = Authority::new("other");
     // Misconfigured: the CA file contains both authorities.
     let both_cas = create_directory().join("both.crt");
-    fs::write(&both_cas, pem(&demo) + &pem(&other)).expect("a file");
+    fs::write(&both_cas, pem(&demo) + &pem(&other)).unwrap();
     let mut options = demo.options("a", 1);
     options.identity.ca.clone_from(&both_cas);
     let a = Node::start(options);
 
     let mut paths = other.certify("b");
     paths.ca = both_cas;
-    let connection =
-        RawClient::bind().connect(a.address(), &demo.name("a"), &paths).await.expect("TLS believes both");
+    let connection = RawClient::bind().connect(a.address(), &demo.name("a"), &paths).await.unwrap();
     let _stream = send_hello(&connection, &encode_hello(&other.name("b"), 2)).await;
     let (code, reason) = wait_closed(&connection).await;
     assert_eq!((code, &*reason), (17, "cluster \"other\" does not match \"demo\""));
@@ -167,8 +163,7 @@ async fn hello_with_a_name_that_is_not_in_the_certificate_is_rejected() {
     let demo = Authority::new("demo");
     let a = Node::start(demo.options("a", 1));
     let paths = demo.certify("mallory");
-    let connection =
-        RawClient::bind().connect(a.address(), &demo.name("a"), &paths).await.expect("a certificate");
+    let connection = RawClient::bind().connect(a.address(), &demo.name("a"), &paths).await.unwrap();
     let _stream = send_hello(&connection, &encode_hello(&demo.name("b"), 2)).await;
     let (code, reason) = wait_closed(&connection).await;
     assert_eq!(code, 19);
@@ -190,8 +185,7 @@ async fn malformed_hellos_are_rejected() {
         (1_025, &[][..], 32),
         (usize::from(u16::MAX) << 15, &[][..], 32),
     ] {
-        let connection =
-            RawClient::bind().connect(a.address(), &demo.name("a"), &paths).await.expect("a link");
+        let connection = RawClient::bind().connect(a.address(), &demo.name("a"), &paths).await.unwrap();
         let _stream = send_frame(&connection, length, bytes).await;
         assert_eq!(wait_closed(&connection).await.0, code, "{length} {bytes:?}");
     }
@@ -202,8 +196,7 @@ async fn client_without_a_hello_times_out() {
     let demo = Authority::new("demo");
     let a = Node::start(demo.options("a", 1));
     let client = RawClient::bind();
-    let connection =
-        client.connect(a.address(), &demo.name("a"), &demo.certify("b")).await.expect("a certificate");
+    let connection = client.connect(a.address(), &demo.name("a"), &demo.certify("b")).await.unwrap();
     let (code, reason) = wait_closed(&connection).await;
     assert_eq!(code, 23, "{reason}");
 }
@@ -240,7 +233,7 @@ async fn node_rejects_a_connection_to_itself() {
     let client = RawClient::bind();
     let name = demo.name("a");
     for _ in ["once", "and when that is over"] {
-        let connection = client.connect(a.address(), &name, &demo.certify("a")).await.expect("a certificate");
+        let connection = client.connect(a.address(), &name, &demo.certify("a")).await.unwrap();
         let _stream = send_hello(&connection, &encode_hello(&name, 1)).await;
         assert_eq!(wait_closed(&connection).await.0, 25);
     }
@@ -255,7 +248,7 @@ async fn number_of_stored_rejected_peers_is_limited() {
     for number in 0..=UNCONFIGURED_PEERS_MAX {
         let name = demo.name(&format!("n{number}"));
         let paths = demo.certify(name.name());
-        let connection = client.connect(a.address(), &demo.name("a"), &paths).await.expect("a certificate");
+        let connection = client.connect(a.address(), &demo.name("a"), &paths).await.unwrap();
         let _stream = send_hello(&connection, &encode_hello(&name, 1)).await;
         assert_eq!(wait_closed(&connection).await.0, 20, "the node's own replica");
         a.wait_for_error(&name, &["same replica id"]).await;
@@ -270,11 +263,10 @@ async fn connect_peer(
     demo: &Authority,
     client: &RawClient,
 ) -> (quinn::Connection, quinn::SendStream) {
-    let connection =
-        client.connect(a.address(), &demo.name("a"), &demo.certify("b")).await.expect("a certificate");
+    let connection = client.connect(a.address(), &demo.name("a"), &demo.certify("b")).await.unwrap();
     let mut stream = send_hello(&connection, &encode_hello(&demo.name("b"), 2)).await;
     let accept = b"\x01\xa11";
-    stream.write_all(&[&[0, 0, 0, 3], &accept[..]].concat()).await.expect("it is open");
+    stream.write_all(&[&[0, 0, 0, 3], &accept[..]].concat()).await.unwrap();
     a.wait_up().await;
     (connection, stream)
 }
@@ -286,7 +278,7 @@ async fn peer_that_violates_the_protocol_is_disconnected() {
 
     let client = RawClient::bind();
     let (connection, mut stream) = connect_peer(&mut a, &demo, &client).await;
-    stream.write_all(&65_537_u32.to_be_bytes()).await.expect("it is open");
+    stream.write_all(&65_537_u32.to_be_bytes()).await.unwrap();
     assert_eq!(wait_closed(&connection).await.0, 32);
     let too_large = ProtocolViolation::FrameTooLarge { bytes: 65_537 };
     assert_eq!(a.wait_down().await.1, CloseReason::ProtocolViolation(too_large));
@@ -300,13 +292,13 @@ async fn peer_that_violates_the_protocol_is_disconnected() {
     ));
 
     let (connection, _stream) = connect_peer(&mut a, &demo, &client).await;
-    let mut control = connection.open_uni().await.expect("a stream");
-    control.finish().expect("it is open");
+    let mut control = connection.open_uni().await.unwrap();
+    control.finish().unwrap();
     assert_eq!(wait_closed(&connection).await.0, 35);
     assert_eq!(a.wait_down().await.1, CloseReason::ProtocolViolation(ProtocolViolation::StreamEnded));
 
     let (connection, mut stream) = connect_peer(&mut a, &demo, &client).await;
-    stream.write_all(&[0, 0, 0, 2, 9, 1]).await.expect("it is open");
+    stream.write_all(&[0, 0, 0, 2, 9, 1]).await.unwrap();
     assert_eq!(wait_closed(&connection).await.0, 34);
     assert!(matches!(
         a.wait_down().await.1,
@@ -315,7 +307,7 @@ async fn peer_that_violates_the_protocol_is_disconnected() {
 
     // A peer that only stays silent times out. A message of a later release is no violation.
     let (connection, mut stream) = connect_peer(&mut a, &demo, &client).await;
-    stream.write_all(b"\0\0\0\x03\x01\xa19").await.expect("it is open");
+    stream.write_all(b"\0\0\0\x03\x01\xa19").await.unwrap();
     assert_eq!(wait_closed(&connection).await.0, 3);
     assert_eq!(a.wait_down().await.1, CloseReason::TimedOut(IDLE_TIMEOUT));
 }
@@ -325,7 +317,7 @@ async fn invalid_options_are_rejected_with_a_helpful_error() {
     let demo = Authority::new("demo");
     let running = Node::start(demo.options("b", 2));
     let not_pem = create_directory().join("nothing.crt");
-    fs::write(&not_pem, "no PEM at all").expect("a file");
+    fs::write(&not_pem, "no PEM at all").unwrap();
     for (change, expected) in [
         (
             &|options: &mut TransportOptions| options.identity = demo.certify("z") as _,
@@ -344,7 +336,7 @@ async fn invalid_options_are_rejected_with_a_helpful_error() {
 }
 
 fn pem(authority: &Authority) -> String {
-    fs::read_to_string(authority.directory.join("ca.crt")).expect("a file")
+    fs::read_to_string(authority.directory.join("ca.crt")).unwrap()
 }
 
 fn start_error(demo: &Authority, change: &dyn Fn(&mut TransportOptions)) -> String {

@@ -38,8 +38,8 @@ struct Conditions {
 impl WanEmulator {
     /// Opens an emulator. Datagrams wait until it has a target.
     pub(crate) async fn bind() -> Self {
-        let front = UdpSocket::bind(LOOPBACK).await.expect("a socket");
-        let address = front.local_addr().expect("an address");
+        let front = UdpSocket::bind(LOOPBACK).await.unwrap();
+        let address = front.local_addr().unwrap();
         let conditions = Arc::new(Conditions::default());
         let mut task = JoinSet::new();
         task.spawn(forward(front, Arc::clone(&conditions)));
@@ -57,7 +57,7 @@ impl WanEmulator {
     }
 
     pub(crate) fn set_target_address(&self, address: SocketAddr) {
-        self.conditions.target.set(address).expect("an emulator has one target");
+        self.conditions.target.set(address).unwrap();
     }
 
     /// Sets whether packets in both directions are dropped.
@@ -78,8 +78,8 @@ impl WanEmulator {
 }
 
 async fn forward(front: UdpSocket, conditions: Arc<Conditions>) {
-    let back = UdpSocket::bind(LOOPBACK).await.expect("a socket");
-    let client = front.peek_sender().await.expect("loopback does not fail");
+    let back = UdpSocket::bind(LOOPBACK).await.unwrap();
+    let client = front.peek_sender().await.unwrap();
     tokio::join!(
         forward_to_node(&front, &back, &conditions),
         forward_to_client(&back, &front, client, &conditions)
@@ -91,7 +91,7 @@ async fn forward_to_node(from: &UdpSocket, to: &UdpSocket, conditions: &Conditio
     let mut datagram = vec![0; 65_536];
     let mut next_free = Instant::now();
     loop {
-        let length = from.recv(&mut datagram).await.expect("loopback does not fail");
+        let length = from.recv(&mut datagram).await.unwrap();
         if conditions.is_blocked.load(Ordering::Relaxed) {
             continue;
         }

@@ -54,7 +54,7 @@ mod tests {
         let mut selection = Selection::default();
         for number in 0..10_000 {
             let row = json!({"profile": format!("viewer {number}"), "content": "film", "time_ms": 5, "position_ms": 1});
-            selection.add(ImportRow::from_json(row.to_string().as_bytes()).expect("a valid row"), 1_000);
+            selection.add(ImportRow::from_json(row.to_string().as_bytes()).unwrap(), 1_000);
         }
         let share = selection.profiles.len() << selection.zero_bits;
         assert!(

@@ -21,7 +21,7 @@ fn nulls_of_any_store_are_no_values() {
         assert!(read(&text, "").expect_err("no profile").contains("`--null`"), "{null}");
     }
     let text = "profile,content,position_s,time,series\ncy,None,900,1400000000,-";
-    let row = read(text, "--null -").expect("a valid row");
+    let row = read(text, "--null -").unwrap();
     assert_eq!((&row["content"], &row["series"]), (&json!("None"), &Value::Null));
 }
 
@@ -125,6 +125,6 @@ fn read(text: &str, flags: &str) -> Result<Value, String> {
     let command = Command::parse_from(["import"].into_iter().chain(flags.split_whitespace()));
     let input = Box::new(Cursor::new(text.to_owned()));
     let mut rows = Rows::new(input, &command.options).map_err(|error| error.to_string())?;
-    let row = rows.next().expect("a row").expect("it is in memory");
-    Ok(serde_json::from_str(&row.parsed?.json).expect("it is JSON"))
+    let row = rows.next().unwrap().unwrap();
+    Ok(serde_json::from_str(&row.parsed?.json).unwrap())
 }

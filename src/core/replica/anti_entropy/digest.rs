@@ -160,7 +160,7 @@ mod tests {
     use crate::crdt::{Dot, Slot, Stamp, TitleId, WallTime};
 
     fn register(profile: &str, ms: u64) -> (Key, Register) {
-        let key = TitleId::parse(profile, "film").expect("both are ids").key(Slot::FIRST);
+        let key = TitleId::parse(profile, "film").unwrap().key(Slot::FIRST);
         let stamp = Stamp { time: WallTime::from_ms(ms), counter: 0, writer: [1; 16] };
         let register = Register::new(&key, stamp, Dot::default(), b"here".as_slice().into());
         (key, register)

@@ -61,6 +61,6 @@ mod tests {
     }
 
     fn title(number: usize) -> TitleId {
-        TitleId::parse("ada", &format!("film {number}")).expect("an id")
+        TitleId::parse("ada", &format!("film {number}")).unwrap()
     }
 }

@@ -59,7 +59,7 @@ struct SlowReader<'a> {
 
 impl SlowReader<'_> {
     fn pause(&self) {
-        if let Some(run) = self.during_read.lock().expect("nothing has panicked").take() {
+        if let Some(run) = self.during_read.lock().unwrap().take() {
             run();
         }
     }
@@ -133,8 +133,8 @@ fn seconds(registers: &[(Slot, Register)]) -> Vec<u64> {
 
 #[test]
 fn scan_that_began_before_a_register_was_flushed_returns_the_latest_value() {
-    let key = TitleId::parse("ann", "film").expect("ids").key(Slot::FIRST);
-    let other = TitleId::parse("ann", "other film").expect("ids").key(Slot::FIRST);
+    let key = TitleId::parse("ann", "film").unwrap().key(Slot::FIRST);
+    let other = TitleId::parse("ann", "other film").unwrap().key(Slot::FIRST);
     let mut owner = open(MemoryStore::default(), TITLE_CACHE_BYTES);
     for number in [1, 2] {
         owner.commit(&batch(&key, number), CommitMode::Buffered).expect(IN_MEMORY);
@@ -144,7 +144,7 @@ fn scan_that_began_before_a_register_was_flushed_returns_the_latest_value() {
     assert_eq!(seconds(&snapshot.title(&key.title).expect(IN_MEMORY)), [1], "the tables lack the latest one");
     let reader = owner.with_reader(SlowReader { snapshot, during_read: Mutex::default() });
     // Two flushes, so that the register is written.
-    *reader.tables().during_read.lock().expect("nothing has panicked") = Some(Box::new(|| {
+    *reader.tables().during_read.lock().unwrap() = Some(Box::new(|| {
         for number in [100, 200, 300] {
             owner.commit(&batch(&other, number), CommitMode::Buffered).expect(IN_MEMORY);
         }
@@ -161,19 +161,19 @@ fn scan_that_began_before_a_register_was_flushed_returns_the_latest_value() {
 
 #[test]
 fn title_that_was_read_before_a_commit_is_not_cached_as_it_was() {
-    let key = TitleId::parse("ann", "film").expect("ids").key(Slot::FIRST);
+    let key = TitleId::parse("ann", "film").unwrap().key(Slot::FIRST);
     for _ in 0..100 {
         let mut owner = open(MemoryStore::default(), TITLE_CACHE_BYTES);
         owner.commit(&batch(&key, 1), CommitMode::Buffered).expect(IN_MEMORY);
         let (sender, has_read) = std::sync::mpsc::sync_channel(1);
-        let during_read: Box<dyn FnOnce() + Send> = Box::new(move || sender.send(()).expect("it waits"));
+        let during_read: Box<dyn FnOnce() + Send> = Box::new(move || sender.send(()).unwrap());
         let reader = owner.with_reader(SlowReader {
             snapshot: owner.tables().clone(),
             during_read: Mutex::new(Some(during_read)),
         });
         std::thread::scope(|scope| {
             scope.spawn(|| reader.shared_title(&key.title).expect(IN_MEMORY));
-            has_read.recv().expect("it reads");
+            has_read.recv().unwrap();
             owner.commit(&batch(&key, 2), CommitMode::Buffered).expect(IN_MEMORY);
         });
         assert_eq!(seconds(&owner.reader().title(&key.title).expect(IN_MEMORY)), [2]);
@@ -182,7 +182,7 @@ fn title_that_was_read_before_a_commit_is_not_cached_as_it_was() {
 
 #[test]
 fn version_in_the_future_does_not_stop_the_flushes() {
-    let key = TitleId::parse("ann", "film").expect("ids").key(Slot::FIRST);
+    let key = TitleId::parse("ann", "film").unwrap().key(Slot::FIRST);
     let mut owner = open(MemoryStore::default(), TITLE_CACHE_BYTES);
     let mut ahead = batch(&key, 20);
     ahead.vector.advance(Origin::from_random(2), Version::new(WallTime::YEAR_2200, 0));
@@ -197,7 +197,7 @@ fn version_in_the_future_does_not_stop_the_flushes() {
 /// A heartbeat with a player's state replaces two registers. The next ones may replace only the position.
 #[test]
 fn register_that_later_commits_leave_alone_survives_the_removal_of_its_record() {
-    let title = TitleId::parse("ann", "film").expect("ids");
+    let title = TitleId::parse("ann", "film").unwrap();
     let position = title.key(Slot::FIRST);
     let state = title.key(Slot::LAST);
     let mut owner = open(MemoryStore::default(), TITLE_CACHE_BYTES);
@@ -234,7 +234,7 @@ fn trimming_syncs_flushed_changes_before_it_removes_their_records() {
 
 #[test]
 fn recovery_in_parts_changes_no_table_if_a_later_record_is_damaged() {
-    let key = TitleId::parse("ann", "film").expect("ids").key(Slot::FIRST);
+    let key = TitleId::parse("ann", "film").unwrap().key(Slot::FIRST);
     let mut tables = MemoryStore::default();
     let first = Record { number: RecordNumber::FIRST, bytes: encode_record(&batch(&key, 1)) };
     let damaged = Record { number: first.number.next(), bytes: vec![3, 0xc1] };
@@ -249,7 +249,7 @@ fn recovery_in_parts_changes_no_table_if_a_later_record_is_damaged() {
 
 #[test]
 fn bulk_batches_skip_the_journal_only_while_it_is_empty() {
-    let key = TitleId::parse("ann", "film").expect("ids").key(Slot::FIRST);
+    let key = TitleId::parse("ann", "film").unwrap().key(Slot::FIRST);
     let mut owner = open(MemoryStore::default(), TITLE_CACHE_BYTES);
     for (second, is_bulk, records) in [(1, true, 0), (2, true, 0), (3, false, 1), (4, true, 2)] {
         owner.commit(&Batch { is_bulk, ..batch(&key, second) }, CommitMode::Buffered).expect(IN_MEMORY);
@@ -266,7 +266,7 @@ const LIMIT_BYTES: usize = 512 * 1024;
 
 /// Reads a title and writes one of its sessions, as a heartbeat does. The ids are as long as possible.
 fn write_session(owner: &mut CachedStore<MemoryStore>, title: usize, session: u8, value_bytes: usize) {
-    let title = TitleId::parse(&"p".repeat(128), &format!("{title:0256}")).expect("ids");
+    let title = TitleId::parse(&"p".repeat(128), &format!("{title:0256}")).unwrap();
     let key = title.key(Slot { kind: 2, id: [session; 16] });
     let dot = Dot { origin: Origin::from_random(1), version: Version::from_u64(owner.next_record().0) };
     let register = Register::new(&key, Stamp::default(), dot, vec![7; value_bytes].into());

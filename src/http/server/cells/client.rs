@@ -315,19 +315,18 @@ mod tests {
     /// A machine that has lost its power looks like this. Requests would try an address that is only not ready.
     #[tokio::test]
     async fn address_that_drops_new_connections_is_silent() {
-        let socket = TcpSocket::new_v4().expect("a socket can be made");
-        socket.bind(([127, 0, 0, 1], 0).into()).expect("a port is free");
-        let port = socket.local_addr().expect("it is bound");
-        let client =
-            CellClient::new(&CellTls::default(), "eu".parse().expect("a region")).expect("it reads no file");
-        let address = Address::new(format!("http://{port}").parse().expect("it is a URL"));
-        let tokens = Tokens::from(TokenKeys::new(&[1; 32]).expect("it is long enough"));
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let port = socket.local_addr().unwrap();
+        let client = CellClient::new(&CellTls::default(), "eu".parse().unwrap()).unwrap();
+        let address = Address::new(format!("http://{port}").parse().unwrap());
+        let tokens = Tokens::from(TokenKeys::new(&[1; 32]).unwrap());
         let check = || client.check_address(&address, &tokens, "b", WallTime::default());
         assert_eq!(check().await, AddressHealth::Unreachable, "it refuses connections until it listens");
 
         // Linux queues one connection more than this, and then ignores new ones.
-        let _listener = socket.listen(0).expect("it is bound");
-        let _queued = TcpStream::connect(port).await.expect("it listens");
+        let _listener = socket.listen(0).unwrap();
+        let _queued = TcpStream::connect(port).await.unwrap();
         assert_eq!(check().await, AddressHealth::Silent);
     }
 }

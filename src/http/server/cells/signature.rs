@@ -158,9 +158,9 @@ mod tests {
 
     #[test]
     fn signature_is_valid_only_for_its_request_cell_time_and_secret() {
-        let tokens = |byte| Tokens::from(TokenKeys::new(&[byte; 32]).expect("it is long enough"));
+        let tokens = |byte| Tokens::from(TokenKeys::new(&[byte; 32]).unwrap());
         let time = WallTime::from_ms(1_000_000);
-        let client = Some(ClientNetwork::from_ip("2001:db8::1".parse().expect("an address")));
+        let client = Some(ClientNetwork::from_ip("2001:db8::1".parse().unwrap()));
         let sent =
             Forwarding { cell: "a", hop: Hop::PassedOn, time, client, body: Some(BodyHash::of(b"[]")) };
         let outgoing = Outgoing {
@@ -170,8 +170,7 @@ mod tests {
             body: "[]".into(),
         };
         let header = sent.sign(&tokens(1), &outgoing);
-        let request =
-            |path| Request::post(path).header(FORWARDED, &header).body(Body::empty()).expect("it is valid");
+        let request = |path| Request::post(path).header(FORWARDED, &header).body(Body::empty()).unwrap();
         let proof = prove(&tokens(1), &header);
         let later = Forwarding { time: time.plus_ms(1), ..sent }.sign(&tokens(1), &outgoing);
         assert!(is_proof(&tokens(1), &header, &proof));

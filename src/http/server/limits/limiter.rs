@@ -205,11 +205,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn each_key_has_its_own_quota_that_refills() {
-        let limiter = Limiter::new("test", 10, "request").expect("a rate");
+        let limiter = Limiter::new("test", 10, "request").unwrap();
         assert_eq!(count_allowed(&limiter, 1), 60, "the full burst");
         let shard = limiter.shard(limiter.key(&1_u16));
         let is_neighbour = |client: &u16| std::ptr::eq(limiter.shard(limiter.key(client)), shard);
-        let neighbour = (2..=u16::MAX).find(is_neighbour).expect("there are more keys than shards");
+        let neighbour = (2..=u16::MAX).find(is_neighbour).unwrap();
         assert_eq!(count_allowed(&limiter, neighbour), 60, "each key has its own quota");
         let exceeded = limiter.admit(&1_u16).expect_err("the quota is used up");
         assert_eq!(exceeded.to_string(), "more than 10 requests in 1s (\"test\"); wait 100ms");
@@ -224,7 +224,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn request_beyond_the_burst_is_repaid_by_the_time_to_retry() {
-        let limiter = Limiter::new("test", 10, "item").expect("a rate");
+        let limiter = Limiter::new("test", 10, "item").unwrap();
         let key = limiter.key(&"eve");
         limiter.charge(key, 512);
         assert_eq!(
@@ -239,7 +239,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn units_in_flight_count_until_they_end() {
-        let limiter = Limiter::new("test", 1_000, "item").expect("a rate");
+        let limiter = Limiter::new("test", 1_000, "item").unwrap();
         let key = limiter.key(&"eve");
         limiter.begin(key, IN_FLIGHT_MAX);
         advance(Duration::from_hours(1)).await;
@@ -251,7 +251,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn requests_with_most_of_the_burst_leave_room_for_others() {
-        let limiter = Limiter::new("test", 1_000, "item").expect("a rate");
+        let limiter = Limiter::new("test", 1_000, "item").unwrap();
         let key = limiter.key(&"ada");
         while limiter.check(key, Burst::Reduced).is_ok() {
             limiter.charge(key, 512);

@@ -277,12 +277,7 @@ mod tests {
             let failures = RecentFailures::default();
             check(&failures, &[]);
             for number in 0..count {
-                failures.record(
-                    pattern,
-                    StatusCode::from_u16(status).expect("a status"),
-                    client(number),
-                    Known,
-                );
+                failures.record(pattern, StatusCode::from_u16(status).unwrap(), client(number), Known);
             }
             let served = [(HEARTBEATS, 1_000_000), (pattern, successes)];
             assert_eq!(

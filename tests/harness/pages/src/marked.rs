@@ -30,7 +30,7 @@ mod tests {
 
     #[test]
     fn only_the_marked_lines_change() {
-        assert_eq!(replaced(PAGE, "count", "new\n").expect("it is marked"), PAGE.replace("old", "new"));
+        assert_eq!(replaced(PAGE, "count", "new\n").unwrap(), PAGE.replace("old", "new"));
     }
 
     #[test]
