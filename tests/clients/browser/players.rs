@@ -96,6 +96,9 @@ async fn growing_stream_is_completed_only_after_its_end() {
         // `currentTime` shows the target as soon as the SDK's seek begins. A second seek could still be undone.
         play_for(&test, 4.0).await;
 
+        // Chromium is at the last position some 20 ms before `ended`. The SDK's timer can fire in between.
+        let observe = "() => video.duration - video.currentTime < 0.01 && session.observe()";
+        test.browser.evaluate(&format!("void setInterval({observe}, 1)")).await;
         test.site.live_streams.end();
         test.browser.evaluate("void ((video.currentTime = video.duration - 2), video.play())").await;
         test.browser.wait_until("video.ended || void (video.paused && video.play())").await;

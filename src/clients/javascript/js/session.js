@@ -435,6 +435,8 @@ export class Session extends Emitter {
     this.#playhead.count();
     const { isLoaded, hasTarget } = this.#playhead;
     if (!this.#timeline || this.#isPageClosed || !isLoaded || hasTarget) return;
+    // A stream may have been at its last position before it ended, and has its length only now.
+    if (event === "ended" && !this.#hasMoved()) return this.#repeat(event, this.#playhead.sample);
     if (event !== "seeked" && !this.#hasMoved()) return this.#repeat(event);
     if ((event === "stopped" || event === "failed") && this.#isAtPause()) return this.#repeat(event);
     this.#checkSleep(); // after waking, an event can come before the timer
