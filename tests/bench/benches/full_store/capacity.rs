@@ -1,4 +1,4 @@
-//! Latency and CPU time of three nodes with TLS, access tokens and a filled store.
+//! Latency and CPU time of up to three nodes with TLS, access tokens and a filled store.
 //!
 //! Each run starts a new cluster with a cold page cache, and prints one line of JSON. It fails if a request fails, or
 //! if a node lacks an acknowledged position. The nodes share their tables, and thus the page cache. CPU times include
@@ -10,7 +10,7 @@ use anyhow::{Result, ensure};
 use bench::cpu_time::{cpu_time, thread_cpu_time};
 use clap::value_parser;
 use futures_util::future::{join_all, try_join_all};
-use harness::{Authority, Certificate, HttpClient, Issuer, Node, ada_claims, copy_cold_store};
+use harness::{Authority, Certificate, Cgroup, HttpClient, Issuer, Node, ada_claims, copy_cold_store};
 use load::{Audience, Balancer, Endpoint, Habits, Interval, Kind, Meter, Player, Tally, wait_until_readable};
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -28,9 +28,11 @@ const LAG_MAX: Duration = Duration::from_secs(30);
 
 const PAGE_ORIGIN: &str = "https://tv.example";
 
-/// The smallest machine of docs/operations/planning.md. All viewers share one access token, and thus its rate limit.
+/// Memory of each node and its page cache together: the smallest machine of docs/operations/planning.md.
+const MEMORY_MB: u64 = 4_096;
+
+/// All viewers share one access token, and thus its rate limit.
 const CONFIGURATION: &str = "
-    memory_mb = 4096
     auth.audience = 'playmark'
     limits.subject_requests_per_s = 1000000
 ";
@@ -42,6 +44,9 @@ pub(crate) struct Options {
     /// Number of viewers in each run.
     #[arg(required = true, value_parser = value_parser!(u32).range(3..))]
     viewers: Vec<u32>,
+    /// Number of nodes, each in its own region.
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u8).range(1..=3))]
+    nodes: u8,
     /// Number of regions that share the viewers. The others only replicate.
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..=3))]
     busy_regions: u8,
@@ -54,9 +59,10 @@ pub(crate) struct Options {
 }
 
 pub(crate) async fn measure(store: &FilledStore, options: &Options) -> Result<()> {
+    ensure!(options.busy_regions <= options.nodes, "each busy region needs a node");
     for &viewers in &options.viewers {
         ensure!(viewers <= store.profiles, "each viewer needs a profile: raise --profiles to {viewers}");
-        let cluster = Cluster::start(store).await?;
+        let cluster = Cluster::start(store, options.nodes.into()).await?;
         let mut audiences = cluster.open_audiences(viewers, options.busy_regions.into()).await?;
         let mut result = play(&cluster, &mut audiences, options).await?;
         let positions: Vec<_> = audiences.iter().flat_map(Audience::positions).collect();
@@ -127,27 +133,32 @@ fn describe_latencies(tally: &Tally, kind: Kind) -> Value {
     json!({ "count": latencies.count(), "p50_ms": p50, "p99_ms": p99, "p999_ms": p999, "max_ms": max })
 }
 
-/// One node in each of three regions, with no delay between them.
+/// One node in each region, with no delay between them.
 struct Cluster {
     nodes: Vec<Node>,
     endpoints: Vec<Endpoint>,
+    /// Dropped after the nodes.
+    _cgroups: Vec<Cgroup>,
     /// Dropped last, because the nodes write into its directory.
     _authority: Authority,
 }
 
 impl Cluster {
-    async fn start(store: &FilledStore) -> Result<Self> {
+    async fn start(store: &FilledStore, regions: usize) -> Result<Self> {
         let authority = Authority::create().await;
         let certificate = Certificate::create(authority.dir());
         let jwks = authority.dir().join("jwks.json");
         fs::write(&jwks, Issuer::rsa_keys(KEY_ID).to_string())?;
         let (mut nodes, mut endpoints, mut peers) = (Vec::new(), Vec::new(), Vec::new());
-        for region in ["eu", "us", "ap"] {
+        let mut cgroups = Vec::new();
+        for region in ["eu", "us", "ap"].into_iter().take(regions) {
+            let cgroup = Cgroup::create(region, MEMORY_MB)?;
             let serve = (authority.prepare_node(region, &peers).await)
                 .with_lines(&format!("{CONFIGURATION}http.cors_origins = ['{PAGE_ORIGIN}']"))
                 .with_setting("http.certificate", &certificate.chain)
                 .with_setting("http.key", &certificate.key)
-                .with_setting("auth.jwks_file", &jwks);
+                .with_setting("auth.jwks_file", &jwks)
+                .run_under(&cgroup.wrapper());
             copy_cold_store(&store.directory, &serve.store())?;
             let node = serve.start_for_players().await;
             HttpClient::new(node.admin_address).wait_until_ready().await;
@@ -156,8 +167,9 @@ impl Cluster {
             endpoints.push(endpoint.with_browser_headers().with_header("Origin", PAGE_ORIGIN));
             peers.push((region, serve.replication_address()));
             nodes.push(node);
+            cgroups.push(cgroup);
         }
-        Ok(Self { nodes, endpoints, _authority: authority })
+        Ok(Self { nodes, endpoints, _cgroups: cgroups, _authority: authority })
     }
 
     /// Divides the viewers among the first regions, and opens their sessions.

@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use tokio::time::sleep;
 
 use crate::{
-    small_node::{HABITS, SmallNode},
+    small_node::{HABITS, MEMORY_MB, SmallNode},
     store::FilledStore,
 };
 
@@ -40,12 +40,13 @@ pub(crate) async fn measure(store: &FilledStore) -> Result<()> {
     let viewers = VIEWERS.min(store.profiles);
     let empty_home = TempDir::new()?;
     let (empty_us, _) =
-        play(&SmallNode::start("empty", ServeCommand::new(empty_home.path())).await?, viewers).await?;
+        play(&SmallNode::start("empty", ServeCommand::new(empty_home.path()), MEMORY_MB).await?, viewers)
+            .await?;
 
     let home = TempDir::new()?;
     let serve = ServeCommand::new(home.path());
     copy_cold_store(&store.directory, &serve.store())?;
-    let full = SmallNode::start("full", serve).await?;
+    let full = SmallNode::start("full", serve, MEMORY_MB).await?;
     let (full_us, idle_cores) = play(&full, viewers).await?;
     println!(
         "{viewers} viewers, CPU time for a heartbeat: full store {full_us:.0} µs, empty store {empty_us:.0} µs, \

@@ -7,12 +7,13 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use clap::value_parser;
 use harness::{Cgroup, HttpClient, Node, ServeCommand, binary};
 use load::{Audience, Balancer, Endpoint, Habits, History, Interval, Meter, Player, Viewer};
 use tokio::{process::Command, time::sleep};
 
-/// Memory of a node and its page cache together.
-const MEMORY_MB: u64 = 512;
+/// Default memory of a node and its page cache together.
+pub(crate) const MEMORY_MB: u64 = 512;
 
 /// Maximum number of connections of an audience.
 pub(crate) const CONNECTIONS_MAX: usize = 256;
@@ -23,6 +24,26 @@ pub(crate) const HABITS: Habits = Habits {
     action_interval: Some(Duration::from_mins(2)),
     batch: None,
 };
+
+/// The nodes and the viewers during jobs.
+#[derive(clap::Args)]
+pub(crate) struct Setup {
+    /// Memory of each node and its page cache together.
+    #[arg(long, default_value_t = MEMORY_MB)]
+    pub(crate) memory_mb: u64,
+    /// Number of viewers.
+    #[arg(long, default_value_t = 3_000, value_parser = value_parser!(u32).range(1..))]
+    pub(crate) viewers: u32,
+    /// Time between two heartbeats of a viewer.
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u64).range(1..=10))]
+    interval_s: u64,
+}
+
+impl Setup {
+    pub(crate) fn habits(&self) -> Habits {
+        Habits { interval: Interval::Fixed(Duration::from_secs(self.interval_s)), ..HABITS }
+    }
+}
 
 /// A node in a cgroup. It keeps its address for players when it restarts.
 pub(crate) struct SmallNode {
@@ -35,13 +56,18 @@ pub(crate) struct SmallNode {
 
 impl SmallNode {
     /// Starts the node. It may not be ready yet.
-    pub(crate) async fn start(name: &str, serve: ServeCommand) -> Result<Self> {
-        Self::start_at(name, serve, find_free_address()?).await
+    pub(crate) async fn start(name: &str, serve: ServeCommand, memory_mb: u64) -> Result<Self> {
+        Self::start_at(name, serve, memory_mb, find_free_address()?).await
     }
 
     /// Starts the node at this address for players.
-    pub(crate) async fn start_at(name: &str, serve: ServeCommand, address: SocketAddr) -> Result<Self> {
-        let cgroup = Cgroup::create(name, MEMORY_MB)?;
+    pub(crate) async fn start_at(
+        name: &str,
+        serve: ServeCommand,
+        memory_mb: u64,
+        address: SocketAddr,
+    ) -> Result<Self> {
+        let cgroup = Cgroup::create(name, memory_mb)?;
         let serve = serve.replace_flag("--http-listen", address.to_string()).run_under(&cgroup.wrapper());
         Ok(Self { node: serve.start().await, serve, address, _cgroup: cgroup })
     }

@@ -17,7 +17,7 @@ use load::{Connection, History, Meter, Request};
 use serde_json::Value;
 
 use crate::{
-    small_node::{SmallNode, find_free_address},
+    small_node::{HABITS, MEMORY_MB, SmallNode, find_free_address},
     store::FilledStore,
     viewers::{Viewers, print_table_head, time_unnoticed_job},
 };
@@ -48,12 +48,12 @@ pub(crate) async fn measure(store: &FilledStore) -> Result<()> {
         if nodes.is_empty() {
             copy_cold_store(&store.directory, &serve.store())?;
         }
-        let mut small = SmallNode::start_at(name, serve, address).await?;
+        let mut small = SmallNode::start_at(name, serve, MEMORY_MB, address).await?;
         small.wait_until_ready().await?;
         nodes.push(small);
     }
 
-    let mut viewers = Viewers::open(&nodes[0], store, VIEWERS).await?;
+    let mut viewers = Viewers::open(&nodes[0], store, VIEWERS, HABITS).await?;
     let before = read_histories(&nodes[0], viewers.idle.clone()).await?;
     split(&nodes, &mut viewers).await?;
 

@@ -8,13 +8,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use load::{Audience, Connection, History, Kind, Meter, Request, Tally, wait_until_readable};
+use load::{Audience, Connection, Habits, History, Kind, Meter, Request, Tally, wait_until_readable};
 use tokio::time::sleep;
 
-use crate::{
-    small_node::{HABITS, SmallNode},
-    store::FilledStore,
-};
+use crate::{small_node::SmallNode, store::FilledStore};
 
 /// Viewers play in steps of this length until the jobs have ended.
 const STEP: Duration = Duration::from_secs(10);
@@ -28,6 +25,7 @@ const LAG_MAX: Duration = Duration::from_mins(1);
 /// The viewers of a node.
 pub(crate) struct Viewers {
     audience: Audience,
+    habits: Habits,
     eraser: Connection,
     /// The profiles that neither play nor are erased yet. Erasures begin with the last.
     pub(crate) idle: Range<u32>,
@@ -36,12 +34,17 @@ pub(crate) struct Viewers {
 
 impl Viewers {
     /// Opens the sessions of the first `count` profiles, but of at most half of all.
-    pub(crate) async fn open(node: &SmallNode, store: &FilledStore, count: u32) -> Result<Self> {
+    pub(crate) async fn open(
+        node: &SmallNode,
+        store: &FilledStore,
+        count: u32,
+        habits: Habits,
+    ) -> Result<Self> {
         let playing = count.min(store.profiles / 2);
         let audience = node.open_audience(0..playing).await?;
         println!("{playing} viewers play, and one profile is erased every {ERASURE_INTERVAL:?}.\n");
         let eraser = Connection::new(node.endpoint());
-        Ok(Self { audience, eraser, idle: playing..store.profiles, erased: Vec::new() })
+        Ok(Self { audience, habits, eraser, idle: playing..store.profiles, erased: Vec::new() })
     }
 
     /// Plays and erases until `jobs` has ended. Fails if a request has failed.
@@ -50,11 +53,11 @@ impl Viewers {
         meter: &Arc<Meter>,
         jobs: impl Future<Output = Result<T>>,
     ) -> Result<T> {
-        let Self { audience, eraser, idle, erased } = self;
+        let Self { audience, habits, eraser, idle, erased } = self;
         let has_ended = Cell::new(false);
         let play = async {
             while !has_ended.get() {
-                audience.play(HABITS, STEP, meter).await;
+                audience.play(*habits, STEP, meter).await;
             }
         };
         let erase = async {
