@@ -1,4 +1,4 @@
-//! The table of permissions in `docs/operations/authentication.md`, cell by cell.
+//! The table of permissions in `access.txt`, cell by cell. `docs/operations/authentication.md` summarises it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use reqwest::{Client, header};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-const PAGE: &str = include_str!("../../../docs/operations/authentication.md");
+const TABLE: &str = include_str!("access.txt");
 
 const APP_SCOPES: &[&str] = &["play", "read", "write", "events"];
 
@@ -36,7 +36,7 @@ fn table_has_every_operation_of_the_openapi_document() {
     }
     let documented: BTreeSet<_> = rows().iter().map(|row| format!("{} {}", row.method, row.path)).collect();
     let differing: Vec<_> = operations.symmetric_difference(&documented).collect();
-    assert!(differing.is_empty(), "correct the table in docs/operations/authentication.md for {differing:?}");
+    assert!(differing.is_empty(), "correct tests/node/http/access.txt for {differing:?}");
 }
 
 #[tokio::test]
@@ -216,10 +216,10 @@ async fn classify(row: &Row, response: reqwest::Response) -> Outcome {
 }
 
 fn rows() -> Vec<Row> {
-    let mut lines = PAGE.lines().skip_while(|line| !line.starts_with("| operation |"));
-    let columns = split_cells(lines.next().expect("the page has the table"));
+    let mut lines = TABLE.lines().skip_while(|line| !line.starts_with('|'));
+    let columns = split_cells(lines.next().unwrap());
     let mut rows = Vec::new();
-    for line in lines.skip(1).take_while(|line| line.starts_with('|')) {
+    for line in lines {
         let [operation, address, symbols @ ..] = &split_cells(line)[..] else { panic!("{line}") };
         assert!(["both", "admin"].contains(address), "{line}");
         assert!(symbols.iter().all(|symbol| ["✓", "–"].contains(symbol)), "{line}");
