@@ -59,6 +59,19 @@ const GROUP_VIEWERS: u64 = 20;
 /// Maximum number of violations to print.
 const VIOLATIONS_SHOWN_MAX: usize = 10;
 
+/// The rows that the docs show. They include every question on which a simpler design does better.
+const PUBLISHED_QUESTIONS: [&str; 9] = [
+    "card of a show, after a break",
+    "check mark",
+    "start on reopening",
+    "start on reopening, if a region has each report",
+    "start on reopening, if its node knows all",
+    "start on reopening, on another device",
+    "start, after the end",
+    "start, if no clock can timestamp it",
+    "start, when all reports have arrived",
+];
+
 /// A population of viewers.
 #[derive(Clone, Copy, Debug)]
 pub struct Population {
@@ -129,8 +142,8 @@ impl Population {
 /// If the page cannot be written, or has no place for the table.
 pub fn print(population: Population, write: Option<&Path>) -> io::Result<ExitCode> {
     let stats = population.simulate(print_progress);
-    let text =
-        format!("{}\n`cargo sim accuracy {}`: {}\n", stats.table(), population.flags(), stats.summary());
+    let table = if write.is_some() { stats.table_of(PUBLISHED_QUESTIONS) } else { stats.table() };
+    let text = format!("{table}\n`cargo sim accuracy {}`: {}\n", population.flags(), stats.summary());
     publish("cargo sim accuracy --write", &text, &stats.violations, write)
 }
 
