@@ -1,4 +1,4 @@
-# Publishes a release from a tag, for the repository in which it runs. docs/CONTRIBUTING.md has the steps.
+# Publishes a release from a tag, for the repository in which it runs. docs/contributing/releasing.md has the steps.
 #
 # actionlint accepts this file, and `tests/run release` tests its scripts. It has not run on GitHub yet.
 name: Release

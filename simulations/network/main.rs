@@ -1,4 +1,4 @@
-//! The real transport and driver in a simulated network. See `docs/evidence/simulation.md`.
+//! The real transport and driver in a simulated network. See `simulations/README.md`.
 //!
 //! A seed determines the cluster, its load and all faults. After the last fault, the cluster must recover
 //! in time, and must not have lost an acknowledged write.

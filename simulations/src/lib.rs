@@ -4,7 +4,7 @@
 //! `cargo sim` and its tests use this crate. You need it to add a fault or an invariant. Start with
 //! [`Scenario`], which [`run()`] takes, and [`RunOutcome`], which it returns.
 //!
-//! `docs/evidence/simulation.md` explains how to use it and how to read a failure.
+//! `simulations/README.md` explains how to use it and how to read a failure.
 
 pub mod accuracy;
 mod cells;

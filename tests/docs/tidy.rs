@@ -261,30 +261,24 @@ fn readme_starts_with_the_two_commands() {
     }
 }
 
-/// The index links the decision records through their own index.
 #[test]
-fn index_links_every_page() {
-    assert_every_page_is_linked_from(&["docs/README.md", "docs/design/decisions/README.md"]);
+fn index_of_decisions_links_every_record() {
+    assert_links_every_page("docs/design/decisions/README.md", "docs/design/decisions");
 }
 
 /// The book leaves out a page that its summary does not link.
 #[test]
 fn summary_links_every_page() {
-    assert_every_page_is_linked_from(&["docs/SUMMARY.md"]);
+    assert_links_every_page("docs/SUMMARY.md", "docs");
 }
 
-fn assert_every_page_is_linked_from(indexes: &[&str]) {
-    let mut linked = BTreeSet::new();
-    for index in indexes {
-        for link in local_links(Path::new(index)) {
-            // Without `..`. Another test reports the links to missing files.
-            linked.extend(link.file.canonicalize().ok());
-        }
-    }
-    let mut missing = files_in(Path::new("docs"), "md");
-    missing.retain(|page| !["docs/README.md", "docs/SUMMARY.md"].contains(&show(page).as_str()));
-    missing.retain(|page| !linked.contains(&page.canonicalize().expect("the page exists")));
-    assert!(missing.is_empty(), "link these pages from {indexes:?}: {missing:?}");
+fn assert_links_every_page(index: &str, folder: &str) {
+    // Without `..`. Another test reports the links to missing files.
+    let links = local_links(Path::new(index));
+    let linked: BTreeSet<_> = links.iter().filter_map(|link| link.file.canonicalize().ok()).collect();
+    let mut missing = files_in(Path::new(folder), "md");
+    missing.retain(|page| page != Path::new(index) && !linked.contains(&page.canonicalize().unwrap()));
+    assert!(missing.is_empty(), "link these pages from {index}: {missing:?}");
 }
 
 #[test]
@@ -491,9 +485,12 @@ fn rust_files(folder: impl AsRef<Path>) -> Vec<PathBuf> {
     files_in(folder.as_ref(), "rs")
 }
 
-/// The README, the map of the tests, and the pages in `docs` and `src/clients`.
+/// The READMEs, and the pages in `docs` and `src/clients`.
 fn pages() -> Vec<PathBuf> {
-    let mut pages = vec!["README.md".into(), "tests/README.md".into()];
+    let mut pages = Vec::new();
+    for folder in [".", "cluster", "simulations", "tests", "tests/bench"] {
+        pages.push(Path::new(folder).join("README.md"));
+    }
     for folder in ["docs", "src/clients"] {
         pages.extend(files_in(Path::new(folder), "md"));
     }

@@ -386,7 +386,7 @@ impl Run {
              The viewers recorded every request. The crowd sent {rate} heartbeats per second in batches, except \
              during checks. Requests alternated between a region's nodes. After every {phase_s} s of random faults, \
              everything was repaired and all positions in all regions were compared with what had been \
-             acknowledged. No fault restarts `{spared}`. [Contributing](../CONTRIBUTING.md#soak-test) explains the checks."
+             acknowledged. No fault restarts `{spared}`. `cluster/README.md` explains the checks."
         )
     }
 

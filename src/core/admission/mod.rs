@@ -2,7 +2,7 @@
 //!
 //! [`playback`](crate::playback) turns a report into registers. Admission makes the remaining
 //! decisions: whether the profile is closed, erased or full, whether a heartbeat may be deferred,
-//! and whether it must be synced. A node only acts on the results. `docs/evidence/simulation.md`
+//! and whether it must be synced. A node only acts on the results. `simulations/README.md`
 //! lists the functions that the simulator calls too.
 //!
 //! | request | decided by |

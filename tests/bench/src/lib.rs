@@ -1,4 +1,4 @@
-//! What the benchmarks share. `docs/evidence/performance.md` lists them, with the question that each answers.
+//! What the benchmarks share. `tests/bench/README.md` lists them, with the question that each answers.
 //!
 //! `tests/bench/run NAME` runs one. Their load comes from the crate in `load`.
 

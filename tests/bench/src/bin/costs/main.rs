@@ -1,4 +1,4 @@
-//! Compares instructions and allocations of key code paths with docs/evidence/performance.md.
+//! Compares instructions and allocations of key code paths with tests/bench/README.md.
 //!
 //! `cargo costs` fails if a path takes more allocations or instructions than the page says,
 //! beyond a tolerance. `cargo costs PATH…` checks these paths. `cargo costs --write` updates the
@@ -41,7 +41,7 @@ fn main() -> anyhow::Result<ExitCode> {
 
 /// Relative to the root of the repository.
 fn page() -> PathBuf {
-    PathBuf::from("docs/evidence/performance.md")
+    PathBuf::from("tests/bench/README.md")
 }
 
 fn write() -> anyhow::Result<ExitCode> {
@@ -72,7 +72,7 @@ fn compare(names: &[&str]) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     eprintln!(
-        "more expensive than in docs/evidence/performance.md: {}. If this is intended, or the compiler is new, run \
+        "more expensive than in tests/bench/README.md: {}. If this is intended, or the compiler is new, run \
          `cargo costs --write`.",
         regressions.join(", ")
     );

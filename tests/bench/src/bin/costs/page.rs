@@ -1,4 +1,4 @@
-//! The table in docs/evidence/performance.md, which holds the recorded costs.
+//! The table in tests/bench/README.md, which holds the recorded costs.
 
 use std::fmt;
 
