@@ -14,7 +14,7 @@ use playmark_core::{
     crdt::TitleId,
     playback::{SessionId, Watched},
 };
-use playmark_node::{DurabilityLevel, identity};
+use playmark_node::DurabilityLevel;
 
 use crate::{
     api::{
@@ -89,7 +89,7 @@ pub(crate) async fn set_resume_point(
     JsonBody(mut body): JsonBody<SetResumePoint>,
 ) -> Result<Response, Problem> {
     let name = body.session.take().map(Into::into);
-    let session = name.unwrap_or_else(|| SessionId::from_random(identity::random()));
+    let session = name.unwrap_or_else(|| SessionId::from_random(rand::random()));
     execute(&app, &auth, &title, ViewerCommand::SetPosition { session, bookmark: body.into() }, durability)
         .await
 }

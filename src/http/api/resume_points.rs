@@ -15,7 +15,6 @@ use playmark_core::{
         fields::{Content, Profile},
     },
 };
-use playmark_node::identity;
 use playmark_util::fairness::Slice;
 use serde::{Deserialize, Serialize};
 
@@ -238,7 +237,7 @@ fn new_claims(
     rights: Rights,
     state: &TitleState,
 ) -> Claims {
-    let session = SessionId::from_random(identity::random());
+    let session = SessionId::from_random(rand::random());
     Claims::open(title, session, device, rights, state, app.node.now().wall, &app.policy)
 }
 

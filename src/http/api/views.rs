@@ -15,7 +15,7 @@ use serde::Serialize;
 use crate::{api::warnings::Warnings, server::App};
 
 /// Time of a viewer's action.
-#[derive(Serialize, utoipa::ToSchema)]
+#[derive(Hash, Serialize, utoipa::ToSchema)]
 #[schema(as = Stamp)]
 pub(super) struct StampView {
     /// Milliseconds since 1970, in node time.
@@ -25,7 +25,7 @@ pub(super) struct StampView {
 
 /// A session's last position.
 #[serde_with::skip_serializing_none]
-#[derive(Serialize, utoipa::ToSchema)]
+#[derive(Hash, Serialize, utoipa::ToSchema)]
 #[schema(as = Position)]
 pub(super) struct PositionView {
     /// The session that reported the position.
@@ -87,7 +87,7 @@ pub(super) fn to_text(series: Option<&Series>) -> Option<String> {
 
 /// A title, as returned by every read.
 #[serde_with::skip_serializing_none]
-#[derive(Serialize, utoipa::ToSchema)]
+#[derive(Hash, Serialize, utoipa::ToSchema)]
 #[schema(as = Title)]
 pub(super) struct TitleView {
     content: String,
@@ -181,7 +181,7 @@ impl TitleView {
 
 /// A title, with details for players and change feed consumers.
 #[serde_with::skip_serializing_none]
-#[derive(Serialize, utoipa::ToSchema)]
+#[derive(Hash, Serialize, utoipa::ToSchema)]
 #[schema(as = ResumePoint)]
 pub(super) struct ResumeView {
     profile: String,
@@ -241,7 +241,7 @@ impl ResumeView {
 
 /// The reasons for a resume point, or for its absence.
 #[serde_with::skip_serializing_none]
-#[derive(Serialize, utoipa::ToSchema)]
+#[derive(Hash, Serialize, utoipa::ToSchema)]
 #[schema(as = Explanation)]
 pub(super) struct ExplanationView {
     /// Everything up to this stamp has been erased.
@@ -257,7 +257,7 @@ pub(super) struct ExplanationView {
 
 /// A session, and why it won or lost.
 #[serde_with::skip_serializing_none]
-#[derive(Serialize, utoipa::ToSchema)]
+#[derive(Hash, Serialize, utoipa::ToSchema)]
 struct ConsideredSession {
     session: String,
     verdict: &'static str,

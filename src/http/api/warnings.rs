@@ -8,7 +8,7 @@ use serde::Serialize;
 use crate::server::{App, ignored::IgnoredNames};
 
 /// Warnings about a read, normally absent.
-#[derive(Clone, Serialize, Default, utoipa::ToSchema)]
+#[derive(Clone, Hash, Serialize, Default, utoipa::ToSchema)]
 pub(super) struct Warnings {
     /// Whether this node may be missing recent writes from its peers.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -22,7 +22,7 @@ pub(super) struct Warnings {
 }
 
 /// A region the node cannot reach.
-#[derive(Clone, Serialize, utoipa::ToSchema)]
+#[derive(Clone, Hash, Serialize, utoipa::ToSchema)]
 #[schema(as = UnreachableRegion)]
 struct UnreachableView {
     /// The region's name.

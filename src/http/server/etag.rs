@@ -1,11 +1,14 @@
 //! Conditional requests: `If-None-Match` and `ETag` (RFC 9110, 13).
 
+use std::hash::Hash;
+
 use axum::{
     http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
+use data_encoding::HEXLOWER;
 use serde::Serialize;
-use xxhash_rust::xxh3::xxh3_128;
+use xxhash_rust::xxh3::{Xxh3Default, xxh3_128};
 
 use crate::server::body::{encode_json, encoded_json_response, json_response};
 
@@ -36,13 +39,20 @@ fn etag_headers(etag: HeaderValue) -> [(HeaderName, HeaderValue); 2] {
     [(header::ETAG, etag), (header::CACHE_CONTROL, REVALIDATED)]
 }
 
-/// Returns a strong `ETag`: the hash of the response without its token.
-pub(crate) fn compute(view: &impl Serialize) -> HeaderValue {
-    hash(&encode_json(view))
+/// Returns a strong `ETag` for a view that has yet to get its token. Hashing its JSON would encode it twice.
+pub(crate) fn compute(view: &impl Hash) -> HeaderValue {
+    let mut hasher = Xxh3Default::new();
+    view.hash(&mut hasher);
+    to_etag(hasher.digest128())
 }
 
 fn hash(content: &[u8]) -> HeaderValue {
-    HeaderValue::from_str(&format!("\"{:032x}\"", xxh3_128(content))).expect("a tag is visible ASCII")
+    to_etag(xxh3_128(content))
+}
+
+fn to_etag(hash: u128) -> HeaderValue {
+    let digits = HEXLOWER.encode(&hash.to_be_bytes());
+    HeaderValue::from_str(&format!("\"{digits}\"")).expect("a tag is visible ASCII")
 }
 
 /// Compares weakly, as `If-None-Match` does (RFC 9110, 13.1.2).

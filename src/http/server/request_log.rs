@@ -60,7 +60,8 @@ impl LoggedRequest {
 
     /// The span for the handler: every line that it logs has the id.
     pub(super) fn span(&self) -> Span {
-        tracing::error_span!("request", request_id = self.id())
+        // A string would be escaped for every request, although the id has only visible ASCII.
+        tracing::error_span!("request", request_id = display(self.id()))
     }
 
     /// Logs the request, and returns its id for the response.
