@@ -26,11 +26,16 @@ pub(crate) struct Path {
     pub(crate) run: fn(&mut Meter),
 }
 
-pub(crate) const PATHS: [Path; 9] = [
+pub(crate) const PATHS: [Path; 10] = [
     Path {
         name: "request",
         description: "the SDK's request with one heartbeat, from the socket to the response, without the driver's instructions",
         run: crate::request::sdk_request,
+    },
+    Path {
+        name: "resume-request",
+        description: "a request for the resume point of a title with one session, from the socket to the response",
+        run: crate::request::resume_request,
     },
     Path {
         name: "heartbeat",

@@ -1,4 +1,4 @@
-//! What an HTTP worker does for the SDK's request, in a real node.
+//! What an HTTP worker does for a player's requests, in a real node.
 //!
 //! Callgrind counts the instructions of one thread, so the server shares the client's. The commit runs on the
 //! driver's thread and is not among them; the path `commit` measures it. Allocations count on all threads.
@@ -12,6 +12,7 @@ use std::{
 
 use bench::fixtures::title;
 use playmark_core::{
+    crdt::TitleId,
     playback::{Claims, Device, Policy, Rights, SessionId, TitleState, TokenKeys},
     replica::INDEX_MEMORY_BYTES,
     store::TITLE_CACHE_BYTES,
@@ -30,7 +31,7 @@ use tokio::{
     net::{TcpListener, TcpStream},
     runtime::{self, Runtime},
 };
-use tracing_subscriber::{EnvFilter, fmt, prelude::*};
+use tracing_subscriber::{EnvFilter, fmt, prelude::*, reload};
 
 use crate::meter::Meter;
 
@@ -47,11 +48,22 @@ const BROWSER_HEADERS: &str = "Host: localhost\r\n\
     Accept-Language: en-US,en;q=0.9\r\n";
 
 pub(crate) fn sdk_request(meter: &mut Meter) {
+    measure(meter, heartbeat_request, r#""result":"stored""#);
+}
+
+pub(crate) fn resume_request(meter: &mut Meter) {
+    let TitleId { profile, content } = title();
+    let path = format!("/v1/profiles/{profile}/resume-points/{content}");
+    let request = format!("GET {path} HTTP/1.1\r\n{BROWSER_HEADERS}Origin: {PAGE_ORIGIN}\r\n\r\n");
+    measure(meter, |_, _| request.clone(), r#""event":"playing""#);
+}
+
+/// Stores a position, and then counts a request in each round. `request` gets the session's token and the round.
+fn measure(meter: &mut Meter, request: impl Fn(&str, u64) -> String, expected: &str) {
     // A node's default, with which each request has a span.
-    tracing_subscriber::registry()
-        .with(EnvFilter::new("info"))
-        .with(fmt::layer().with_writer(io::sink))
-        .init();
+    let (filter, _handle) = reload::Layer::new(EnvFilter::new("info"));
+    let layer = fmt::layer().with_writer(io::sink).with_ansi(false);
+    tracing_subscriber::registry().with(filter).with(layer).init();
     let directory = tempfile::tempdir().expect("a directory");
     // The node's background tasks have other threads.
     let background = Runtime::new().expect("threads can be had");
@@ -64,13 +76,15 @@ pub(crate) fn sdk_request(meter: &mut Meter) {
     let mut sender = runtime.block_on(connect(node.handle(), keys));
     let receiver = sender.try_clone().expect("a socket can be cloned");
     let mut receiver = runtime.block_on(async { TcpStream::from_std(receiver) }).expect("it does not block");
-    let mut response = [0; 1_024];
+    let mut response = [0; 4_096];
+    sender.write_all(heartbeat_request(&token, 0).as_bytes()).expect("the server reads");
+    runtime.block_on(receiver.read(&mut response)).expect("it answers");
     while let Some(round) = meter.next() {
         sender.write_all(request(&token, round).as_bytes()).expect("the server reads");
         let mut length = 0;
         meter.count(&mut || length = runtime.block_on(receiver.read(&mut response)).expect("it answers"));
         let response = String::from_utf8_lossy(&response[..length]);
-        assert!(response.contains(r#""result":"stored""#), "{response}");
+        assert!(response.contains(expected), "{response}");
     }
 }
 
@@ -114,7 +128,7 @@ async fn connect(node: Handle, keys: TokenKeys) -> net::TcpStream {
 }
 
 /// A list of one heartbeat, with the fields of `toHeartbeat` in `src/clients/javascript/js/sample.js`.
-fn request(token: &str, round: u64) -> String {
+fn heartbeat_request(token: &str, round: u64) -> String {
     let position_ms = 2_467_000 + round;
     let body = format!(
         r#"[{{"token":"{token}","seq":{round},"elapsed_ms":{round},"position_ms":{position_ms},"duration_ms":7200000,"event":"playing","rate":1,"played_ms":6900,"deliberate":false,"sent_elapsed_ms":{round}}}]"#
