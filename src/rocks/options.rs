@@ -108,9 +108,12 @@ const METADATA_BLOCK_BYTES: usize = 4 * 1024;
 /// filter, which needs 30 % less for the same.
 const FILTER_BITS: f64 = 10.0;
 
-/// Compacts a file soon if half of 4,096 adjacent entries are deletions. An erasure deletes
-/// adjacent keys, which would otherwise use disk space until as much new data is written.
-const DELETION_WINDOW: usize = 4_096;
+/// Compacts a file soon if half of this many adjacent entries are deletions. Otherwise, scans would
+/// have to skip them until the next purge, and a hostile profile can leave millions.
+///
+/// In a large store, such a compaction rewrites about 400 MB of the last level. The trigger is
+/// therefore several times the size of a full profile, so that ordinary erasures rarely reach it.
+const DELETION_WINDOW: usize = 128 * 1024;
 const DELETION_TRIGGER: usize = DELETION_WINDOW / 2;
 
 /// Disables the ratio for whole files, most of which may be heartbeats.
@@ -234,4 +237,47 @@ fn family_options(family: Family, options: RocksOptions, cache: &Cache) -> Optio
     }
     family_options.set_block_based_table_factory(&blocks);
     family_options
+}
+
+#[cfg(test)]
+mod tests {
+    use rocksdb::{WaitForCompactOptions, WriteBatch};
+
+    use super::*;
+    use crate::RocksStore;
+
+    const TITLES: u32 = 100_000;
+
+    /// Deletes adjacent titles from the last level, and counts the titles and deletions that the
+    /// tables hold once RocksDB is idle.
+    fn entries_after_deleting(count: u32) -> u64 {
+        let directory = tempfile::TempDir::new().unwrap();
+        let store = RocksStore::open(directory.path(), RocksOptions::default()).unwrap().share_reader();
+        let (db, family) = (store.db(), store.family(Family::Titles));
+        let (mut titles, mut deletions) = (WriteBatch::default(), WriteBatch::default());
+        for key in 0..TITLES {
+            titles.put_cf(family, key.to_be_bytes(), "title");
+        }
+        for key in 0..count {
+            deletions.delete_cf(family, key.to_be_bytes());
+        }
+        db.write(titles).unwrap();
+        db.compact_range_cf(family, None::<&[u8]>, None::<&[u8]>);
+        db.write(deletions).unwrap();
+        db.flush_cf(family).unwrap();
+        db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
+        let mut tables = db.live_files().unwrap();
+        tables.retain(|table| table.column_family_name == Family::Titles.name());
+        tables.iter().map(|table| table.num_entries).sum()
+    }
+
+    #[test]
+    fn erasing_a_full_profile_does_not_rewrite_the_last_level() {
+        assert_eq!(entries_after_deleting(10_000), 110_000);
+    }
+
+    #[test]
+    fn long_run_of_deletions_is_compacted_without_new_writes() {
+        assert_eq!(entries_after_deleting(70_000), 30_000);
+    }
 }

@@ -2,7 +2,6 @@
 
 mod checkpoints;
 mod child;
-mod compaction;
 mod conformance;
 mod consistent_reads;
 pub(crate) mod corruption;
