@@ -37,7 +37,7 @@ pub(crate) struct Options {
     /// The ways to measure, always in this order.
     #[arg(default_values = ["seed", "bootstrap"])]
     ways: Vec<Way>,
-    /// Abandons the bootstrap after this time. With 500,000 profiles, it would take hours.
+    /// Abandons the bootstrap after this time. With 500,000 profiles, it takes half an hour or more.
     #[arg(long)]
     minutes: Option<usize>,
     #[command(flatten)]
