@@ -33,11 +33,13 @@ async fn browsers_can_keep_the_compressed_module() {
         ("gzip".into(), "accept-encoding".into())
     );
     let versioned = header_text(&response, "content-location");
-    assert!(response.bytes().await.unwrap().len() < 14_500);
+    let compressed = response.bytes().await.unwrap();
 
     let kept = node.get(&versioned).await;
     assert_eq!(kept.headers()["cache-control"], "public, max-age=31536000, immutable");
-    assert!(kept.text().await.unwrap().contains("export{"));
+    let module = kept.text().await.unwrap();
+    assert!(module.contains("export{"));
+    assert!(compressed.len() < module.len() / 2);
     // After an upgrade, pages with the old URL still work.
     let old = node.get("/sdk/0123456789abcdef/playmark.js").await;
     assert_eq!(old.status(), StatusCode::OK);
