@@ -1,23 +1,37 @@
 //! Latency and CPU time of up to three nodes with TLS, access tokens and a filled store.
 //!
-//! Each run starts a new cluster with a cold page cache, and prints one line of JSON. It fails if a request fails, or
-//! if a node lacks an acknowledged position. The nodes share their tables, and thus the page cache. CPU times include
-//! the first scrub.
+//! Each run starts a new cluster with a cold page cache, and prints one line of JSON. It fails if a request fails after
+//! the warm-up, or if a node lacks an acknowledged position. CPU times include the first scrub.
+//!
+//! On the local disk, the nodes share their tables, and thus the page cache. With `--volume`, each has its own copy on
+//! its own volume. This is the traffic of a full cell:
+//!
+//! ```sh
+//! tests/bench/run full_store capacity 200000 --profiles 220000 --nodes 1 --interval-s 10 --batch 128 --volume
+//! ```
 
-use std::{fs, sync::Arc, time::Duration};
+use std::{
+    fs,
+    num::NonZero,
+    os::unix::fs::symlink,
+    path::PathBuf,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Result, ensure};
-use bench::cpu_time::{cpu_time, thread_cpu_time};
 use clap::value_parser;
 use futures_util::future::{join_all, try_join_all};
 use harness::{Authority, Certificate, Cgroup, HttpClient, Issuer, Node, ada_claims, copy_cold_store};
 use load::{Audience, Balancer, Endpoint, Habits, Interval, Kind, Meter, Player, Tally, wait_until_readable};
 use serde_json::{Value, json};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout_at};
 
 use crate::{
-    small_node::{CONNECTIONS_MAX, HABITS, returning_viewer},
+    small_node::{CONNECTIONS_MAX, HABITS, parse_backup_path, returning_viewer, run_playmark},
     store::FilledStore,
+    usage::{measure_node, measure_own_cores},
+    volume::{Disk, Volume},
 };
 
 /// Longer than a deferral window, so that promotions have begun.
@@ -28,7 +42,7 @@ const LAG_MAX: Duration = Duration::from_secs(30);
 
 const PAGE_ORIGIN: &str = "https://tv.example";
 
-/// Memory of each node and its page cache together: the smallest machine of docs/operations/planning.md.
+/// Default memory of each node: the smallest machine of docs/operations/planning.md.
 const MEMORY_MB: u64 = 4_096;
 
 /// All viewers share one access token, and thus its rate limit.
@@ -56,74 +70,112 @@ pub(crate) struct Options {
     /// Duration of a run, after its warm-up. The access token expires after an hour.
     #[arg(long, default_value_t = 20, value_parser = value_parser!(u64).range(1..=3_000))]
     seconds: u64,
+    /// Sends the heartbeats of up to this many viewers in one request, as a gateway does.
+    #[arg(long)]
+    batch: Option<NonZero<usize>>,
+    /// Memory of each node and its page cache together.
+    #[arg(long, default_value_t = MEMORY_MB)]
+    memory_mb: u64,
+    /// Jobs that the first node runs back to back after the warm-up. Both can run at once: `backup,purge`.
+    #[arg(long, value_delimiter = ',')]
+    during: Vec<Job>,
 }
 
-pub(crate) async fn measure(store: &FilledStore, options: &Options) -> Result<()> {
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Job {
+    Backup,
+    Purge,
+}
+
+pub(crate) async fn measure(store: &FilledStore, disk: &Disk, options: &Options) -> Result<()> {
     ensure!(options.busy_regions <= options.nodes, "each busy region needs a node");
     for &viewers in &options.viewers {
         ensure!(viewers <= store.profiles, "each viewer needs a profile: raise --profiles to {viewers}");
-        let cluster = Cluster::start(store, options.nodes.into()).await?;
+        let cluster = Cluster::start(store, disk, options).await?;
         let mut audiences = cluster.open_audiences(viewers, options.busy_regions.into()).await?;
-        let mut result = play(&cluster, &mut audiences, options).await?;
+        let (mut result, tally) = play(&cluster, &mut audiences, options).await?;
         let positions: Vec<_> = audiences.iter().flat_map(Audience::positions).collect();
-        for endpoint in &cluster.endpoints {
-            wait_until_readable(endpoint, &positions, LAG_MAX).await?;
+        for member in &cluster.members {
+            wait_until_readable(&member.endpoint, &positions, LAG_MAX).await?;
         }
         result["viewers"] = viewers.into();
         result["profiles"] = store.profiles.into();
+        result["disk"] = disk.describe().into();
         result["positions_checked"] = positions.len().into();
         println!("{result}");
+        tally.without_failures()?;
     }
     Ok(())
 }
 
-/// Plays without a break, and returns the figures for the time after the warm-up.
-async fn play(cluster: &Cluster, audiences: &mut [Audience], options: &Options) -> Result<Value> {
-    let Options { busy_regions, interval_s, seconds, .. } = *options;
+/// Plays without a break, and returns the figures and the requests of the time after the warm-up.
+async fn play(cluster: &Cluster, audiences: &mut [Audience], options: &Options) -> Result<(Value, Tally)> {
+    let Options { busy_regions, interval_s, seconds, batch, memory_mb, .. } = *options;
     let duration = Duration::from_secs(seconds);
-    let habits = Habits { interval: Interval::Fixed(Duration::from_secs(interval_s)), ..HABITS };
+    let interval = Interval::Fixed(Duration::from_secs(interval_s));
+    let habits = Habits { interval, batch: batch.map(NonZero::get), ..HABITS };
     let meter = Arc::new(Meter::default());
     let plays = audiences.iter_mut().map(|audience| audience.play(habits, WARM_UP + duration, &meter));
     let watch = async {
         sleep(WARM_UP).await;
-        meter.take().without_failures()?;
-        let nodes = cluster.nodes.iter().map(|node| measure_node(node, duration));
-        let generator = measure_cores(duration, || cpu_time(std::process::id()));
-        let (nodes, generator) = tokio::join!(join_all(nodes), generator);
-        anyhow::Ok((nodes, generator, meter.take()))
+        let warm_up = meter.take();
+        let nodes =
+            cluster.members.iter().map(|it| measure_node(&it.node, &it.operator, &it.store, duration));
+        let jobs = options.during.iter().map(|job| job.repeat(cluster, duration));
+        let (nodes, generator, jobs) =
+            tokio::join!(join_all(nodes), measure_own_cores(duration), try_join_all(jobs));
+        anyhow::Ok((warm_up, nodes, generator, jobs?, meter.take()))
     };
-    let (nodes, generator, mut tally) = tokio::join!(join_all(plays), watch).1?;
+    let (warm_up, nodes, generator, jobs, mut tally) = tokio::join!(join_all(plays), watch).1?;
     let heartbeats = tally.latencies(Kind::Report).count();
     // Late responses count towards the latencies, but not towards the rate.
     tally.add(&meter.take());
-    let tally = tally.without_failures()?;
-    Ok(json!({
+    let figures = json!({
         "busy_regions": busy_regions,
         "interval_s": interval_s,
         "seconds": seconds,
+        "batch": batch,
+        "memory_mb": memory_mb,
+        "jobs": jobs,
+        "failures_in_warm_up": warm_up.failure_count(),
+        "failures": tally.failure_count(),
         "heartbeats_per_s": heartbeats / seconds,
         "heartbeats": describe_latencies(&tally, Kind::Report),
         "actions": describe_latencies(&tally, Kind::Action),
+        "sessions": describe_latencies(&tally, Kind::Session),
         "resume_points": describe_latencies(&tally, Kind::ResumePoint),
         "rows": describe_latencies(&tally, Kind::Row),
         "nodes": nodes,
         "generator_cores": generator,
-    }))
+    });
+    Ok((figures, tally))
 }
 
-async fn measure_node(node: &Node, duration: Duration) -> Value {
-    let (cores, driver_cores) = tokio::join!(
-        measure_cores(duration, || cpu_time(node.pid())),
-        measure_cores(duration, || thread_cpu_time(node.pid(), "driver")),
-    );
-    json!({ "cores": cores, "driver_cores": driver_cores, "peak_memory_mb": node.peak_memory_kb() / 1_024 })
-}
-
-/// Returns the mean number of busy cores over a duration, to three decimals.
-async fn measure_cores(duration: Duration, cpu_time: impl Fn() -> Duration) -> f64 {
-    let before = cpu_time();
-    sleep(duration).await;
-    (cpu_time().saturating_sub(before).div_duration_f64(duration) * 1e3).round() / 1e3
+impl Job {
+    /// Runs the job again and again for a duration. Returns how long each finished run has taken.
+    async fn repeat(self, cluster: &Cluster, duration: Duration) -> Result<Value> {
+        let command = match self {
+            Self::Backup => "backup",
+            Self::Purge => "purge",
+        };
+        let address = cluster.members[0].node.admin_address.to_string();
+        let key_file = cluster.operator_key_file.display().to_string();
+        let args = [command, "--admin", &address, "--key-file", &key_file];
+        let end = Instant::now() + duration;
+        let mut seconds = Vec::new();
+        loop {
+            let began_at = Instant::now();
+            let Ok(result) = timeout_at(end.into(), run_playmark(&args)).await else {
+                return Ok(json!({ "job": command, "finished_in_s": seconds }));
+            };
+            let printed = result?;
+            seconds.push(began_at.elapsed().as_secs());
+            if self == Self::Backup {
+                // The volume has room for one. Another thread removes it, because this one plays the viewers.
+                tokio::fs::remove_dir_all(parse_backup_path(&printed)?).await?;
+            }
+        }
+    }
 }
 
 fn describe_latencies(tally: &Tally, kind: Kind) -> Value {
@@ -135,51 +187,68 @@ fn describe_latencies(tally: &Tally, kind: Kind) -> Value {
 
 /// One node in each region, with no delay between them.
 struct Cluster {
-    nodes: Vec<Node>,
-    endpoints: Vec<Endpoint>,
-    /// Dropped after the nodes.
-    _cgroups: Vec<Cgroup>,
+    members: Vec<Member>,
+    operator_key_file: PathBuf,
     /// Dropped last, because the nodes write into its directory.
     _authority: Authority,
 }
 
+/// A node, and what it runs on. The fields are dropped in this order.
+struct Member {
+    node: Node,
+    endpoint: Endpoint,
+    operator: HttpClient,
+    store: PathBuf,
+    _cgroup: Cgroup,
+    _volume: Option<Volume>,
+}
+
 impl Cluster {
-    async fn start(store: &FilledStore, regions: usize) -> Result<Self> {
+    async fn start(filled: &FilledStore, disk: &Disk, options: &Options) -> Result<Self> {
         let authority = Authority::create().await;
         let certificate = Certificate::create(authority.dir());
         let jwks = authority.dir().join("jwks.json");
         fs::write(&jwks, Issuer::rsa_keys(KEY_ID).to_string())?;
-        let (mut nodes, mut endpoints, mut peers) = (Vec::new(), Vec::new(), Vec::new());
-        let mut cgroups = Vec::new();
-        for region in ["eu", "us", "ap"].into_iter().take(regions) {
-            let cgroup = Cgroup::create(region, MEMORY_MB)?;
-            let serve = (authority.prepare_node(region, &peers).await)
+        let operator_token = sign_token("admin");
+        let operator_key_file = authority.dir().join("operator.key");
+        fs::write(&operator_key_file, &operator_token)?;
+        let mut members = Vec::new();
+        let mut peers = Vec::new();
+        for region in ["eu", "us", "ap"].into_iter().take(options.nodes.into()) {
+            let cgroup = Cgroup::create(region, options.memory_mb)?;
+            let mut serve = (authority.prepare_node(region, &peers).await)
                 .with_lines(&format!("{CONFIGURATION}http.cors_origins = ['{PAGE_ORIGIN}']"))
                 .with_setting("http.certificate", &certificate.chain)
                 .with_setting("http.key", &certificate.key)
                 .with_setting("auth.jwks_file", &jwks)
                 .run_under(&cgroup.wrapper());
-            copy_cold_store(&store.directory, &serve.store())?;
+            // The first node is on the volume of the case already.
+            let volume = if members.is_empty() { None } else { disk.attach(filled.profiles)? };
+            if let Some(volume) = &volume {
+                symlink(volume.directory(), serve.home().join("data"))?;
+            }
+            if members.is_empty() && options.during.contains(&Job::Backup) {
+                serve = serve.with_setting("backup.dir", authority.dir().join("backups"));
+            }
+            let store = serve.store();
+            copy_cold_store(&filled.directory, &store)?;
             let node = serve.start_for_players().await;
-            HttpClient::new(node.admin_address).wait_until_ready().await;
+            let operator = HttpClient::new(node.admin_address).with_bearer(&operator_token);
+            operator.wait_until_ready().await;
             let url = format!("https://localhost:{}", node.address.port());
             let endpoint = Endpoint::parse(&url, Some(&certificate.chain))?;
-            endpoints.push(endpoint.with_browser_headers().with_header("Origin", PAGE_ORIGIN));
+            let endpoint = endpoint.with_browser_headers().with_header("Origin", PAGE_ORIGIN);
             peers.push((region, serve.replication_address()));
-            nodes.push(node);
-            cgroups.push(cgroup);
+            members.push(Member { node, endpoint, operator, store, _cgroup: cgroup, _volume: volume });
         }
-        Ok(Self { nodes, endpoints, _cgroups: cgroups, _authority: authority })
+        Ok(Self { members, operator_key_file, _authority: authority })
     }
 
     /// Divides the viewers among the first regions, and opens their sessions.
     async fn open_audiences(&self, viewers: u32, regions: usize) -> Result<Vec<Audience>> {
-        let mut claims = ada_claims();
-        claims["scope"] = json!("play read");
-        claims["profiles"] = json!(["*"]);
-        let access_token: Arc<str> = Issuer::new().sign("RS256", KEY_ID, &claims).into();
+        let access_token: Arc<str> = sign_token("play read").into();
         let mut audiences = Vec::new();
-        for endpoint in &self.endpoints[..regions] {
+        for Member { endpoint, .. } in &self.members[..regions] {
             let balancer = Balancer::single(endpoint.clone(), CONNECTIONS_MAX).into();
             audiences.push(Audience { viewers: Vec::new(), player: Player::SDK, balancer });
         }
@@ -191,4 +260,12 @@ impl Cluster {
         try_join_all(audiences.iter_mut().map(|audience| audience.open(&meter))).await?;
         Ok(audiences)
     }
+}
+
+/// Creates an access token with these scopes, for all profiles.
+fn sign_token(scopes: &str) -> String {
+    let mut claims = ada_claims();
+    claims["scope"] = json!(scopes);
+    claims["profiles"] = json!(["*"]);
+    Issuer::new().sign("RS256", KEY_ID, &claims)
 }

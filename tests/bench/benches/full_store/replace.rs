@@ -20,7 +20,7 @@ use tokio::{
 };
 
 use crate::{
-    small_node::{Setup, SmallNode, run_playmark},
+    small_node::{Setup, SmallNode, parse_backup_path, run_playmark},
     store::{FilledStore, table_bytes},
     viewers::{Viewers, print_table_head, time_unnoticed_job},
 };
@@ -60,7 +60,7 @@ pub(crate) async fn measure(store: &FilledStore, Options { ways, minutes, setup 
     let mut donor = SmallNode::start("donor", serve, setup.memory_mb).await?;
     donor.wait_until_ready().await?;
     // A new erasure log first reads the whole index. In production, it has been current for a long time.
-    fs::remove_dir_all(parse_path(&donor.run_command(&["backup"]).await?)?)?;
+    fs::remove_dir_all(parse_backup_path(&donor.run_command(&["backup"]).await?)?)?;
     let prepare = async |name| {
         let serve = authority.prepare_member(name, "eu", "demo").await;
         serve.with_setting("replication.join", donor.serve.replication_address().to_string())
@@ -106,7 +106,7 @@ async fn seed(
 ) -> Result<SmallNode> {
     let started_at = Instant::now();
     let printed = time_unnoticed_job("backup", meter, donor.run_command(&["backup"])).await?;
-    let backup = parse_path(&printed)?;
+    let backup = parse_backup_path(&printed)?;
     let received = serve.home().join("seed");
     time_unnoticed_job("transfer", meter, transfer(backups, &received)).await?;
     let from = received.join(backup.file_name().context("it has a name")?).display().to_string();
@@ -131,11 +131,6 @@ async fn seed(
     let small = time_unnoticed_job("the seeded node until ready", meter, start).await?;
     println!("| seeding in all | {:.1?} | | | |", started_at.elapsed());
     Ok(small)
-}
-
-/// Finds the path of a backup in the output of `playmark backup`.
-fn parse_path(printed: &str) -> Result<&Path> {
-    Ok(Path::new(printed.split_once(": ").context("it prints the path")?.0))
 }
 
 /// Copies the backup and the erasure logs to the disk. A small machine could not keep them in memory.

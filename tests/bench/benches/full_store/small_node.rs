@@ -3,6 +3,7 @@
 use std::{
     net::{SocketAddr, TcpListener},
     ops::Range,
+    path::Path,
     time::Duration,
 };
 
@@ -117,8 +118,13 @@ pub(crate) fn find_free_address() -> Result<SocketAddr> {
 
 /// Runs a command of `playmark`, without the time limit of the harness. Returns what it has printed.
 pub(crate) async fn run_playmark(args: &[&str]) -> Result<String> {
-    let output = Command::new(binary()).args(args).output().await?;
+    let output = Command::new(binary()).args(args).kill_on_drop(true).output().await?;
     let printed = String::from_utf8_lossy(&output.stdout).trim_end().to_owned();
     ensure!(output.status.success(), "{printed}\n{}", String::from_utf8_lossy(&output.stderr));
     Ok(printed)
+}
+
+/// Finds the path of a backup in the output of `playmark backup`.
+pub(crate) fn parse_backup_path(printed: &str) -> Result<&Path> {
+    Ok(Path::new(printed.split_once(": ").context("it prints the path")?.0))
 }
