@@ -7,7 +7,7 @@
 //! Instructions do not depend on the load of the machine, so they show changes that times cannot.
 //! Other harnesses keep their baseline in the build directory, which other machines do not have.
 
-use std::{env::consts::ARCH, fs, path::PathBuf, process::ExitCode};
+use std::{env::consts::ARCH, fs, io, path::PathBuf, process::ExitCode};
 
 use anyhow::Context;
 
@@ -31,11 +31,25 @@ fn main() -> anyhow::Result<ExitCode> {
     match args[..] {
         [RUN_PATH, name] => {
             let path = PATHS.iter().find(|path| path.name == name).context("no such path")?;
+            pin_to_one_core()?;
             (path.run)(&mut Meter::new());
             Ok(ExitCode::SUCCESS)
         }
         ["--write"] => write(),
         _ => compare(&args),
+    }
+}
+
+/// A request polls for the driver's answer. On several cores, the number of polls varies, and with it the
+/// instructions by 5 %.
+fn pin_to_one_core() -> io::Result<()> {
+    cfg_select! {
+        target_os = "linux" => {
+            let mut cores = rustix::thread::CpuSet::new();
+            cores.set(rustix::thread::sched_getcpu());
+            Ok(rustix::thread::sched_setaffinity(None, &cores)?)
+        }
+        _ => Err(io::ErrorKind::Unsupported.into()),
     }
 }
 
