@@ -121,7 +121,7 @@ impl DirtyTitles {
         let mut reserved = 0;
         if !cached.is_dirty() {
             needed += queued_bytes(title);
-            // Titles that are dirty already must be able to grow. Otherwise the writer would often wait for scans.
+            // Titles that are dirty already must be able to grow. Otherwise they would often be written through.
             reserved = self.bytes_max / 16;
         }
         if needed + reserved > *free_bytes {
@@ -171,12 +171,8 @@ impl DirtyTitles {
 
     /// Lets the cache evict the titles that a flush has written, unless they have changed since `before`.
     pub(super) fn mark_flushed(&mut self, memory: &Memory, flushed: Vec<TitleId>, before: RecordNumber) {
-        // While a scan is running, the titles stay dirty, and the next flush writes them again.
-        let no_scans = memory.scans.try_write();
         for title in flushed {
-            let is_clean =
-                no_scans.is_some() && self.mark_clean_if(&memory.titles, &title, |record| record < before);
-            if !is_clean {
+            if !self.mark_clean_if(memory, &title, |record| record < before) {
                 self.enqueue(title);
             }
         }
@@ -185,11 +181,9 @@ impl DirtyTitles {
     /// Brings dirty and clean titles back within their limits after a commit.
     pub(super) fn enforce_limits(&mut self, memory: &Memory, planned: &[PlannedTitle<'_>]) {
         // The plan limits what is written back. But a dirty title that is written through can grow beyond the limit.
-        let mut through = planned.iter().filter(|plan| plan.policy == WritePolicy::Through).peekable();
-        if self.bytes > self.bytes_max && through.peek().is_some() {
-            let _no_scans = memory.scans.write();
-            for plan in through {
-                self.mark_clean_if(&memory.titles, plan.title, |_| true);
+        if self.bytes > self.bytes_max {
+            for plan in planned.iter().filter(|plan| plan.policy == WritePolicy::Through) {
+                self.mark_clean_if(memory, plan.title, |_| true);
             }
         }
         if self.grown_bytes >= EVICT_AFTER_BYTES {
@@ -201,12 +195,13 @@ impl DirtyTitles {
     /// Marks a title as clean if the tables have its latest commit. Returns whether it is clean now.
     fn mark_clean_if(
         &mut self,
-        titles: &Titles,
+        memory: &Memory,
         title: &TitleId,
         is_in_tables: impl Fn(RecordNumber) -> bool,
     ) -> bool {
-        let entry = titles.entry(title, None, |_, cached| {
+        let entry = memory.titles.entry(title, None, |_, cached| {
             if cached.dirty_record().is_some_and(&is_in_tables) {
+                memory.cleanings.record(title);
                 self.change(cached, CachedTitle::mark_clean);
             }
             EntryAction::Retain(cached.is_dirty())

@@ -29,8 +29,8 @@
 //! 2. **The tables contain every key.** Only register values can be newer in memory, so lists find
 //!    their titles in the tables, and the cache need not be sorted.
 //! 3. **A title in memory is whole and current.** It has all its registers, as of the last commit.
-//! 4. **A dirty title stays in memory** until it has been written to the tables *and* every scan
-//!    that began before that write has ended.
+//! 4. **A dirty title stays in memory** until it has been written to the tables. A scan that began
+//!    before that write learns of it from [`cleanings`].
 //! 5. **Durable before visible.** Memory changes only after the write to the tables and the journal.
 //! 6. **A register and its index entry appear together.** A reader that sees one also sees the
 //!    other.
@@ -41,11 +41,10 @@
 //!
 //! | lock | shared | exclusive |
 //! |---|---|---|
-//! | 1. `scans` | by a scan, for its whole length | by the writer, to mark titles as clean (invariant 4) |
-//! | 2. `entries` | to read the index | by the writer, while it changes memory (invariant 6) |
-//! | 3. a title, within `titles` | to read it | to change it, or to load it from the tables |
+//! | 1. `entries` | to read the index | by the writer, while it changes memory (invariant 6) |
+//! | 2. a title, within `titles` | to read it | to change it, or to load it from the tables |
 //!
-//! The writer waits for a scan only if the dirty titles exceed their limit.
+//! A scan holds no lock while it reads the tables, so the writer never waits for one.
 //!
 //! # Memory
 //!
@@ -57,6 +56,7 @@
 //! | dirty index entries | 20 % | entries go to the table at once |
 //! | clean titles | 30 % | the least used ones are evicted |
 
+mod cleanings;
 mod dirty_entries;
 mod dirty_titles;
 mod flush;
@@ -73,6 +73,7 @@ pub use writer::CachedStore;
 
 use parking_lot::RwLock;
 
+use cleanings::Cleanings;
 use dirty_entries::DirtyEntries;
 use titles::Titles;
 
@@ -82,9 +83,7 @@ pub const TITLE_CACHE_BYTES: u64 = 64 * 1024 * 1024;
 /// State shared by the readers and the writer. The fields are in lock order.
 #[derive(Debug)]
 struct Memory {
-    /// Held during a scan. A scan reads a snapshot of the tables, so the titles that were dirty
-    /// when it began must stay in memory.
-    scans: RwLock<()>,
     entries: RwLock<DirtyEntries>,
     titles: Titles,
+    cleanings: Cleanings,
 }

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Memory, titles::CachedTitle};
+use super::{Memory, cleanings::CleaningCount, titles::CachedTitle};
 use crate::{
     crdt::{ContentId, IndexEntry, Key, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector},
     store::{Read, SharedRegisters, StoreError, TitleRegisters},
@@ -32,16 +32,23 @@ impl<R: Read> CachedReader<R> {
         self.memory.titles.get_or_insert_with(title, || Ok(CachedTitle::new(self.tables.title(title)?)))
     }
 
-    /// Replaces a scanned title's registers with the cached ones, if the title is dirty.
-    fn refresh(&self, title: &mut TitleRegisters) {
-        let Some(cached) = self.memory.titles.peek(&title.title) else { return };
-        if cached.is_dirty() {
+    /// Brings a scanned title up to date. `at_start` is the count from before the scan's snapshot.
+    fn refresh(&self, title: &mut TitleRegisters, at_start: CleaningCount) -> Result<(), StoreError> {
+        let cached = self.memory.titles.peek(&title.title);
+        if let Some(cached) = cached.as_ref().filter(|cached| cached.is_dirty()) {
             title.registers = cached.registers().to_vec();
-        } else if cached.registers() != title.registers {
+            return Ok(());
+        }
+        // After the look at the cache, so that no cleaning can slip in between.
+        if self.memory.cleanings.may_include(&title.title, at_start) {
+            title.registers = self.tables.title(&title.title)?;
+        }
+        if cached.is_some_and(|cached| cached.registers() != title.registers) {
             // Evict the title: if the disk has lost data, an intact cached copy would prevent a
             // peer's repair from being written.
             self.memory.titles.remove_if(&title.title, |cached| !cached.is_dirty());
         }
+        Ok(())
     }
 }
 
@@ -74,10 +81,10 @@ impl<R: Read> Read for CachedReader<R> {
         after: Option<&ContentId>,
         limit: usize,
     ) -> Result<Vec<TitleRegisters>, StoreError> {
-        let _scan = self.memory.scans.read();
+        let at_start = self.memory.cleanings.count();
         let mut titles = self.tables.titles_with_registers(profile, after, limit)?;
         for title in &mut titles {
-            self.refresh(title);
+            self.refresh(title, at_start)?;
         }
         Ok(titles)
     }
@@ -88,11 +95,13 @@ impl<R: Read> Read for CachedReader<R> {
         after: Option<&TitleId>,
         visit: &mut dyn FnMut(TitleRegisters) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
-        let _scan = self.memory.scans.read();
+        let at_start = self.memory.cleanings.count();
+        let mut refreshed = Ok(());
         self.tables.visit_titles(shards, after, &mut |mut title| {
-            self.refresh(&mut title);
-            visit(title)
-        })
+            refreshed = self.refresh(&mut title, at_start);
+            if refreshed.is_ok() { visit(title) } else { ControlFlow::Break(()) }
+        })?;
+        refreshed
     }
 
     fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, IndexEntry)>, StoreError> {

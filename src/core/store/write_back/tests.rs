@@ -51,23 +51,36 @@ fn passes_the_conformance_suite_despite_power_cuts() {
     }
 }
 
-/// A reader that runs something after it has taken its snapshot.
+/// A reader whose first read is slow: it takes a snapshot, and then runs something that can change the tables.
 struct SlowReader<'a> {
-    snapshot: MemoryStore,
-    during_read: Mutex<Option<Box<dyn FnOnce() + Send + 'a>>>,
+    tables: Mutex<MemoryStore>,
+    during_read: Mutex<Option<DuringRead<'a>>>,
 }
 
-impl SlowReader<'_> {
-    fn pause(&self) {
+type DuringRead<'a> = Box<dyn FnOnce(&mut MemoryStore) + Send + 'a>;
+
+impl<'a> SlowReader<'a> {
+    fn new(tables: &MemoryStore) -> Self {
+        Self { tables: Mutex::new(tables.clone()), during_read: Mutex::default() }
+    }
+
+    fn during_read(&self, run: impl FnOnce(&mut MemoryStore) + Send + 'a) {
+        *self.during_read.lock().unwrap() = Some(Box::new(run));
+    }
+
+    fn snapshot(&self) -> MemoryStore {
+        let mut tables = self.tables.lock().unwrap();
+        let snapshot = tables.clone();
         if let Some(run) = self.during_read.lock().unwrap().take() {
-            run();
+            run(&mut tables);
         }
+        snapshot
     }
 }
 
 impl Read for SlowReader<'_> {
     fn register(&self, key: &Key) -> Result<Option<Register>, StoreError> {
-        self.snapshot.register(key)
+        self.snapshot().register(key)
     }
 
     fn titles(
@@ -76,7 +89,7 @@ impl Read for SlowReader<'_> {
         after: Option<&ContentId>,
         limit: usize,
     ) -> Result<Vec<TitleId>, StoreError> {
-        self.snapshot.titles(profile, after, limit)
+        self.snapshot().titles(profile, after, limit)
     }
 
     fn titles_with_registers(
@@ -85,25 +98,23 @@ impl Read for SlowReader<'_> {
         after: Option<&ContentId>,
         limit: usize,
     ) -> Result<Vec<TitleRegisters>, StoreError> {
-        self.snapshot.titles_with_registers(profile, after, limit)
+        self.snapshot().titles_with_registers(profile, after, limit)
     }
 
     fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, IndexEntry)>, StoreError> {
-        self.snapshot.changes(span, limit)
+        self.snapshot().changes(span, limit)
     }
 
     fn vector(&self) -> Result<VersionVector, StoreError> {
-        self.snapshot.vector()
+        self.snapshot().vector()
     }
 
     fn metadata(&self, name: &str) -> Result<Option<Vec<u8>>, StoreError> {
-        self.snapshot.metadata(name)
+        self.snapshot().metadata(name)
     }
 
     fn title(&self, title: &TitleId) -> Result<Vec<(Slot, Register)>, StoreError> {
-        let registers = self.snapshot.title(title);
-        self.pause();
-        registers
+        self.snapshot().title(title)
     }
 
     fn visit_titles(
@@ -112,8 +123,7 @@ impl Read for SlowReader<'_> {
         after: Option<&TitleId>,
         visit: &mut dyn FnMut(TitleRegisters) -> ControlFlow<()>,
     ) -> Result<(), StoreError> {
-        self.pause();
-        self.snapshot.visit_titles(shards, after, visit)
+        self.snapshot().visit_titles(shards, after, visit)
     }
 }
 
@@ -131,32 +141,46 @@ fn seconds(registers: &[(Slot, Register)]) -> Vec<u64> {
     registers.iter().map(|(_, register)| register.stamp.time.as_ms() / 1_000).collect()
 }
 
+type Scan = fn(&dyn Read, &ProfileId) -> Vec<TitleRegisters>;
+
 #[test]
-fn scan_that_began_before_a_register_was_flushed_returns_the_latest_value() {
+fn title_that_is_flushed_during_a_scan_becomes_clean_and_the_scan_returns_its_latest_value() {
     let key = TitleId::parse("ann", "film").unwrap().key(Slot::FIRST);
     let other = TitleId::parse("ann", "other film").unwrap().key(Slot::FIRST);
-    let mut owner = open(MemoryStore::default(), TITLE_CACHE_BYTES);
-    for number in [1, 2] {
-        owner.commit(&batch(&key, number), CommitMode::Buffered).expect(IN_MEMORY);
-        assert_eq!(seconds(&owner.reader().title(&key.title).expect(IN_MEMORY)), [number]);
-    }
-    let snapshot = owner.tables().clone();
-    assert_eq!(seconds(&snapshot.title(&key.title).expect(IN_MEMORY)), [1], "the tables lack the latest one");
-    let reader = owner.with_reader(SlowReader { snapshot, during_read: Mutex::default() });
-    // Two flushes, so that the register is written.
-    *reader.tables().during_read.lock().unwrap() = Some(Box::new(|| {
-        for number in [100, 200, 300] {
-            owner.commit(&batch(&other, number), CommitMode::Buffered).expect(IN_MEMORY);
+    let scans: [Scan; 2] = [
+        |store, profile| store.titles_with_registers(profile, None, usize::MAX).unwrap(),
+        |store, _| {
+            let mut visited = Vec::new();
+            let visit = &mut |title| {
+                visited.push(title);
+                ControlFlow::Continue(())
+            };
+            store.visit_titles(0..SHARDS, None, visit).unwrap();
+            visited
+        },
+    ];
+    for scan in scans {
+        let mut owner = open(MemoryStore::default(), TITLE_CACHE_BYTES);
+        for number in [1, 2] {
+            owner.commit(&batch(&key, number), CommitMode::Buffered).unwrap();
+            assert_eq!(seconds(&owner.reader().title(&key.title).unwrap()), [number]);
         }
-        assert_eq!(seconds(&owner.tables().title(&key.title).expect(IN_MEMORY)), [2], "it was flushed");
-    }));
-    let mut visited = Vec::new();
-    let result = reader.visit_titles(0..SHARDS, None, &mut |title| {
-        visited.extend(seconds(&title.registers));
-        ControlFlow::Continue(())
-    });
-    result.expect(IN_MEMORY);
-    assert_eq!(visited, [2]);
+        assert_eq!(
+            seconds(&owner.tables().title(&key.title).unwrap()),
+            [1],
+            "the tables lack the latest one"
+        );
+        let reader = owner.with_reader(SlowReader::new(owner.tables()));
+        reader.tables().during_read(|tables| {
+            // Two flushes, so that the register is written.
+            for number in [100, 200, 300] {
+                owner.commit(&batch(&other, number), CommitMode::Buffered).unwrap();
+            }
+            *tables = owner.tables().clone();
+        });
+        assert_eq!(seconds(&scan(&reader, &key.title.profile)[0].registers), [2]);
+        assert!(!reader.memory.titles.peek(&key.title).is_some_and(|cached| cached.is_dirty()));
+    }
 }
 
 #[test]
@@ -166,11 +190,8 @@ fn title_that_was_read_before_a_commit_is_not_cached_as_it_was() {
         let mut owner = open(MemoryStore::default(), TITLE_CACHE_BYTES);
         owner.commit(&batch(&key, 1), CommitMode::Buffered).expect(IN_MEMORY);
         let (sender, has_read) = std::sync::mpsc::sync_channel(1);
-        let during_read: Box<dyn FnOnce() + Send> = Box::new(move || sender.send(()).unwrap());
-        let reader = owner.with_reader(SlowReader {
-            snapshot: owner.tables().clone(),
-            during_read: Mutex::new(Some(during_read)),
-        });
+        let reader = owner.with_reader(SlowReader::new(owner.tables()));
+        reader.tables().during_read(move |_| sender.send(()).unwrap());
         std::thread::scope(|scope| {
             scope.spawn(|| reader.shared_title(&key.title).expect(IN_MEMORY));
             has_read.recv().unwrap();

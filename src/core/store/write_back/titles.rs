@@ -54,7 +54,7 @@ struct Dirty {
     /// The journal record of the title's latest commit.
     record: RecordNumber,
     /// The indexes in `registers` that the commit replaced. Empty after a write-through: the title
-    /// stays dirty because a scan that began earlier does not see that write.
+    /// stays dirty, so that its next commit does not add it to the flush queue a second time.
     indexes: ArrayVec<u16, DIRTY_REGISTERS_MAX>,
 }
 

@@ -6,6 +6,7 @@ use parking_lot::RwLock;
 
 use super::{
     CachedReader, Memory,
+    cleanings::Cleanings,
     dirty_titles::{DirtyTitles, PlannedTitle},
     flush::Flushes,
     journal::{self, encode_record},
@@ -62,7 +63,7 @@ impl<T: Tables> CachedStore<T> {
     /// The journal cannot be read.
     pub fn new(tables: T, bytes_max: u64) -> Result<Self, StoreError> {
         let titles = new_titles(bytes_max / 10 * 3);
-        let memory = Arc::new(Memory { scans: RwLock::default(), entries: RwLock::default(), titles });
+        let memory = Arc::new(Memory { entries: RwLock::default(), titles, cleanings: Cleanings::default() });
         let bytes_max = usize::try_from(bytes_max).unwrap_or(usize::MAX);
         Ok(Self {
             next_record: tables.last_record()?.map_or(RecordNumber::FIRST, RecordNumber::next),
@@ -301,7 +302,7 @@ impl<T: Clone> Clone for CachedStore<T> {
             titles.insert(title, cached);
         }
         let entries = RwLock::new(original.entries.read().clone());
-        let memory = Arc::new(Memory { scans: RwLock::default(), entries, titles });
+        let memory = Arc::new(Memory { entries, titles, cleanings: Cleanings::default() });
         Self {
             reader: CachedReader { tables: self.reader.tables.clone(), memory },
             dirty_titles: self.dirty_titles.clone(),
