@@ -3,7 +3,7 @@
 use std::{
     fmt,
     sync::{
-        Arc, Weak,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -14,9 +14,8 @@ use parking_lot::Mutex;
 use playmark_core::{
     crdt::{Monotonic, Now, Origin, ReplicaId, VALUE_BYTES_MAX, VersionVector, WallTime},
     membership::ClusterId,
-    store::{CachedReader, StoreError},
+    store::StoreError,
 };
-use playmark_rocks::RocksReader;
 use playmark_transport::NodeName;
 use tokio::sync::{Notify, Semaphore, watch};
 
@@ -126,22 +125,6 @@ impl Handle {
             return Ok(());
         }
         Err(if self.is_shutting_down() { WriteError::ShuttingDown } else { WriteError::Restarting })
-    }
-
-    /// Reads committed state. The store stays open only during the call.
-    pub(super) fn read<T>(
-        &self,
-        read: impl FnOnce(&CachedReader<RocksReader>) -> Result<T, StoreError>,
-    ) -> Result<T, ReadError> {
-        let incarnation = self.incarnation();
-        let active = incarnation.active.as_ref().ok_or(ReadError::Restarting)?;
-        Ok(read(&active.reader)?)
-    }
-
-    /// Returns the current store without keeping it open, for work that also waits for `backup.dir`.
-    pub(super) fn weak_reader(&self) -> Result<Weak<CachedReader<RocksReader>>, ReadError> {
-        let incarnation = self.incarnation();
-        Ok(Arc::downgrade(&incarnation.active.as_ref().ok_or(ReadError::Restarting)?.reader))
     }
 
     /// Name, region and cluster of the node.
@@ -265,6 +248,12 @@ pub enum ReadError {
     /// The request was routed to the wrong cell.
     #[error("the profile belongs to another cell; use another node or retry later")]
     ForeignProfile,
+    /// The queue of reads that wait for the disk is full.
+    #[error("too many reads are waiting for this node's disk; use another node or retry later")]
+    Overloaded,
+    /// A read of the disk took too long.
+    #[error("reading this node's disk took too long; use another node or retry later")]
+    TimedOut,
 }
 
 /// The reason why a write was not acknowledged.

@@ -154,6 +154,8 @@ pub(super) fn database_options(options: RocksOptions) -> Options {
     // machine must not starve them.
     database.set_max_background_jobs(options.background_jobs.into());
     database.set_max_open_files(options.open_files.into());
+    // Otherwise the last reader of an obsolete table deletes its file, even a reader that may not block.
+    database.set_avoid_unnecessary_blocking_io(true);
     database.set_keep_log_file_num(EVENT_LOG_FILES);
     database.set_max_log_file_size(EVENT_LOG_BYTES);
     database.set_log_level(LogLevel::Warn);

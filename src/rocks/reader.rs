@@ -15,12 +15,13 @@ use parking_lot::Mutex;
 use playmark_core::{
     crdt::{
         ContentId, Dot, IndexEntry, Key, ProfileId, Register, Slot, Span, TitleId, Version, VersionVector,
+        WallTime,
     },
     store::{Read, StoreError, TitleRegisters, get_slot},
 };
 use rocksdb::{
-    ColumnFamily, DB, DBRawIterator, IterateBounds, Options, ReadOptions, WriteBatch, checkpoint::Checkpoint,
-    properties, statistics::Ticker,
+    ColumnFamily, DB, DBRawIterator, ErrorKind, IterateBounds, Options, ReadOptions, ReadTier, WriteBatch,
+    checkpoint::Checkpoint, properties, statistics::Ticker,
 };
 
 use crate::{RocksOptions, directory, error::store_error, family::Family, keys, options, values};
@@ -31,6 +32,17 @@ use crate::{RocksOptions, directory, error::store_error, family::Family, keys, o
 #[derive(Clone)]
 pub struct RocksReader {
     shared: Arc<Shared>,
+    patience: Patience,
+}
+
+/// How long a reader waits for the disk. Beyond that, its reads fail with [`StoreError::WouldBlock`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Patience {
+    /// Uses only the write buffers and the block cache.
+    None,
+    /// Begins no disk read after this system time.
+    Until(WallTime),
+    Unlimited,
 }
 
 /// How far RocksDB's flushes and compactions are behind the writes.
@@ -70,7 +82,20 @@ impl RocksReader {
                 fails_on_corrupt_titles: AtomicBool::new(false),
                 compaction: Mutex::default(),
             }),
+            patience: Patience::Unlimited,
         }
+    }
+
+    /// Creates a reader that uses only the write buffers and the block cache, and so [never blocks](Read::may_block).
+    #[must_use]
+    pub fn nonblocking(&self) -> Self {
+        Self { shared: Arc::clone(&self.shared), patience: Patience::None }
+    }
+
+    /// Creates a reader that begins no disk read after a system time, but fails with [`StoreError::WouldBlock`].
+    #[must_use]
+    pub fn with_deadline(&self, deadline: WallTime) -> Self {
+        Self { shared: Arc::clone(&self.shared), patience: Patience::Until(deadline) }
     }
 
     /// Returns whether this is the last handle of the store. Dropping it closes the store and
@@ -181,14 +206,24 @@ impl RocksReader {
         self.db().cf_handle(family.name()).expect("opening names every family")
     }
 
+    fn read_options(&self) -> ReadOptions {
+        let mut options = ReadOptions::default();
+        match self.patience {
+            Patience::None => options.set_read_tier(ReadTier::BlockCache),
+            Patience::Until(deadline) => options.set_deadline(deadline.as_ms().saturating_mul(1_000)),
+            Patience::Unlimited => {}
+        }
+        options
+    }
+
     fn get<T>(
         &self,
         family: Family,
         key: impl AsRef<[u8]>,
         decode: impl FnOnce(&[u8]) -> Result<T, StoreError>,
     ) -> Result<Option<T>, StoreError> {
-        let value = self.db().get_pinned_cf(self.family(family), key).map_err(store_error)?;
-        value.map(|value| decode(&value)).transpose()
+        let value = self.db().get_pinned_cf_opt(self.family(family), key, &self.read_options());
+        value.map_err(read_error)?.map(|value| decode(&value)).transpose()
     }
 
     /// Visits up to `limit` entries within `bounds`, from one committed state.
@@ -199,7 +234,7 @@ impl RocksReader {
         limit: usize,
         mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        let mut options = ReadOptions::default();
+        let mut options = self.read_options();
         options.set_iterate_range(bounds);
         let mut iterator = self.db().raw_iterator_cf_opt(self.family(family), options);
         iterator.seek_to_first();
@@ -208,7 +243,7 @@ impl RocksReader {
             visit(key, value)?;
             iterator.next();
         }
-        iterator.status().map_err(store_error)
+        iterator.status().map_err(read_error)
     }
 
     /// The greatest key within `bounds`.
@@ -217,18 +252,18 @@ impl RocksReader {
         family: Family,
         bounds: impl IterateBounds,
     ) -> Result<Option<Vec<u8>>, StoreError> {
-        let mut options = ReadOptions::default();
+        let mut options = self.read_options();
         options.set_iterate_range(bounds);
         let mut iterator = self.db().raw_iterator_cf_opt(self.family(family), options);
         iterator.seek_to_last();
-        iterator.status().map_err(store_error)?;
+        iterator.status().map_err(read_error)?;
         Ok(iterator.key().map(<[u8]>::to_vec))
     }
 
     /// Iterates over a profile's titles after `after`, from the first one.
     fn iter_contents(&self, profile: &ProfileId, after: Option<&ContentId>) -> DBRawIterator<'_> {
         let Range { start, end } = keys::contents_after(profile, after);
-        let mut options = ReadOptions::default();
+        let mut options = self.read_options();
         options.set_iterate_upper_bound(end);
         let mut iterator = self.db().raw_iterator_cf_opt(self.family(Family::Titles), options);
         iterator.seek(start);
@@ -237,7 +272,7 @@ impl RocksReader {
 
     /// Iterates over all titles in a range of shards. The caller must seek first.
     pub(super) fn iter_shards(&self, shards: Range<u16>) -> DBRawIterator<'_> {
-        let mut options = ReadOptions::default();
+        let mut options = self.read_options();
         let Range { start, end } = keys::shard_range(shards);
         options.set_iterate_range(start..end);
         // A full scan would evict blocks that are read often.
@@ -259,7 +294,7 @@ impl RocksReader {
             }
             iterator.next();
         }
-        iterator.status().map_err(store_error)
+        iterator.status().map_err(read_error)
     }
 
     /// Decodes the registers of a title. A corrupt title has none.
@@ -321,11 +356,23 @@ impl RocksReader {
     }
 }
 
+fn read_error(error: rocksdb::Error) -> StoreError {
+    if matches!(error.kind(), ErrorKind::Incomplete | ErrorKind::TimedOut) {
+        StoreError::WouldBlock
+    } else {
+        store_error(error)
+    }
+}
+
 fn corrupt_title() -> StoreError {
     StoreError::Corrupt("a title failed its checksum".into())
 }
 
 impl Read for RocksReader {
+    fn may_block(&self) -> bool {
+        self.patience != Patience::None
+    }
+
     fn register(&self, key: &Key) -> Result<Option<Register>, StoreError> {
         Ok(get_slot(&self.title(&key.title)?, key.slot).cloned())
     }
@@ -350,7 +397,7 @@ impl Read for RocksReader {
             titles.push(keys::decode_title_key(key)?);
             iterator.next();
         }
-        iterator.status().map_err(store_error)?;
+        iterator.status().map_err(read_error)?;
         Ok(titles)
     }
 
@@ -362,14 +409,19 @@ impl Read for RocksReader {
     ) -> Result<Vec<TitleRegisters>, StoreError> {
         let mut titles = Vec::new();
         let mut count = 0;
-        if limit > 0 {
-            self.for_each_title(self.iter_contents(profile, after), &mut |title| {
-                count += title.registers.len();
-                titles.push(title);
-                if count >= limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-            })?;
+        if limit == 0 {
+            return Ok(titles);
         }
-        Ok(titles)
+        let visited = self.for_each_title(self.iter_contents(profile, after), &mut |title| {
+            count += title.registers.len();
+            titles.push(title);
+            if count >= limit { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
+        match visited {
+            // The caller continues after these titles, so they need not be decoded twice.
+            Err(StoreError::WouldBlock) if !titles.is_empty() => Ok(titles),
+            visited => visited.map(|()| titles),
+        }
     }
 
     fn visit_titles(
@@ -425,8 +477,92 @@ impl fmt::Debug for RocksReader {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
+    use playmark_core::crdt::Stamp;
+
     use super::*;
     use crate::RocksStore;
+
+    /// A wrong answer would be cached, and the title's next write would make it permanent.
+    #[test]
+    fn nonblocking_or_overdue_reader_answers_like_a_blocking_one_or_not_at_all() {
+        let overdue = |reader: &RocksReader| reader.with_deadline(WallTime::from_ms(1));
+        for make_impatient in [RocksReader::nonblocking, overdue] {
+            let mut outcomes = compare_readers(RocksOptions::default().open_files, make_impatient);
+            // With so few files, most tables are closed.
+            outcomes.extend(compare_readers(20, make_impatient));
+            assert_eq!(outcomes.len(), 6, "each kind of read must both succeed and fail: {outcomes:?}");
+        }
+    }
+
+    /// Returns which kinds of read have succeeded without blocking, and which have failed.
+    fn compare_readers(
+        open_files: u16,
+        make_impatient: fn(&RocksReader) -> RocksReader,
+    ) -> BTreeSet<(&'static str, bool)> {
+        const TITLES: usize = 1_200;
+        let profile = ProfileId::parse("ada").unwrap();
+        let title = |number: usize| TitleId::parse("ada", &format!("{number:04}")).unwrap();
+        // Few of the blocks fit into the cache.
+        let options = RocksOptions { block_cache_bytes: 512 * 1024, open_files, ..RocksOptions::default() };
+        let directory = tempfile::TempDir::new().unwrap();
+        let blocking = RocksStore::open(directory.path(), options).unwrap().share_reader();
+        let family = blocking.family(Family::Titles);
+        blocking.db().set_options_cf(family, &[("disable_auto_compactions", "true")]).unwrap();
+        let write = |numbers: &mut dyn Iterator<Item = usize>, value: Option<u8>| {
+            let mut written = WriteBatch::default();
+            for title in numbers.map(title) {
+                let key = title.key(Slot::FIRST);
+                let register =
+                    |byte| Register::new(&key, Stamp::default(), Dot::default(), vec![byte; 1_000].into());
+                blocking.put_title(
+                    &mut written,
+                    &title,
+                    value.map(|byte| (key.slot, register(byte))).as_slice(),
+                );
+            }
+            blocking.db().write(written).unwrap();
+            blocking.db().flush_cf(family).unwrap();
+        };
+        // Twelve tables in the last level, below one that replaces titles and one that deletes some.
+        for first in (0..TITLES).step_by(100) {
+            write(&mut (first..first + 100), Some(1));
+            let [start, end] = [first, first + 99].map(|number| keys::encode_title_key(&title(number)));
+            blocking.db().compact_range_cf(family, Some(start), Some(end));
+        }
+        write(&mut (0..TITLES).step_by(7), Some(2));
+        write(&mut (0..TITLES).step_by(5), None);
+
+        let impatient = make_impatient(&blocking);
+        let mut outcomes = BTreeSet::new();
+        for step in 0..600 {
+            // Short steps find cached blocks, and every eighth step jumps to others.
+            let title = title((step / 8 * 431 + step % 8 * 11) % TITLES);
+            let read = impatient.title(&title);
+            let scan = impatient.titles_with_registers(&profile, Some(&title.content), 40);
+            let keys = impatient.titles(&profile, Some(&title.content), 40);
+            outcomes.extend([("title", read.is_ok()), ("scan", scan.is_ok()), ("keys", keys.is_ok())]);
+            if let Some(read) = unless_blocked(read) {
+                assert_eq!(read, blocking.title(&title).unwrap());
+            }
+            let expected = blocking.titles_with_registers(&profile, Some(&title.content), 40).unwrap();
+            if let Some(scan) = unless_blocked(scan) {
+                assert!(
+                    expected.starts_with(&scan) && scan.is_empty() == expected.is_empty(),
+                    "after {title}"
+                );
+            }
+            if let Some(keys) = unless_blocked(keys) {
+                assert!(keys.iter().eq(expected.iter().map(|it| &it.title)), "after {title}");
+            }
+        }
+        outcomes
+    }
+
+    fn unless_blocked<T>(result: Result<T, StoreError>) -> Option<T> {
+        (!matches!(result, Err(StoreError::WouldBlock))).then(|| result.unwrap())
+    }
 
     #[test]
     fn backlog_shows_a_write_stall() {

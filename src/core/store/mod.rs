@@ -51,6 +51,11 @@ pub type SharedRegisters = Arc<[(Slot, Register)]>;
 /// Corrupt titles count as absent. So they are never merged, served or fed, and a peer's copy
 /// can replace them.
 pub trait Read {
+    /// Whether a read may wait for the disk. If not, it fails with [`StoreError::WouldBlock`] instead.
+    fn may_block(&self) -> bool {
+        true
+    }
+
     /// The register under `key`.
     fn register(&self, key: &Key) -> Result<Option<Register>, StoreError>;
 
@@ -74,8 +79,8 @@ pub trait Read {
 
     /// Like [`Self::titles`], with the registers of each title, ordered by slot.
     ///
-    /// `limit` counts registers, because a title can have one or hundreds. The list ends with the title that
-    /// reaches the limit, so only an empty list shows the end of the profile.
+    /// `limit` counts registers, because a title can have one or hundreds. The list ends at the latest with
+    /// the title that reaches the limit, so only an empty list shows the end of the profile.
     ///
     /// Each title is from one committed state, but two titles may be from different ones.
     fn titles_with_registers(
@@ -165,6 +170,9 @@ pub enum StoreError {
     /// The directory has other content or another format, or denies access. An operator must act.
     #[error("cannot open the store: {0}")]
     CannotOpen(String),
+    /// The data is not in memory, and the reader [may not block](Read::may_block) or is past its deadline.
+    #[error("the read would wait for the disk")]
+    WouldBlock,
 }
 
 impl From<io::Error> for StoreError {

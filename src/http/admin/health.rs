@@ -62,7 +62,7 @@ pub(crate) struct ReadsQuery {
     path = "/readyz/reads",
     tag = "operations",
     summary = "Check that the node accepts reads",
-    description = "Succeeds even if the node is rejecting writes because of a full or hung disk or a wrong \
+    description = "Succeeds even if the node is rejecting writes because of a full disk, slow syncs or a wrong \
         clock, or accepts only session tokens and static keys because the issuer's keys are missing.",
     params(ReadsQuery),
     responses((status = 200, description = "The node is ready.", content_type = "text/plain", body = String)),

@@ -160,7 +160,7 @@ metrics! {
     "playmark_driver_busy_seconds_total" counter ""
         "time the driver spent in turns; a rate of 1 means the node is at capacity"
         |s| one(s.app.node.operator().driver_busy().as_secs_f64());
-    "playmark_driver_stalled_seconds" gauge "" "how long the driver has been stalled or syncs have been slow, otherwise 0"
+    "playmark_driver_stalled_seconds" gauge "" "how long the driver has been stalled, a read stuck or syncs slow, otherwise 0"
         |s| one(seconds(s.status.stalled.as_ref().map_or(0, |stall| stall.duration_ms)));
     "playmark_storage_bytes" gauge "" "size of the store on disk"
         |s| count_if_known(s.app.node.operator().storage_bytes());
@@ -170,6 +170,8 @@ metrics! {
         |s| s.backlog.map(|backlog| one(backlog.stalled_for.as_secs_f64())).unwrap_or_default();
     "playmark_storage_pending_compaction_bytes" gauge "" "RocksDB's estimate of the bytes that compactions still have to rewrite"
         |s| count_if_known(s.backlog.map(|backlog| backlog.pending_compaction_bytes));
+    "playmark_disk_reads_queued" gauge "kind" "reads of a `title` or for a `scan` that are waiting for a reader thread"
+        |s| queued_reads(s.app);
     "playmark_disk_free_bytes" gauge "" "free space on the store's disk"
         |s| count_if_known(s.app.node.health().disk_free_bytes);
     "playmark_disk_full" gauge ""
@@ -260,7 +262,7 @@ fn write_histograms(app: &App, text: &mut String) {
         "time from a player's request to the start of the response, excluding waits for `after` or a cursor";
     describe(text, name, "histogram", meaning);
     app.metrics.latency.write(name, text);
-    let Counters { commits, syncs, .. } = app.node.counters();
+    let Counters { commits, syncs, title_reads, scan_reads, .. } = app.node.counters();
     for (name, meaning, histogram) in [
         ("playmark_commit_duration_seconds", "time taken to commit all queued writes", commits),
         ("playmark_sync_duration_seconds", "time taken to sync to disk", syncs),
@@ -268,6 +270,10 @@ fn write_histograms(app: &App, text: &mut String) {
         describe(text, name, "histogram", meaning);
         histogram.write(name, text, "");
     }
+    let name = "playmark_disk_read_duration_seconds";
+    describe(text, name, "histogram", "time that requests waited for data that was not in memory, per read");
+    title_reads.write(name, text, r#"kind="title""#);
+    scan_reads.write(name, text, r#"kind="scan""#);
 }
 
 fn describe(text: &mut String, name: &str, kind: &str, meaning: &str) {
@@ -370,6 +376,14 @@ fn closed_connections<'a>(counts: &Counts) -> Vec<Point<'a>> {
         (vec!["address-limit"], to_f64(over_address.total())),
         (vec!["server-limit"], to_f64(over_server.total())),
         (vec!["stalled"], to_f64(stalled.total())),
+    ]
+}
+
+fn queued_reads<'a>(app: &App) -> Vec<Point<'a>> {
+    let operator = app.node.operator();
+    vec![
+        (vec!["title"], to_f64(operator.queued_title_reads() as u64)),
+        (vec!["scan"], to_f64(operator.queued_scan_reads() as u64)),
     ]
 }
 

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use playmark_node::{ReadError, Readiness, WriteError};
+use playmark_node::{ReadError, Readiness, StallCause, WriteError};
 
 use crate::{problems::Problem, server::App};
 
@@ -32,6 +32,8 @@ pub(super) enum Refusal {
     Starting,
     /// The node is draining or shutting down.
     ShuttingDown,
+    /// A read of the disk hangs. The node still answers what it has in memory.
+    ReadStuck,
     /// The node cannot verify the tokens of the issuer.
     NoIssuerKeys,
     /// The node's peers agree that its clock is off by this number of milliseconds.
@@ -87,6 +89,10 @@ impl Refusal {
         if !node.is_ready() {
             return Some(Self::Reopening);
         }
+        let stall = node.operator().stall();
+        if stall.is_some_and(|stall| stall.cause == StallCause::Read) {
+            return Some(Self::ReadStuck);
+        }
         if app.guard.auth.as_ref().is_some_and(|auth| auth.lacks_issuer_keys()) {
             return Some(Self::NoIssuerKeys);
         }
@@ -99,7 +105,7 @@ impl Refusal {
         if health.is_disk_full {
             return Some(Self::DiskFull);
         }
-        node.operator().stall().map(|_| Self::Stalled)
+        stall.map(|_| Self::Stalled)
     }
 
     pub(super) fn refused(&self, app: &App) -> Refused {
@@ -110,7 +116,8 @@ impl Refusal {
             | Self::Reopening
             | Self::WrongCells(_)
             | Self::Starting
-            | Self::ShuttingDown => Refused::All,
+            | Self::ShuttingDown
+            | Self::ReadStuck => Refused::All,
             Self::NoIssuerKeys => Refused::AccessTokens,
             // By its clock, valid tokens have expired, or are not valid yet.
             Self::WrongClock(_) if app.guard.auth.as_ref().is_some_and(|auth| auth.verifies_tokens()) => {
@@ -134,6 +141,7 @@ impl Refusal {
             Self::WrongCells(problem) => format!("is rejecting all requests: {problem}"),
             Self::Starting => "is starting".to_owned(),
             Self::ShuttingDown => "is shutting down".to_owned(),
+            Self::ReadStuck => "is failing requests because its disk is not answering reads".to_owned(),
             Self::NoIssuerKeys => "is rejecting access tokens until it gets the issuer's keys".to_owned(),
             Self::WrongClock(offset_ms) => {
                 format!("is rejecting writes because its clock is off by {offset_ms} ms")
@@ -161,6 +169,7 @@ impl Refusal {
             Self::Reopening => "Check its disk.",
             Self::WrongCells(_) => "Correct its cells_file.",
             Self::Starting | Self::ShuttingDown => "Wait a few seconds.",
+            Self::ReadStuck => "Check its disk with `dmesg` and `iostat`.",
             Self::NoIssuerKeys => "Check the issuer and the network or proxy in between.",
             Self::WrongClock(_) => "Start the time service on its machine.",
             Self::FilesLost(_) => {
@@ -191,6 +200,7 @@ impl From<Refusal> for Problem {
                 Self::UNAVAILABLE.because("this node's files are missing or read-only; use another node")
             }
             Refusal::Starting
+            | Refusal::ReadStuck
             | Refusal::NoIssuerKeys
             | Refusal::WrongClock(_)
             | Refusal::DiskFull

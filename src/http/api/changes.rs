@@ -164,7 +164,7 @@ impl ChangePage {
         let mut slice = Slice::for_list(spans.len());
         for mut span in spans {
             loop {
-                let entries = app.node.changes().within(span, TAIL_ENTRIES_MAX)?;
+                let entries = app.node.changes().within(span, TAIL_ENTRIES_MAX).await?;
                 let is_last = entries.len() < TAIL_ENTRIES_MAX;
                 for (version, IndexEntry { key, .. }) in entries {
                     slice.yield_if_over().await;
@@ -176,9 +176,9 @@ impl ChangePage {
                     if key.title.profile.is_of_cell() {
                         continue;
                     }
-                    self.add_title(app, span.origin, &key, &up_to)?;
+                    self.add_title(app, span.origin, &key, &up_to).await?;
                     if Instant::now() >= deadline {
-                        return self.end_early(app, key.title);
+                        return self.end_early(app, key.title).await;
                     }
                 }
                 if is_last {
@@ -191,7 +191,7 @@ impl ChangePage {
         Ok(())
     }
 
-    fn add_title(
+    async fn add_title(
         &mut self,
         app: &App,
         origin: Origin,
@@ -208,7 +208,7 @@ impl ChangePage {
             self.push_line(app, title.clone(), ChangedData::whole_profile(&title.profile));
             return Ok(());
         }
-        let state = self.read_title(app, title)?;
+        let state = self.read_title(app, title).await?;
         let mut is_new = false;
         // The rest of the log may have another register of the title, which then reports it.
         let mut due = VersionVector::default();
@@ -231,13 +231,13 @@ impl ChangePage {
         Ok(())
     }
 
-    fn read_title(&mut self, app: &App, title: &TitleId) -> Result<TitleState, ReadError> {
+    async fn read_title(&mut self, app: &App, title: &TitleId) -> Result<TitleState, ReadError> {
         if let Some((profile, state)) = &self.last_profile
             && *profile == title.profile
         {
-            return app.node.profiles().title_with_profile(title, state);
+            return app.node.profiles().title_with_profile(title, state).await;
         }
-        let state = app.node.profiles().title(title)?;
+        let state = app.node.profiles().title(title).await?;
         self.last_profile = Some((title.profile.clone(), state.profile.clone()));
         Ok(state)
     }
@@ -246,11 +246,11 @@ impl ChangePage {
     ///
     /// Consumers take an empty page for the end of the feed. So such a page reports the title anyway, which at
     /// worst repeats its state.
-    fn end_early(&mut self, app: &App, title: TitleId) -> Result<(), ReadError> {
+    async fn end_early(&mut self, app: &App, title: TitleId) -> Result<(), ReadError> {
         if !self.lines.is_empty() {
             return Ok(());
         }
-        let state = app.node.profiles().title(&title)?;
+        let state = app.node.profiles().title(&title).await?;
         // The id of a title that is gone must not return to the consumer's copy.
         let change = if title.is_profile_entry() || state.registers.is_empty() {
             ChangedData::whole_profile(&title.profile)

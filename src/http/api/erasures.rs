@@ -120,7 +120,7 @@ pub(crate) async fn erase_series(
     path: PathParameters,
     durability: DurabilityLevel,
 ) -> Result<Response, Problem> {
-    let (profile, series) = parse_series_path(&app, &path)?;
+    let (profile, series) = parse_series_path(&app, &path).await?;
     scan_and_erase(&app, &auth, &profile, ErasureTarget::Series(series), durability).await
 }
 

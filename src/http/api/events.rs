@@ -171,7 +171,10 @@ impl EventSource for EventStream {
                 StreamState::Following => self.send_due(&mut piece).await,
             };
             if let Err(error) = result {
-                tracing::error!(%error, "cannot read store: event stream ended");
+                // An overloaded disk would otherwise log a line for each of thousands of streams.
+                if !matches!(error, ReadError::Overloaded | ReadError::TimedOut) {
+                    tracing::error!(%error, "cannot read store: event stream ended");
+                }
                 return None;
             }
         }
@@ -224,13 +227,13 @@ impl EventStream {
     ) -> Result<(), ReadError> {
         let _reading = self.app.guard.limits.locks.read_piece(&self.viewer).await;
         next_slice().await;
-        if after.is_none() && titles_to_scan(&self.app, &self.profile, Some(&since))?.is_none() {
+        if after.is_none() && titles_to_scan(&self.app, &self.profile, Some(&since)).await?.is_none() {
             self.reset(piece);
             return Ok(());
         }
-        let titles = self.app.node.profiles().titles(&self.profile, after.as_ref(), 1)?;
+        let titles = self.app.node.profiles().titles(&self.profile, after.as_ref(), 1).await?;
         for title in &titles {
-            self.send_title(title, &since, piece)?;
+            self.send_title(title, &since, piece).await?;
         }
         self.state = match titles.into_iter().last() {
             Some(last) => StreamState::Scanning { since, after: Some(last.content) },
@@ -256,7 +259,7 @@ impl EventStream {
                 self.reset(piece);
             }
             let title = TitleId { profile: self.profile.clone(), content: waiting.content };
-            self.send_title(&title, &waiting.before, piece)?;
+            self.send_title(&title, &waiting.before, piece).await?;
         }
         if !piece.is_empty() {
             return Ok(());
@@ -277,13 +280,15 @@ impl EventStream {
     }
 
     /// Sends the current state of a title, unless the client has it or `before` covers it.
-    fn send_title(
+    async fn send_title(
         &mut self,
         title: &TitleId,
         before: &VersionVector,
         piece: &mut Vec<u8>,
     ) -> Result<(), ReadError> {
-        let snapshot = TitleSnapshot::read(&self.app, title)?;
+        // Before the read, so that the cursor does not cover an erasure that comes while the read waits for the disk.
+        let delivered = self.delivered();
+        let snapshot = TitleSnapshot::read(&self.app, title).await?;
         if self.sent_events.was_sent(snapshot.event_hash) || snapshot.is_covered_by(before) {
             return Ok(());
         }
@@ -291,7 +296,7 @@ impl EventStream {
         piece.extend_from_slice(b"event: resume\ndata: ");
         serde_json::to_writer(&mut *piece, &snapshot.event).expect("a response can be encoded as JSON");
         piece.push(b'\n');
-        self.write_cursor(piece);
+        self.write_id(&delivered, piece);
         Ok(())
     }
 
@@ -309,13 +314,21 @@ impl EventStream {
         self.write_cursor(piece);
     }
 
-    /// Writes the cursor, and ends the event or comment.
+    /// Writes the current cursor, and ends the event or comment.
     fn write_cursor(&self, piece: &mut Vec<u8>) {
-        let delivered = match &self.state {
+        self.write_id(&self.delivered(), piece);
+    }
+
+    /// The vector up to which the stream has taken all changes.
+    fn delivered(&self) -> Arc<VersionVector> {
+        match &self.state {
             StreamState::Scanning { since, .. } => Arc::clone(since),
             StreamState::Opening(_) | StreamState::Following => self.subscription.delivered(),
-        };
-        let id = self.app.node.changes().cursor(&delivered, self.sent_events.hashes()).encode();
+        }
+    }
+
+    fn write_id(&self, delivered: &VersionVector, piece: &mut Vec<u8>) {
+        let id = self.app.node.changes().cursor(delivered, self.sent_events.hashes()).encode();
         piece.extend_from_slice(format!("id: {id}\n\n").as_bytes());
     }
 }

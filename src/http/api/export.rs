@@ -205,7 +205,7 @@ pub(crate) async fn export_profile(
     let profile = parse_profile(path.get("profile")?)?;
     wait_for_cursor(&app, query?.cursor.as_deref()).await?;
     // After the wait, because the awaited changes may close the account.
-    check_open(&app, &profile)?;
+    check_open(&app, &profile).await?;
     let viewer = Viewer::new(&auth, &profile);
     // A client that reads slowly keeps a piece in memory, whose last title can be as large again.
     let memory = app.budget.reserve(Some(viewer.clone()), 2 * EXPORT_PIECE_BYTES)?;
@@ -221,7 +221,7 @@ pub(crate) async fn export_profile(
     };
     // Reads the first piece now, while an error can still set the status.
     next_slice().await;
-    let first = Some(lines.read_piece()?);
+    let first = Some(lines.read_piece().await?);
     // A later error closes the connection without an end, which the client notices.
     let pieces = unfold((first, lines), async |(first, mut lines)| {
         let piece = match first {
@@ -276,23 +276,23 @@ impl ExportStream {
         }
         let _reading = self.app.guard.limits.locks.read_piece(&self.viewer).await;
         next_slice().await;
-        let piece = self.read_piece();
+        let piece = self.read_piece().await;
         if piece.is_err() {
             self.section = Section::End;
         }
         Some(piece)
     }
 
-    fn read_piece(&mut self) -> Result<Bytes, Problem> {
+    async fn read_piece(&mut self) -> Result<Bytes, Problem> {
         let mut piece = Vec::new();
         if self.section == Section::Profile {
-            write_line(&mut piece, &ExportedProfile::read(&self.app, &self.profile)?);
+            write_line(&mut piece, &ExportedProfile::read(&self.app, &self.profile).await?);
             self.section = Section::Titles;
         }
         let node = &self.app.node;
         let after = self.after.as_ref();
-        let state = node.profiles().profile_state(&self.profile)?;
-        let titles = node.profiles().titles_with_state(&self.profile, after, SLICE_REGISTERS, &state)?;
+        let state = node.profiles().profile_state(&self.profile).await?;
+        let titles = node.profiles().titles_with_state(&self.profile, after, SLICE_REGISTERS, &state).await?;
         let is_complete = titles.is_empty();
         let mut titles = titles.into_iter();
         while piece.len() < EXPORT_PIECE_BYTES
@@ -318,9 +318,9 @@ fn write_line(piece: &mut Vec<u8>, line: &impl Serialize) {
 }
 
 impl ExportedProfile {
-    fn read(app: &App, profile: &ProfileId) -> Result<Self, ReadError> {
+    async fn read(app: &App, profile: &ProfileId) -> Result<Self, ReadError> {
         let TitleState { registers, profile: scope, .. } =
-            app.node.profiles().title(&profile.profile_entry())?;
+            app.node.profiles().title(&profile.profile_entry()).await?;
         Ok(Self {
             profile: profile.as_str().to_owned(),
             exported_ms: app.node.now().wall.as_ms(),

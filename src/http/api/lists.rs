@@ -145,7 +145,7 @@ pub(crate) async fn list_continue_watching(
         Some(_) => return Err(Problem::invalid("group", "must be `series` or `none`")),
     };
     let _reading = app.guard.limits.locks.read(&auth, &list.profile).await?;
-    let mut scan = app.node.profiles().scan(&list.profile)?;
+    let mut scan = app.node.profiles().scan(&list.profile).await?;
     let entries = read_entries(&app, &mut scan).await?;
     let mut items = continue_watching(entries, grouping, &list.filter).into_iter();
     let mut page = list.start_page();
@@ -177,10 +177,10 @@ pub(crate) async fn get_series(
     ignored: IgnoredNames,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let (profile, series) = parse_series_path(&app, &path)?;
+    let (profile, series) = parse_series_path(&app, &path).await?;
     let _reading = app.guard.limits.locks.read(&auth, &profile).await?;
     let warnings = Warnings::new(&app, &ignored);
-    let mut scan = app.node.profiles().scan(&profile)?;
+    let mut scan = app.node.profiles().scan(&profile).await?;
     let entries = read_entries(&app, &mut scan).await?;
     let progress = series_progress(entries, &series);
     next_slice().await;
@@ -209,7 +209,7 @@ pub(crate) async fn list_history(
     list: PageRequest,
 ) -> Result<Response, Problem> {
     let _reading = app.guard.limits.locks.read(&auth, &list.profile).await?;
-    let mut scan = app.node.profiles().scan(&list.profile)?;
+    let mut scan = app.node.profiles().scan(&list.profile).await?;
     let mut page = list.start_page();
     visit_titles(&mut scan, |content, title| {
         let item = HistoryItem::from_title(content, title);
@@ -239,7 +239,7 @@ pub(crate) async fn list_plays(
     let Query(PlayedQuery { from_ms, to_ms }) = query?;
     let played_in = check_time_range(from_ms, to_ms)?;
     let _reading = app.guard.limits.locks.read(&auth, &list.profile).await?;
-    let mut scan = app.node.profiles().scan(&list.profile)?;
+    let mut scan = app.node.profiles().scan(&list.profile).await?;
     let mut page = list.start_page();
     visit_titles(&mut scan, |content, title| {
         let mut ends = EndItem::from_title(&content, title);

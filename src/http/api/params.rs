@@ -56,8 +56,8 @@ pub(crate) struct DurabilityQuery {
 ///
 /// # Errors
 /// [`Problem::ERASED`], or a failure of the store.
-pub(super) fn check_open(app: &App, profile: &ProfileId) -> Result<(), Problem> {
-    Ok(app.node.profiles().profile_state(profile)?.check_open()?)
+pub(super) async fn check_open(app: &App, profile: &ProfileId) -> Result<(), Problem> {
+    Ok(app.node.profiles().profile_state(profile).await?.check_open()?)
 }
 
 /// The profile in the path, unless it is closed.
@@ -67,7 +67,7 @@ impl FromRequestParts<App> for ProfileId {
     async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, Problem> {
         let Ok(path) = PathParameters::from_request_parts(parts, app).await;
         let profile = parse_profile(path.get("profile")?)?;
-        check_open(app, &profile)?;
+        check_open(app, &profile).await?;
         Ok(profile)
     }
 }
@@ -78,7 +78,7 @@ impl FromRequestParts<App> for TitleId {
     async fn from_request_parts(parts: &mut Parts, app: &App) -> Result<Self, Problem> {
         let Ok(path) = PathParameters::from_request_parts(parts, app).await;
         let title = parse_title(path.get("profile")?, path.get("content")?)?;
-        check_open(app, &title.profile)?;
+        check_open(app, &title.profile).await?;
         Ok(title)
     }
 }
@@ -175,9 +175,12 @@ pub(super) fn parse_series(text: &str) -> Result<Series, Problem> {
 }
 
 /// The profile in a path, unless it is closed, and the series.
-pub(super) fn parse_series_path(app: &App, path: &PathParameters) -> Result<(ProfileId, Series), Problem> {
+pub(super) async fn parse_series_path(
+    app: &App,
+    path: &PathParameters,
+) -> Result<(ProfileId, Series), Problem> {
     let series = parse_series(path.get("series")?)?;
     let profile = parse_profile(path.get("profile")?)?;
-    check_open(app, &profile)?;
+    check_open(app, &profile).await?;
     Ok((profile, series))
 }

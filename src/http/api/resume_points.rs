@@ -84,7 +84,7 @@ pub(crate) async fn get_resume_point(
     let mut warnings = Warnings::new(&app, &ignored);
     warnings.stale |= lacks_write;
 
-    let current = app.node.profiles().title(&title)?;
+    let current = app.node.profiles().title(&title).await?;
     let point = current.resume();
     let mut view = ResumeView::from_state(&app, &title, &current, &point);
     view.warnings = warnings;
@@ -131,7 +131,7 @@ pub(crate) async fn batch_get_resume_points(
     let _reading = app.guard.limits.locks.read(&auth, &profile).await?;
     let rights = auth.rights(&profile);
     let warnings = Warnings::new(&app, &ignored);
-    let scope = app.node.profiles().profile_state(&profile)?;
+    let scope = app.node.profiles().profile_state(&profile).await?;
     let mut response = BatchGetResponse { resume_points: Vec::new(), missing: Vec::new(), warnings };
     let mut seen = BTreeSet::new();
     let mut meter = app.node.profiles().start_read();
@@ -143,7 +143,7 @@ pub(crate) async fn batch_get_resume_points(
         meter.wait_if_large().await;
         slice.yield_if_over().await;
         let title = TitleId { profile: profile.clone(), content };
-        let state = app.node.profiles().title_with_profile(&title, &scope)?;
+        let state = app.node.profiles().title_with_profile(&title, &scope).await?;
         meter.add(&state);
         let Some(mut view) = ResumeView::if_any(&app, &title, &state.resume()) else {
             response.missing.push(title.content.into());
@@ -197,7 +197,7 @@ pub(crate) async fn open_session(
     let OpenSession { profile: Profile(profile), content: Content(content), live, row, .. } = request;
     auth.require_profile(&[Scope::Play], &profile)?;
     let is_promoted = app.node.profiles().promote_for_read(&profile).await;
-    check_open(&app, &profile)?;
+    check_open(&app, &profile).await?;
     let title = TitleId { profile, content };
     let device = request.device.map(Into::into);
     let series = request.series.map(Into::into);
@@ -206,7 +206,7 @@ pub(crate) async fn open_session(
 
     let mut warnings = Warnings::new(&app, &ignored);
     warnings.stale |= !is_promoted;
-    let state = app.node.profiles().title(&title)?;
+    let state = app.node.profiles().title(&title).await?;
     let claims =
         Claims { series, incognito, live, row, ..new_claims(&app, title, device, Rights::ALL, &state) };
     let point = state.resume();

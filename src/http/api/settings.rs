@@ -43,7 +43,7 @@ pub(crate) async fn get_settings(
     profile: ProfileId,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    Ok(etag::respond_conditionally(&headers, &build_view(&app, &profile)?))
+    Ok(etag::respond_conditionally(&headers, &build_view(&app, &profile).await?))
 }
 
 #[utoipa::path(
@@ -66,11 +66,12 @@ pub(crate) async fn update_settings(
 ) -> Result<Response, Problem> {
     let _admitted = app.guard.limits.writes.admit(&auth, &profile, 1)?;
     let receipt = app.ingest().change_settings(&profile, &Settings::from(body), durability).await?;
-    Ok((write_headers(receipt.dot, receipt.durability), Json(build_view(&app, &profile)?)).into_response())
+    Ok((write_headers(receipt.dot, receipt.durability), Json(build_view(&app, &profile).await?))
+        .into_response())
 }
 
-fn build_view(app: &App, profile: &ProfileId) -> Result<SettingsView, Problem> {
+async fn build_view(app: &App, profile: &ProfileId) -> Result<SettingsView, Problem> {
     let effective =
-        EffectiveSettings::new(&app.node.profiles().profile_state(profile)?.settings, &app.policy);
+        EffectiveSettings::new(&app.node.profiles().profile_state(profile).await?.settings, &app.policy);
     Ok(SettingsView { profile: profile.as_str().to_owned(), effective })
 }

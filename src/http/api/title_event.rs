@@ -49,17 +49,17 @@ pub(super) fn parse_cursor(text: &str) -> Result<ChangeCursor, Problem> {
 ///
 /// Returns `None` if the client must read the whole profile again, because a change concerns all titles,
 /// or there are too many to scan.
-pub(super) fn titles_to_scan(
+pub(super) async fn titles_to_scan(
     app: &App,
     profile: &ProfileId,
     received: Option<&VersionVector>,
 ) -> Result<Option<Vec<TitleId>>, ReadError> {
-    let entry = app.node.profiles().title(&profile.profile_entry())?;
+    let entry = app.node.profiles().title(&profile.profile_entry()).await?;
     let mut dots = entry.registers.iter().map(|(_, register)| register.dot);
     if received.is_some_and(|received| dots.any(|dot| !received.covers(dot))) {
         return Ok(None);
     }
-    let titles = app.node.profiles().titles(profile, None, RECONNECT_TITLES_MAX + 1)?;
+    let titles = app.node.profiles().titles(profile, None, RECONNECT_TITLES_MAX + 1).await?;
     Ok(Some(titles).filter(|titles| titles.len() <= RECONNECT_TITLES_MAX))
 }
 
@@ -74,8 +74,8 @@ pub(super) struct TitleSnapshot {
 }
 
 impl TitleSnapshot {
-    pub(super) fn read(app: &App, id: &TitleId) -> Result<Self, ReadError> {
-        let title = app.node.profiles().title(id)?;
+    pub(super) async fn read(app: &App, id: &TitleId) -> Result<Self, ReadError> {
+        let title = app.node.profiles().title(id).await?;
         let mut event = ResumeView::from_state(app, id, &title, &title.resume());
         // Ignore which node accepted the write: a retry elsewhere may change only that.
         let dot = event.dot.take();

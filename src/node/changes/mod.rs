@@ -13,11 +13,10 @@ pub(super) use tail::follow_changes;
 use playmark_core::{
     crdt::{IndexEntry, ProfileId, Span, Version, VersionVector},
     playback::SessionId,
-    store::Read,
 };
 use tokio::time::timeout;
 
-use crate::{COVERED_TIMEOUT, Handle, ReadError};
+use crate::{COVERED_TIMEOUT, Handle, ReadError, reads::pool::ReadKind};
 
 /// The part of a node for clients that follow changes.
 #[derive(Clone, Copy, Debug)]
@@ -70,7 +69,7 @@ impl Changes<'_> {
     }
 
     /// Returns the first `limit` changes within a span, from committed state.
-    pub fn within(&self, span: Span, limit: usize) -> Result<Vec<(Version, IndexEntry)>, ReadError> {
-        self.node.read(|store| store.changes(span, limit))
+    pub async fn within(&self, span: Span, limit: usize) -> Result<Vec<(Version, IndexEntry)>, ReadError> {
+        self.node.read(ReadKind::Scan, move |store| store.changes(span, limit)).await
     }
 }

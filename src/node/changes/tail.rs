@@ -39,17 +39,17 @@
 //! - A broadcast of every change: ten thousand devices wake up for one.
 //! - Sequence numbers per node: no other node understands them.
 
-use std::{sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use playmark_core::{
     crdt::{Span, Version, VersionVector},
     store::{Read, StoreError},
 };
-use tokio::{sync::watch, task::yield_now, time::sleep};
+use tokio::{sync::watch, task::spawn_blocking, time::sleep};
 
 use super::subscribers::Subscribers;
 
-/// Maximum number of index entries that are read before other tasks run: under 1 ms of work.
+/// Maximum number of index entries in one read: under 1 ms of work.
 pub const TAIL_ENTRIES_MAX: usize = 256;
 
 /// How long changes are collected before a round. Viewers do not notice it, and at a thousand turns
@@ -61,7 +61,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Follows the vector until the driver ends or the node shuts down. Subscribers stay for the next
 /// incarnation.
-pub(crate) async fn follow_changes<S: Read>(
+pub(crate) async fn follow_changes<S: Read + Clone + Send + 'static>(
     subscribers: Arc<Subscribers>,
     store: S,
     mut vector: watch::Receiver<VersionVector>,
@@ -86,24 +86,33 @@ pub(crate) async fn follow_changes<S: Read>(
 }
 
 /// Notifies subscribers of all changes from the start of a span to the end of the index.
-async fn notify_subscribers<S: Read>(
-    subscribers: &Subscribers,
+async fn notify_subscribers<S: Read + Clone + Send + 'static>(
+    subscribers: &Arc<Subscribers>,
     store: &S,
     span: Span,
 ) -> Result<(), StoreError> {
-    let mut rest = Span { up_to: Version::from_u64(u64::MAX), ..span };
-    loop {
-        let entries = store.changes(rest, TAIL_ENTRIES_MAX)?;
-        let is_last = entries.len() < TAIL_ENTRIES_MAX;
-        if let Some((last, _)) = entries.last() {
-            rest.after = *last;
-        }
-        subscribers.notify(store, entries.iter().map(|(_, entry)| &entry.key))?;
-        if is_last {
-            return Ok(());
-        }
-        yield_now().await;
+    let mut rest = Some(Span { up_to: Version::from_u64(u64::MAX), ..span });
+    while let Some(span) = rest {
+        let subscribers = Arc::clone(subscribers);
+        let store = store.clone();
+        // The runtime's own threads accept connections, so they must not wait for the disk.
+        let step = spawn_blocking(move || notify_of_next_entries(&subscribers, &store, span));
+        // The step fails only if the runtime shuts down.
+        rest = step.await.map_err(io::Error::from)??;
     }
+    Ok(())
+}
+
+/// Notifies subscribers of the first changes in a span. Returns the rest of the span, if it may have more.
+fn notify_of_next_entries(
+    subscribers: &Subscribers,
+    store: &dyn Read,
+    span: Span,
+) -> Result<Option<Span>, StoreError> {
+    let entries = store.changes(span, TAIL_ENTRIES_MAX)?;
+    subscribers.notify(store, entries.iter().map(|(_, entry)| &entry.key))?;
+    let last = entries.last().filter(|_| entries.len() == TAIL_ENTRIES_MAX);
+    Ok(last.map(|&(after, _)| Span { after, ..span }))
 }
 
 #[cfg(test)]

@@ -37,7 +37,7 @@ impl Handle {
                 continue;
             }
             match self.promote(&due).await {
-                // The driver has stalled, and each further commit would wait as long.
+                // The driver or the disk has stalled, and each further commit would wait as long.
                 Err(WriteError::OutcomeUnknown) => return Err(WriteError::OutcomeUnknown),
                 promoted => result = result.and(promoted),
             }
@@ -51,14 +51,11 @@ impl Handle {
         let mut result = Ok(());
         // Use a single commit unless there are over twice as many entries as a sweep collects.
         for entries in entries.chunks(2 * COMMIT_ENTRIES) {
-            // A peer may have erased the title while this node was down.
-            if !self.health().readiness.is_some_and(Readiness::is_caught_up) {
-                return Err(WriteError::Restarting);
-            }
+            self.check_caught_up()?;
             let mut writes = Vec::with_capacity(2 * entries.len());
             let mut promoted = Vec::with_capacity(entries.len());
             for entry in entries {
-                match self.profiles().title(&entry.key().title) {
+                match self.profiles().title(&entry.key().title).await {
                     Ok(state) => writes.extend(entry.to_writes(&state)),
                     // The cell has no register that the entry could replace.
                     Err(ReadError::ForeignProfile) => {}
@@ -66,9 +63,17 @@ impl Handle {
                         result = Err(WriteError::Restarting);
                         continue;
                     }
+                    Err(ReadError::Overloaded) => {
+                        result = Err(WriteError::Full);
+                        continue;
+                    }
+                    // Each further read could wait as long.
+                    Err(ReadError::TimedOut) => return Err(WriteError::OutcomeUnknown),
                 }
                 promoted.push(entry);
             }
+            // The store may have been reopened while a read waited for the disk.
+            self.check_caught_up()?;
             if !writes.is_empty() {
                 self.write_at_once(writes).await?;
             }
@@ -78,6 +83,15 @@ impl Handle {
             }
         }
         result
+    }
+
+    /// A peer may have erased a title while this node was down, so it promotes only after it has caught up.
+    fn check_caught_up(&self) -> Result<(), WriteError> {
+        if self.health().readiness.is_some_and(Readiness::is_caught_up) {
+            Ok(())
+        } else {
+            Err(WriteError::Restarting)
+        }
     }
 
     pub(crate) fn deferrals(&self) -> &Deferrals {

@@ -104,6 +104,10 @@ pub struct Counters {
     pub commits: Histogram,
     /// Times of syncs, which make commits survive a power failure.
     pub syncs: Histogram,
+    /// Times of reads of one title that was not in memory, including the wait for a thread.
+    pub title_reads: Histogram,
+    /// Times of the steps of scans that were not in memory, including the wait for a thread.
+    pub scan_reads: Histogram,
     /// Heartbeats that were acknowledged, whether or not they changed anything.
     pub heartbeats: PerThreadCounter,
     /// Writes rejected because the queue was full.

@@ -1,5 +1,5 @@
 //! Whether the node can serve requests: it has caught up, its clock is right, its disk has free
-//! space and still has its files, it reads its links, and the driver responds.
+//! space and still has its files, it reads its links, and the driver and the disk respond.
 
 pub(crate) mod arrivals;
 mod counters;
@@ -25,8 +25,8 @@ use load::DriverLoad;
 use slow_disk::SyncTimer;
 pub(super) use slow_disk::probe_slow_disk;
 pub(super) use store_files::StoreFiles;
-pub use watchdog::{STALL_TIMEOUT, Stall};
-pub(super) use watchdog::{StallTimer, start_watchdog};
+pub(super) use watchdog::{ReadTimers, StallTimer, start_watchdog};
+pub use watchdog::{STALL_TIMEOUT, Stall, StallCause};
 
 use playmark_core::{
     crdt::{Monotonic, Now, WallTime},
@@ -47,6 +47,8 @@ pub(super) struct Health {
     pub(super) load: DriverLoad,
     /// Times each sync.
     pub(super) sync_timer: SyncTimer,
+    /// Times the reads of requests that need the disk.
+    pub(super) read_timers: ReadTimers,
 }
 
 /// What every request checks.
@@ -83,9 +85,12 @@ impl Health {
         self.gap.is_behind(now)
     }
 
-    /// Returns the turn that takes too long, or else the verdict on a slow disk.
+    /// Returns the stall that affects most requests: a stuck read, a turn that takes too long, or slow syncs.
     pub(super) fn stall(&self, now: Monotonic) -> Option<Stall> {
-        self.turn_timer.stall(now).or_else(|| self.sync_timer.stall(now))
+        self.read_timers
+            .stall(now)
+            .or_else(|| self.turn_timer.stall(now))
+            .or_else(|| self.sync_timer.stall(now))
     }
 
     /// Clears what belongs to an incarnation when it ends.

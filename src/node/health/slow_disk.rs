@@ -17,7 +17,7 @@ use playmark_core::{
 };
 use tokio::time::sleep;
 
-use super::{STALL_TIMEOUT, Stall};
+use super::{STALL_TIMEOUT, Stall, StallCause};
 use crate::{Handle, WriteError};
 
 /// Time for which a slow disk must be fast again. With a longer one, a single hiccup would page.
@@ -78,7 +78,7 @@ impl SyncTimer {
         let overdue =
             history.running_since.filter(|&began| history.previous + now.since(began) >= STALL_TIMEOUT);
         let since = history.slow_since.or(overdue)?;
-        Some(Stall { phase: DriverPhase::Syncing, duration: now.since(since) })
+        Some(Stall { cause: StallCause::Driver(DriverPhase::Syncing), duration: now.since(since) })
     }
 
     fn needs_probe(&self) -> bool {

@@ -1,4 +1,4 @@
-//! A watchdog that reports when the driver has stalled, or the disk is [slow](super::slow_disk).
+//! A watchdog that reports when the driver has stalled, a read is stuck, or the disk is [slow](super::slow_disk).
 //!
 //! A commit that hangs blocks the driver, and all writes wait. Only a separate thread can
 //! report that. The node is not ready meanwhile. If the disk responds again, the turn continues. If
@@ -12,7 +12,7 @@ use std::{
 
 use parking_lot::Mutex;
 use playmark_core::{crdt::Monotonic, driver::DriverPhase};
-use playmark_util::clock::Clock;
+use playmark_util::{clock::Clock, per_thread::PerThread};
 
 use super::Health;
 
@@ -26,13 +26,57 @@ const REPEATED_STALL_TIMEOUT: Duration = Duration::from_millis(100);
 /// Interval of the watchdog's checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A turn that takes too long, or a period of slow syncs.
+/// A turn or a read that takes too long, or a period of slow syncs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Stall {
-    /// The current phase.
-    pub phase: DriverPhase,
-    /// Time since the turn or the period began.
+    /// What takes too long.
+    pub cause: StallCause,
+    /// Time since the turn, the read or the period began.
     pub duration: Duration,
+}
+
+/// What a stalled node waits for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum StallCause {
+    /// The driver, in this phase.
+    Driver(DriverPhase),
+    /// A read for a request.
+    Read,
+}
+
+impl StallCause {
+    /// The name that operators see.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Driver(phase) => phase.as_str(),
+            Self::Read => "reading",
+        }
+    }
+}
+
+/// Times the current read of each reader thread.
+///
+/// Time in the queue does not count, a title takes a few blocks, and a scan has a deadline. So only the disk can
+/// cause a stall.
+#[derive(Debug, Default)]
+pub(crate) struct ReadTimers(PerThread<Mutex<Option<Monotonic>>>);
+
+impl ReadTimers {
+    /// Records that this thread begins a read.
+    pub(crate) fn start(&self, now: Monotonic) {
+        *self.0.local().lock() = Some(now);
+    }
+
+    /// Records the end of this thread's read.
+    pub(crate) fn stop(&self) {
+        *self.0.local().lock() = None;
+    }
+
+    /// Returns the oldest read if it takes too long.
+    pub(super) fn stall(&self, now: Monotonic) -> Option<Stall> {
+        let duration = now.since(self.0.all().filter_map(|since| *since.lock()).min()?);
+        (duration >= STALL_TIMEOUT).then_some(Stall { cause: StallCause::Read, duration })
+    }
 }
 
 /// Times turns.
@@ -73,12 +117,12 @@ impl StallTimer {
     }
 
     /// Returns the turn if it takes too long.
-    pub(super) fn stall(&self, now: Monotonic) -> Option<Stall> {
+    pub(crate) fn stall(&self, now: Monotonic) -> Option<Stall> {
         let timing = self.0.lock();
         let (phase, since) = timing.running?;
         let duration = now.since(since);
         let timeout = if timing.follows_stall { REPEATED_STALL_TIMEOUT } else { STALL_TIMEOUT };
-        (duration >= timeout).then_some(Stall { phase, duration })
+        (duration >= timeout).then_some(Stall { cause: StallCause::Driver(phase), duration })
     }
 }
 
@@ -101,9 +145,9 @@ fn run(health: &Weak<Health>, clock: Clock) {
 /// Logs a stall, logs it again each time its duration has doubled, and logs its end.
 fn report(stall: Option<Stall>, reported: &mut Duration) {
     match stall {
-        Some(Stall { phase, duration }) if duration >= *reported * 2 => {
+        Some(Stall { cause, duration }) if duration >= *reported * 2 => {
             *reported = duration;
-            tracing::error!(phase = phase.as_str(), ?duration, "{}", describe(phase));
+            tracing::error!(phase = cause.as_str(), ?duration, "{}", describe(cause));
         }
         None if !reported.is_zero() => {
             tracing::info!(duration = ?*reported, "stall ended");
@@ -113,13 +157,18 @@ fn report(stall: Option<Stall>, reported: &mut Duration) {
     }
 }
 
-const fn describe(phase: DriverPhase) -> &'static str {
-    match phase {
-        DriverPhase::Syncing => {
+const fn describe(cause: StallCause) -> &'static str {
+    match cause {
+        StallCause::Read => {
+            "disk is not answering reads: requests for data that is not in memory are failing"
+        }
+        StallCause::Driver(DriverPhase::Syncing) => {
             "disk is slow: pauses and commands are waiting for syncs; other heartbeats continue"
         }
-        DriverPhase::Committing => "driver stalled: all writes are blocked by an unresponsive disk",
-        DriverPhase::Staging | DriverPhase::Responding | DriverPhase::Sending => {
+        StallCause::Driver(DriverPhase::Committing) => {
+            "driver stalled: all writes are blocked by an unresponsive disk"
+        }
+        StallCause::Driver(DriverPhase::Staging | DriverPhase::Responding | DriverPhase::Sending) => {
             "driver stalled: all writes are blocked by a hung disk read or a paused machine"
         }
     }
@@ -140,7 +189,8 @@ mod tests {
         timer.start(DriverPhase::Staging, at(0));
         timer.enter(DriverPhase::Committing);
         assert_eq!(timer.stall(at(4_999)), None);
-        let stall = Stall { phase: DriverPhase::Committing, duration: Duration::from_secs(7) };
+        let stall =
+            Stall { cause: StallCause::Driver(DriverPhase::Committing), duration: Duration::from_secs(7) };
         assert_eq!(timer.stall(at(7_000)), Some(stall));
         timer.stop(at(7_000));
         assert_eq!(timer.stall(at(8_000)), None);
@@ -165,7 +215,7 @@ mod tests {
         for seconds in 5..=24 {
             let before = reported;
             let duration = Duration::from_secs(seconds);
-            report(Some(Stall { phase: DriverPhase::Syncing, duration }), &mut reported);
+            report(Some(Stall { cause: StallCause::Read, duration }), &mut reported);
             reported_at.extend((reported != before).then_some(seconds));
         }
         assert_eq!(reported_at, [5, 10, 20]);

@@ -93,8 +93,8 @@ impl<'a> Ingest<'a> {
     }
 
     /// Reads the title that an item writes, and charges its viewer if that title is large.
-    fn read_title(&self, title: &TitleId) -> Result<TitleState, ReadError> {
-        let state = self.node.profiles().title(title)?;
+    async fn read_title(&self, title: &TitleId) -> Result<TitleState, ReadError> {
+        let state = self.node.profiles().title(title).await?;
         Work::new(self.meter, &title.profile).charge_viewer(state.registers.len());
         Ok(state)
     }

@@ -145,12 +145,11 @@ impl Eviction {
         let mut after = None;
         loop {
             next_slice().await;
-            let titles = self.node.profiles().titles_with_state(
-                profile,
-                after.as_ref(),
-                SLICE_REGISTERS,
-                &no_erasures,
-            )?;
+            let titles = self
+                .node
+                .profiles()
+                .titles_with_state(profile, after.as_ref(), SLICE_REGISTERS, &no_erasures)
+                .await?;
             let Some((last, _)) = titles.last() else { return Ok(stamps) };
             after = Some(last.content.clone());
             for (title, state) in titles {
@@ -166,7 +165,8 @@ async fn count_titles(node: &Handle, profile: &ProfileId, limit: usize) -> Resul
     let mut count = 0;
     let mut after = None;
     loop {
-        let titles = node.profiles().titles(profile, after.as_ref(), SLICE_TITLE_IDS.min(limit - count))?;
+        let titles =
+            node.profiles().titles(profile, after.as_ref(), SLICE_TITLE_IDS.min(limit - count)).await?;
         count += titles.len();
         if count == limit || titles.len() < SLICE_TITLE_IDS {
             return Ok(count);

@@ -22,6 +22,7 @@ use crate::{
     members::MembersFile,
     profiles::LargeReads,
     purge::schedule::PurgeSchedule,
+    reads::pool::ReaderPool,
 };
 
 /// State that all incarnations, and all handles, share.
@@ -35,6 +36,7 @@ pub(crate) struct NodeContext {
     pub(crate) erasures: Option<Arc<ErasureLog>>,
     /// Where a backup links the store's files before it moves them to `backup.dir`.
     pub(crate) checkpoint: PathBuf,
+    pub(crate) readers: ReaderPool,
     pub(crate) large_reads: LargeReads,
     /// Locked while the quota counts or erases the titles of a profile.
     pub(crate) quota_locks: KeyedMutex<ProfileId>,

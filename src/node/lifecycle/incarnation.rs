@@ -49,6 +49,8 @@ pub(crate) struct PreviousIncarnation {
 #[derive(Clone)]
 pub(crate) struct Incarnation {
     pub(crate) replica: ReplicaId,
+    /// Whether the store was restored from a backup, and had not caught up when it was opened.
+    pub(crate) began_restored: bool,
     pub(crate) vector: watch::Receiver<VersionVector>,
     /// `None` after the incarnation has ended. Holding it keeps the store open.
     pub(crate) active: Option<ActiveResources>,
@@ -57,7 +59,9 @@ pub(crate) struct Incarnation {
 /// Resources that exist only while an incarnation runs.
 #[derive(Clone)]
 pub(crate) struct ActiveResources {
+    /// Blocks its thread, so requests reach it only through [`Handle::read`](crate::Handle::read).
     pub(crate) reader: Arc<CachedReader<RocksReader>>,
+    pub(crate) nonblocking_reader: CachedReader<RocksReader>,
     /// The driver's queue. After its last sender is dropped, the driver shuts down.
     pub(crate) inbox: mpsc::Sender<Command>,
     /// The links to the peers; `None` once they are closed.
@@ -114,6 +118,7 @@ impl RunningIncarnation {
         let id = identity::load_replica_id(&mut store)?;
         context.purges.load(&mut store, context.clock.now())?;
         let reader = store.with_reader(store.tables().share_reader());
+        let nonblocking_reader = store.with_reader(reader.tables().nonblocking());
         let log = store.tables().share_reader();
         let files =
             StoreFiles::open(&options.store, store.tables().share_reader()).map_err(StoreError::from)?;
@@ -122,7 +127,8 @@ impl RunningIncarnation {
         context.publish_descriptor(CellDescriptor::read(store.reader())?);
         let now = context.clock.now();
         let mut replica_options = options.replica_options(id, &members);
-        if replica_options.start_mode == StartMode::Standalone && is_restored(store.reader())? {
+        let began_restored = is_restored(store.reader())?;
+        if replica_options.start_mode == StartMode::Standalone && began_restored {
             // Alone, it would serve the backup with all that was erased since. A backup has no list of members.
             if options.replication.is_none() {
                 return Err(StoreError::CannotOpen(RESTORED_WITHOUT_PEERS.into()).into());
@@ -172,8 +178,9 @@ impl RunningIncarnation {
         tasks.spawn(follow_changes(subscribers, reader.clone(), published.clone()));
         context.counters.incarnations.add(1);
         let reader = Arc::new(reader);
-        let active = Some(ActiveResources { reader, inbox, links: Arc::new(Mutex::new(transport)) });
-        let incarnation = Incarnation { replica: id, vector: published, active };
+        let links = Arc::new(Mutex::new(transport));
+        let active = Some(ActiveResources { reader, nonblocking_reader, inbox, links });
+        let incarnation = Incarnation { replica: id, began_restored, vector: published, active };
         Ok(Self { incarnation: Arc::new(incarnation), tasks, exit_reason })
     }
 
@@ -239,7 +246,7 @@ pub enum StartError {
     #[error(transparent)]
     Transport(#[from] TransportError),
     /// The system cannot create a thread.
-    #[error("cannot start the driver thread: {0}")]
+    #[error("cannot start a thread: {0}")]
     Thread(std::io::Error),
 }
 
@@ -248,7 +255,7 @@ impl StartError {
     pub(crate) fn is_temporary(&self) -> bool {
         match self {
             Self::Store(StoreError::CannotOpen(_) | StoreError::CannotDecode { .. }) => false,
-            Self::Store(StoreError::Io(_) | StoreError::Corrupt(_))
+            Self::Store(StoreError::Io(_) | StoreError::Corrupt(_) | StoreError::WouldBlock)
             | Self::Transport(_)
             | Self::Thread(_) => true,
         }

@@ -45,6 +45,7 @@ use crate::{
     members::{self, regions::watch_regions},
     profiles::LargeReads,
     purge::{run_purges, schedule::PurgeSchedule, watch_damaged_store},
+    reads::pool::ReaderPool,
 };
 
 /// Upper limit of the first backoff before a restart. Brief failures are over by then.
@@ -72,15 +73,19 @@ impl Node {
     /// # Panics
     /// Panics outside of a tokio runtime.
     pub fn start(mut options: Options, clock: Clock) -> Result<Self, StartError> {
+        let counters = Arc::default();
+        let health = Arc::default();
+        let readers = ReaderPool::start(clock, &health, &counters).map_err(StartError::Thread)?;
         let context = Arc::new(NodeContext {
             clock,
-            counters: Arc::default(),
-            health: Arc::default(),
+            counters,
+            health,
             damage: DamageNotice::new(&options.store),
             erasures: options.erasures.as_ref().map(|dir| {
                 Arc::new(ErasureLog::new(dir, options.name.name(), options.name.cluster(), clock))
             }),
             checkpoint: options.store.with_extension("checkpoint"),
+            readers,
             large_reads: LargeReads::new(options.large_reads_bytes),
             quota_locks: KeyedMutex::default(),
             arrivals: Arrivals::default(),

@@ -5,32 +5,27 @@ use std::ops::ControlFlow;
 use playmark_core::{
     crdt::{Key, Register, TitleId},
     replica::SetDigest,
-    store::{Read, StoreError, TitleRegisters},
+    store::TitleRegisters,
 };
-use tokio::task::spawn_blocking;
 
-use crate::{Operator, ReadError};
+use crate::{Operator, ReadError, reads::pool::ReadKind};
 
 /// Number of registers that are read at a time for a digest: at most 5 MB.
 const DIGEST_PAGE_REGISTERS: usize = 4_096;
 
 impl Operator<'_> {
-    /// Reads registers of a shard from disk, on a blocking thread: those of the titles after `after`, until
+    /// Reads registers of a shard from disk: those of the titles after `after`, until
     /// there are at least `limit`. Returns them, and whether more follow.
-    ///
-    /// # Panics
-    /// Panics if the read panics.
     pub async fn shard(
         &self,
         shard: u16,
         after: Option<TitleId>,
         limit: usize,
     ) -> Result<(Vec<(Key, Register)>, bool), ReadError> {
-        let reader = self.node.read(|store| Ok(store.clone()))?;
-        let read = spawn_blocking(move || {
+        let read = self.node.read_disk(ReadKind::Scan, move |store| {
             let mut page = Vec::new();
             let mut has_more = false;
-            reader.visit_titles(
+            store.visit_titles(
                 shard..shard + 1,
                 after.as_ref(),
                 &mut |TitleRegisters { title, registers }| {
@@ -42,9 +37,9 @@ impl Operator<'_> {
                     ControlFlow::Continue(())
                 },
             )?;
-            Ok::<_, StoreError>((page, has_more))
+            Ok((page, has_more))
         });
-        Ok(read.await.expect("reading does not panic")?)
+        read.await
     }
 
     /// Computes the digest of a shard. It reads a page at a time, because one profile can have gigabytes.

@@ -1,8 +1,7 @@
 //! Reads viewers' data.
 //!
-//! Reads use the store's committed state on the caller's thread. A title has a few hundred contiguous registers at
-//! most. So a read costs nothing if the title is [cached](playmark_core::store::CachedStore), and one disk access at
-//! worst.
+//! Reads use the store's committed state. They cost next to nothing if the title is
+//! [cached](playmark_core::store::CachedStore). Otherwise they may [wait for the disk](crate::reads).
 
 mod meter;
 mod replication;
@@ -16,14 +15,13 @@ pub use scan::TitleScan;
 use std::time::Duration;
 
 use playmark_core::{
-    crdt::{ContentId, Key, ProfileId, Register, TitleId},
+    crdt::{ContentId, ProfileId, TitleId},
     playback::{ProfileState, TitleState},
-    store::{CachedReader, Read, StoreError},
+    store::{Read, SharedRegisters},
 };
-use playmark_rocks::RocksReader;
 use playmark_util::timeout::with_timeout;
 
-use crate::{Handle, ReadError};
+use crate::{Handle, ReadError, reads::pool::ReadKind};
 
 /// Maximum time that a read waits for a promotion. Players wait a second for a resume point.
 const READ_TIMEOUT: Duration = Duration::from_millis(500);
@@ -53,53 +51,65 @@ impl ProfileReader<'_> {
     ///
     /// The profile is read first. A tombstone that is committed between the two reads also removes
     /// what it erases. So the result is a state that existed, or one that lacks only the tombstone.
-    pub fn title(&self, title: &TitleId) -> Result<TitleState, ReadError> {
-        self.title_with_profile(title, &self.profile_state(&title.profile)?)
+    pub async fn title(&self, title: &TitleId) -> Result<TitleState, ReadError> {
+        self.check_cell(&title.profile)?;
+        let id = title.clone();
+        let read = move |store: &dyn Read| {
+            let profile_entry = store.shared_title(&id.profile.profile_entry())?;
+            Ok((profile_entry, store.shared_title(&id)?))
+        };
+        let (profile_entry, stored) = self.node.read(ReadKind::Title, read).await?;
+        Ok(title_state(title, stored, ProfileState::new(profile_entry.as_deref().unwrap_or_default())))
     }
 
     /// Reads a title. The caller has read the state of its profile before.
-    pub fn title_with_profile(
+    pub async fn title_with_profile(
         &self,
         title: &TitleId,
         profile_state: &ProfileState,
     ) -> Result<TitleState, ReadError> {
-        let stored =
-            self.read_profile(&title.profile, |store| store.shared_title(title))?.unwrap_or_default();
-        let profile = profile_state.clone();
-        if title.is_profile_entry() {
-            return Ok(TitleState { registers: stored, profile, latest_blanked: None });
-        }
-        Ok(TitleState::new(stored, profile))
+        self.check_cell(&title.profile)?;
+        let id = title.clone();
+        let stored = self.node.read(ReadKind::Title, move |store| store.shared_title(&id)).await?;
+        Ok(title_state(title, stored, profile_state.clone()))
     }
 
     /// Reads the registers that apply to all titles of a profile: tombstones and settings.
-    pub fn profile_state(&self, profile: &ProfileId) -> Result<ProfileState, ReadError> {
-        let registers = self.read_profile(profile, |store| store.shared_title(&profile.profile_entry()))?;
+    pub async fn profile_state(&self, profile: &ProfileId) -> Result<ProfileState, ReadError> {
+        self.check_cell(profile)?;
+        let id = profile.profile_entry();
+        let registers = self.node.read(ReadKind::Title, move |store| store.shared_title(&id)).await?;
         Ok(ProfileState::new(registers.as_deref().unwrap_or_default()))
     }
 
     /// Returns up to `limit` titles of a profile, sorted by content, that follow `after`.
-    pub fn titles(
+    pub async fn titles(
         &self,
         profile: &ProfileId,
         after: Option<&ContentId>,
         limit: usize,
     ) -> Result<Vec<TitleId>, ReadError> {
-        self.read_profile(profile, |store| store.titles(profile, after, limit))
+        self.check_cell(profile)?;
+        let profile = profile.clone();
+        let after = after.cloned();
+        self.node.read(ReadKind::Scan, move |store| store.titles(&profile, after.as_ref(), limit)).await
     }
 
-    /// Reads the titles that follow `after`, until they have `registers` registers. Returns none at the end.
+    /// Reads the titles that follow `after`, at most until they have `registers` registers. Returns none at the end.
     ///
     /// The caller has read the state of the profile before.
-    pub fn titles_with_state(
+    pub async fn titles_with_state(
         &self,
         profile: &ProfileId,
         after: Option<&ContentId>,
         registers: usize,
         profile_state: &ProfileState,
     ) -> Result<Vec<(TitleId, TitleState)>, ReadError> {
-        let stored =
-            self.read_profile(profile, |store| store.titles_with_registers(profile, after, registers))?;
+        self.check_cell(profile)?;
+        let profile = profile.clone();
+        let after = after.cloned();
+        let read = move |store: &dyn Read| store.titles_with_registers(&profile, after.as_ref(), registers);
+        let stored = self.node.read(ReadKind::Scan, read).await?;
         let mut titles = Vec::with_capacity(stored.len());
         for it in stored {
             titles.push((it.title, TitleState::new(it.registers.into(), profile_state.clone())));
@@ -107,21 +117,20 @@ impl ProfileReader<'_> {
         Ok(titles)
     }
 
-    /// Reads one register from committed state.
-    pub fn register(&self, key: &Key) -> Result<Option<Register>, ReadError> {
-        self.read_profile(&key.title.profile, |store| store.register(key))
-    }
-
-    /// Reads committed state of a profile, which must belong to this cell.
-    fn read_profile<T>(
-        self,
-        profile: &ProfileId,
-        read: impl FnOnce(&CachedReader<RocksReader>) -> Result<T, StoreError>,
-    ) -> Result<T, ReadError> {
-        // The store would answer that the viewer has watched nothing.
-        if !self.node.shared.context.descriptor.has_profile(profile) {
-            return Err(ReadError::ForeignProfile);
+    /// Fails unless the profile belongs to this cell. The store would answer that the viewer has watched nothing.
+    fn check_cell(self, profile: &ProfileId) -> Result<(), ReadError> {
+        if self.node.shared.context.descriptor.has_profile(profile) {
+            Ok(())
+        } else {
+            Err(ReadError::ForeignProfile)
         }
-        self.node.read(read)
     }
+}
+
+fn title_state(title: &TitleId, stored: Option<SharedRegisters>, profile: ProfileState) -> TitleState {
+    let registers = stored.unwrap_or_default();
+    if title.is_profile_entry() {
+        return TitleState { registers, profile, latest_blanked: None };
+    }
+    TitleState::new(registers, profile)
 }

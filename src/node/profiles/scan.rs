@@ -11,7 +11,7 @@ use crate::{ProfileReader, ReadError, ReadMeter};
 /// Number of registers in one read: some 70 usual titles, and under 0.2 ms.
 ///
 /// Each read opens an iterator and seeks, which costs as much as ten registers. Keeping the iterator instead would
-/// hold up the writer's flushes while the request waits.
+/// pin obsolete tables while the request waits.
 const SCAN_REGISTERS: usize = 256;
 
 /// A scan of the titles of a profile, in the order of their ids.
@@ -31,8 +31,8 @@ pub struct TitleScan<'a> {
 
 impl<'a> ProfileReader<'a> {
     /// Begins a scan that hides whatever the profile's erasures cover.
-    pub fn scan(self, profile: &'a ProfileId) -> Result<TitleScan<'a>, ReadError> {
-        Ok(TitleScan { state: self.profile_state(profile)?, ..self.scan_unfiltered(profile) })
+    pub async fn scan(self, profile: &'a ProfileId) -> Result<TitleScan<'a>, ReadError> {
+        Ok(TitleScan { state: self.profile_state(profile).await?, ..self.scan_unfiltered(profile) })
     }
 
     /// Begins a scan that ignores the profile's erasures, and so returns everything still stored.
@@ -56,7 +56,7 @@ impl TitleScan<'_> {
         self.meter.wait_if_large().await;
         next_slice().await;
         let after = self.after.as_ref();
-        let titles = self.reader.titles_with_state(self.profile, after, SCAN_REGISTERS, &self.state)?;
+        let titles = self.reader.titles_with_state(self.profile, after, SCAN_REGISTERS, &self.state).await?;
         for (_, title) in &titles {
             self.meter.add(title);
         }

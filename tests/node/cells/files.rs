@@ -160,8 +160,11 @@ async fn node_refuses_foreign_profiles_below_all_routing() {
         handle.operator().write(vec![write], DurabilityLevel::Process).await,
         Err(WriteError::ForeignProfile)
     );
-    assert!(matches!(handle.profiles().title(&title), Err(ReadError::ForeignProfile)));
-    assert!(matches!(handle.profiles().titles(&title.profile, None, 1), Err(ReadError::ForeignProfile)));
-    assert!(matches!(handle.profiles().register(&title.key(TOMBSTONE)), Err(ReadError::ForeignProfile)));
+    assert!(matches!(handle.profiles().title(&title).await, Err(ReadError::ForeignProfile)));
+    assert!(matches!(
+        handle.profiles().titles(&title.profile, None, 1).await,
+        Err(ReadError::ForeignProfile)
+    ));
+    assert!(matches!(handle.profiles().profile_state(&title.profile).await, Err(ReadError::ForeignProfile)));
     node.shut_down().await.unwrap();
 }

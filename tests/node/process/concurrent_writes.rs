@@ -30,7 +30,8 @@ async fn write(node: Handle, writer: u8) {
         let durability = if is_synced { DurabilityLevel::Synced } else { DurabilityLevel::Process };
         let result = node.operator().write(vec![Write { key: key.clone(), stamp, value }], durability).await;
         let written = result.unwrap();
-        let stored = node.profiles().register(&key).unwrap().unwrap();
+        let state = node.profiles().title(&title).await.unwrap();
+        let stored = state.register(key.slot).unwrap();
         assert_eq!((stored.stamp, Some(stored.dot)), (stamp, written.outcomes[0].current));
     }
 }

@@ -24,5 +24,7 @@ mod request_log;
 mod shutdown;
 mod store_failures;
 #[cfg(target_os = "linux")]
+mod stuck_reads;
+#[cfg(target_os = "linux")]
 mod systemd;
 mod write_queue;

@@ -20,6 +20,9 @@
 //   CUT_AT_EXIT        cuts the power when the process exits
 //   SLOW_SWITCH        a path. Once it exists, each sync takes a second
 //   HANG_SWITCH        a path. While it exists, no file of the store completes a sync
+//   STUCK_SWITCH       a file. While it exists, reads of tables wait, and each appends the name of its thread. The
+//                      driver is exempt, so that a test sees the effect of the other threads' reads alone
+//   SCAN_READ_US       extra duration of a read of a table by a thread that scans for requests
 //
 //   FAIL_OPERATION     the kind of operation that fails, such as "read"
 //   FAIL_AFTER         number of such operations before the first error
@@ -37,6 +40,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -81,8 +85,10 @@ static const char *saved_dir;
 static const char *cut_switch;
 static const char *slow_switch;
 static const char *hang_switch;
+static const char *stuck_switch;
 static long left;
 static long sync_us;
+static long scan_read_us;
 static int lies;
 static const char *failing;
 static long fail_after;
@@ -109,8 +115,10 @@ __attribute__((constructor)) static void start(void) {
   cut_switch = getenv("CUT_SWITCH");
   slow_switch = getenv("SLOW_SWITCH");
   hang_switch = getenv("HANG_SWITCH");
+  stuck_switch = getenv("STUCK_SWITCH");
   left = read_number("CUT_AFTER");
   sync_us = read_number("CUT_SYNC_US");
+  scan_read_us = read_number("SCAN_READ_US");
   lies = getenv("CUT_LIES") != NULL;
   srand((unsigned)read_number("CUT_SEED"));
   fail_after = read_number("FAIL_AFTER");
@@ -343,8 +351,26 @@ int mkdir(const char *path, mode_t mode) {
 
 int rmdir(const char *path) { return is_in_store(path) && read_fails("remove") ? -1 : NEXT(rmdir)(path); }
 
-#define DEFINE_READ(name, parameters, arguments) \
-  ssize_t name parameters { return is_open_in_store(fd) && read_fails("read") ? -1 : NEXT(name) arguments; }
+// RocksDB reads only its tables at an offset.
+static void delay_table_read(void) {
+  char thread[16] = "";
+  prctl(PR_GET_NAME, thread);
+  if (strcmp(thread, "driver") == 0) return;
+  if (scan_read_us > 0 && strcmp(thread, "scan_reader") == 0) usleep((useconds_t)scan_read_us);
+  if (!stuck_switch) return;
+  int log = openat(AT_FDCWD, stuck_switch, O_WRONLY | O_APPEND);
+  if (log < 0) return;
+  dprintf(log, "%s\n", thread);
+  close(log);
+  while (is_on(stuck_switch)) usleep(10000);
+}
+
+#define DEFINE_READ(name, parameters, arguments)                 \
+  ssize_t name parameters {                                      \
+    if (!is_open_in_store(fd)) return NEXT(name) arguments;      \
+    if (strcmp(#name, "read") != 0) delay_table_read();          \
+    return read_fails("read") ? -1 : NEXT(name) arguments;       \
+  }
 DEFINE_READ(read, (int fd, void *bytes, size_t size), (fd, bytes, size))
 DEFINE_READ(pread, (int fd, void *bytes, size_t size, off_t at), (fd, bytes, size, at))
 DEFINE_READ(pread64, (int fd, void *bytes, size_t size, off64_t at), (fd, bytes, size, at))

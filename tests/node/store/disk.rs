@@ -49,6 +49,11 @@ impl Disk {
         self.home.path().join("hang")
     }
 
+    /// The file that makes reads of tables hang for as long as it exists. It lists the threads that wait.
+    pub(crate) fn stuck_switch(&self) -> PathBuf {
+        self.home.path().join("stuck")
+    }
+
     /// Cuts the power at the next operation. Everything that is not synced is lost.
     pub(crate) fn cut_power(&self) {
         fs::write(self.home.path().join("cut"), []).unwrap();
@@ -64,6 +69,7 @@ impl Disk {
             wrapper.push(format!("{variable}={}", self.home.path().join(name).display()));
         }
         wrapper.push(format!("HANG_SWITCH={}", self.hang_switch().display()));
+        wrapper.push(format!("STUCK_SWITCH={}", self.stuck_switch().display()));
         wrapper.extend_from_slice(faults);
         wrapper
     }

@@ -44,7 +44,9 @@
 //! | 1. `entries` | to read the index | by the writer, while it changes memory (invariant 6) |
 //! | 2. a title, within `titles` | to read it | to change it, or to load it from the tables |
 //!
-//! A scan holds no lock while it reads the tables, so the writer never waits for one.
+//! A scan holds no lock while it reads the tables, so the writer never waits for one. But a title
+//! stays locked while it loads, and the writer can load one while it holds `entries`. A reader that
+//! [may not block](crate::store::Read::may_block) therefore waits for neither lock.
 //!
 //! # Memory
 //!

@@ -3,7 +3,10 @@
 use std::{
     ops::{ControlFlow, Range},
     sync::Arc,
+    time::Duration,
 };
+
+use quick_cache::sync::GuardResult;
 
 use super::{Memory, cleanings::CleaningCount, titles::CachedTitle};
 use crate::{
@@ -23,13 +26,28 @@ impl<R> CachedReader<R> {
     pub fn tables(&self) -> &R {
         &self.tables
     }
+
+    /// Wraps another reader of the same tables, with the same cache.
+    pub fn with_reader<T>(&self, tables: T) -> CachedReader<T> {
+        CachedReader { tables, memory: Arc::clone(&self.memory) }
+    }
 }
 
 impl<R: Read> CachedReader<R> {
     fn cached_title(&self, title: &TitleId) -> Result<CachedTitle, StoreError> {
-        // The title is locked while it loads, so a concurrent commit waits and then updates the
-        // loaded copy.
-        self.memory.titles.get_or_insert_with(title, || Ok(CachedTitle::new(self.tables.title(title)?)))
+        let timeout = if self.may_block() { None } else { Some(Duration::ZERO) };
+        match self.memory.titles.get_value_or_guard(title, timeout) {
+            GuardResult::Value(cached) => Ok(cached),
+            // The title is locked while it loads, so a concurrent commit waits and then updates the
+            // loaded copy.
+            GuardResult::Guard(guard) => {
+                let loaded = CachedTitle::new(self.tables.title(title)?);
+                // This fails if the title was removed meanwhile. The next read then loads it again.
+                let _ = guard.insert(loaded.clone());
+                Ok(loaded)
+            }
+            GuardResult::Timeout => Err(StoreError::WouldBlock),
+        }
     }
 
     /// Brings a scanned title up to date. `at_start` is the count from before the scan's snapshot.
@@ -54,6 +72,10 @@ impl<R: Read> CachedReader<R> {
 
 /// Lists and scans do not fill the cache. They would evict the titles of active viewers.
 impl<R: Read> Read for CachedReader<R> {
+    fn may_block(&self) -> bool {
+        self.tables.may_block()
+    }
+
     fn register(&self, key: &Key) -> Result<Option<Register>, StoreError> {
         Ok(self.cached_title(&key.title)?.register(key.slot).cloned())
     }
@@ -106,7 +128,11 @@ impl<R: Read> Read for CachedReader<R> {
 
     fn changes(&self, span: Span, limit: usize) -> Result<Vec<(Version, IndexEntry)>, StoreError> {
         // Memory first: an entry that is flushed meanwhile is read twice, but never missed.
-        let dirty = self.memory.entries.read();
+        let dirty = if self.may_block() {
+            self.memory.entries.read()
+        } else {
+            self.memory.entries.try_read().ok_or(StoreError::WouldBlock)?
+        };
         let mut entries = dirty.range(span, limit);
         let needs_table = dirty.table_may_have_after(span.origin, span.after);
         drop(dirty);

@@ -55,13 +55,14 @@ fn passes_the_conformance_suite_despite_power_cuts() {
 struct SlowReader<'a> {
     tables: Mutex<MemoryStore>,
     during_read: Mutex<Option<DuringRead<'a>>>,
+    may_block: bool,
 }
 
 type DuringRead<'a> = Box<dyn FnOnce(&mut MemoryStore) + Send + 'a>;
 
 impl<'a> SlowReader<'a> {
     fn new(tables: &MemoryStore) -> Self {
-        Self { tables: Mutex::new(tables.clone()), during_read: Mutex::default() }
+        Self { tables: Mutex::new(tables.clone()), during_read: Mutex::default(), may_block: true }
     }
 
     fn during_read(&self, run: impl FnOnce(&mut MemoryStore) + Send + 'a) {
@@ -79,6 +80,10 @@ impl<'a> SlowReader<'a> {
 }
 
 impl Read for SlowReader<'_> {
+    fn may_block(&self) -> bool {
+        self.may_block
+    }
+
     fn register(&self, key: &Key) -> Result<Option<Register>, StoreError> {
         self.snapshot().register(key)
     }
@@ -199,6 +204,26 @@ fn title_that_was_read_before_a_commit_is_not_cached_as_it_was() {
         });
         assert_eq!(seconds(&owner.reader().title(&key.title).expect(IN_MEMORY)), [2]);
     }
+}
+
+#[test]
+fn reader_that_may_not_block_waits_for_no_lock_that_is_held_across_a_disk_read() {
+    let key = TitleId::parse("ann", "film").unwrap().key(Slot::FIRST);
+    let mut owner = open(MemoryStore::default(), TITLE_CACHE_BYTES);
+    owner.commit(&batch(&key, 1), CommitMode::Buffered).unwrap();
+    let nonblocking = owner.with_reader(SlowReader { may_block: false, ..SlowReader::new(owner.tables()) });
+    let loader = owner.with_reader(SlowReader::new(owner.tables()));
+    loader.tables().during_read(|_| {
+        assert!(matches!(nonblocking.title(&key.title), Err(StoreError::WouldBlock)));
+    });
+    loader.title(&key.title).unwrap();
+    assert_eq!(seconds(&nonblocking.title(&key.title).unwrap()), [1]);
+
+    let span = Span { origin: Origin::from_random(1), after: Version::ZERO, up_to: Version::from_u64(1) };
+    let commit = nonblocking.memory.entries.write();
+    assert!(matches!(nonblocking.changes(span, 1), Err(StoreError::WouldBlock)));
+    drop(commit);
+    assert!(nonblocking.changes(span, 1).is_ok());
 }
 
 #[test]

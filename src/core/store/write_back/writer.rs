@@ -77,7 +77,7 @@ impl<T: Tables> CachedStore<T> {
 
     /// Wraps another reader of the same tables, with the same cache.
     pub fn with_reader<R>(&self, tables: R) -> CachedReader<R> {
-        CachedReader { tables, memory: Arc::clone(&self.reader.memory) }
+        self.reader.with_reader(tables)
     }
 
     /// The underlying tables, without the dirty changes.

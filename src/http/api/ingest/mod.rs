@@ -127,8 +127,7 @@ pub(super) async fn submit(
         items.push(match ingest.accept(heartbeat, identity.sender()).await {
             Ok(pending) => Ok(Item { heartbeat, identity, pending }),
             Err(IngestError::Rejected(reason)) => {
-                let renewed =
-                    identity.claims().and_then(|claims| ingest.renew_after(reason, heartbeat, claims));
+                let renewed = ingest.renew_after(reason, heartbeat, identity.claims()).await;
                 Err(Refusal::new(app, reason, renewed))
             }
             Err(failure) => return Err(failure.into()),
@@ -159,7 +158,7 @@ async fn build_results(
                 continue;
             }
         };
-        let receipt = match ingest.receipt(pending, heartbeat, identity.claims()) {
+        let receipt = match ingest.receipt(pending, heartbeat, identity.claims()).await {
             Ok(receipt) => receipt,
             Err(IngestError::Rejected(reason)) => {
                 results.push(Err(Refusal::new(app, reason, None)));

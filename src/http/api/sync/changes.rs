@@ -119,7 +119,7 @@ async fn find_changes(
     // A device without data cannot miss an erasure.
     let known = if *received == VersionVector::default() { None } else { Some(received) };
     next_slice().await;
-    let Some(titles) = titles_to_scan(app, profile, known)? else { return Ok(None) };
+    let Some(titles) = titles_to_scan(app, profile, known).await? else { return Ok(None) };
     let mut changed = Vec::new();
     let mut bytes = 0;
     let mut meter = app.node.profiles().start_read();
@@ -127,7 +127,7 @@ async fn find_changes(
     for title in &titles {
         meter.wait_if_large().await;
         slice.yield_if_over().await;
-        let title = TitleSnapshot::read(app, title)?;
+        let title = TitleSnapshot::read(app, title).await?;
         meter.add(&title.title);
         let new = title.title.registers.iter().filter(|(_, register)| !received.covers(register.dot));
         if let Some(first) = new.map(|(_, register)| register.dot.version).min()

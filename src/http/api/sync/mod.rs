@@ -123,7 +123,7 @@ pub(crate) async fn sync(
     let heartbeats = parse_items(request.heartbeats, |item| parse_sample(&profile, item));
 
     app.ingest().promote(&profile).await?;
-    check_open(&app, &profile)?;
+    check_open(&app, &profile).await?;
 
     let now = app.node.now().wall;
     let mut result = SyncResult { now_ms: now.as_ms(), ..SyncResult::default() };
@@ -158,20 +158,20 @@ async fn derive_tokens(
     for session in sessions {
         slice.yield_if_over().await;
         results.push(match session {
-            Ok(session) => derive_token(app, profile, session, now)?,
+            Ok(session) => derive_token(app, profile, session, now).await?,
             Err(problem) => DerivedToken { problem: Some(problem.document()), ..DerivedToken::default() },
         });
     }
     Ok(results)
 }
 
-fn derive_token(
+async fn derive_token(
     app: &App,
     profile: &ProfileId,
     offline: OfflineSession,
     now: WallTime,
 ) -> Result<DerivedToken, ReadError> {
-    let claims = app.ingest().open_offline(profile, offline, now)?;
+    let claims = app.ingest().open_offline(profile, offline, now).await?;
     Ok(DerivedToken {
         session: Some(claims.session.to_string()),
         token: Some(app.sign(&claims)),

@@ -25,8 +25,8 @@ const TITLES: u32 = 500_000;
 /// The block cache then fills within the first requests. A growing one would add page faults to all first reads.
 const MEMORY: &str = "memory_mb = 1024";
 
-/// The start of the names of the threads that serve requests. Other threads scrub the store meanwhile.
-const WORKERS: &str = "http_worker";
+/// The starts of the names of the threads that serve requests. Other threads scrub the store meanwhile.
+const THREADS: [&str; 3] = ["http_worker", "title_reader", "scan_reader"];
 
 pub(crate) async fn measure(store: &FilledStore, binary: Option<&Path>) -> Result<()> {
     let mut nodes = [Reader::start(store, None).await?, Reader::start(store, binary).await?];
@@ -34,7 +34,7 @@ pub(crate) async fn measure(store: &FilledStore, binary: Option<&Path>) -> Resul
         io::copy(&mut File::open(entry?.path())?, &mut io::sink())?;
     }
     println!("| titles | read | CPU time | reference | ratio |\n|---|---|---|---|---|");
-    for titles in [100, 500, History::TITLES_MAX] {
+    for titles in [History::TITLES_MIN, 100, 500, History::TITLES_MAX] {
         let histories = (0..store.profiles).map(History).filter(|history| history.titles() == titles);
         let mut totals = [[Duration::ZERO; 2]; 2];
         let mut profiles = 0;
@@ -82,11 +82,15 @@ impl Reader {
         Ok(Self { connection: Connection::new(Endpoint::http(node.address)), node, _home: home })
     }
 
+    fn cpu_time(&self) -> Duration {
+        THREADS.iter().map(|name| thread_cpu_time(self.node.pid(), name)).sum()
+    }
+
     /// Returns the CPU time of the request, and the response.
     async fn read_row(&mut self, history: History) -> Result<(Duration, String)> {
-        let before = thread_cpu_time(self.node.pid(), WORKERS);
+        let before = self.cpu_time();
         let request = Request::get(format!("/v1/profiles/{}/continue-watching", history.profile()));
         let row = self.connection.send(&request).await?.text().into_owned();
-        Ok((thread_cpu_time(self.node.pid(), WORKERS).saturating_sub(before), row))
+        Ok((self.cpu_time().saturating_sub(before), row))
     }
 }

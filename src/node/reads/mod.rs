@@ -1,0 +1,109 @@
+//! Reads the store without blocking the caller's thread.
+//!
+//! An HTTP worker serves thousands of connections, and a network volume takes a millisecond per read. A worker that
+//! read a table would delay all its heartbeats by that much. So a read first tries memory on the caller's thread:
+//! the title cache, RocksDB's write buffers and its block cache. Only if the data is not there, it runs again on a
+//! [reader thread](pool), while the caller serves others.
+//!
+//! # Invariant
+//!
+//! **No function lends a blocking reader to its caller's thread.** [`Handle::read`] and [`Handle::run_blocking`]
+//! take closures, and decide where they run.
+//!
+//! Rejected alternatives:
+//!
+//! - More workers: heartbeats still wait behind each read of their own worker.
+//! - Every read on a reader thread: cached data would pay for two thread switches.
+//! - A thread per waiting read: each has its own heap, so memory grows just when the disk is slow.
+
+pub(crate) mod pool;
+
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use playmark_core::{
+    playback::to_ms,
+    store::{CachedReader, Read, StoreError},
+};
+use playmark_rocks::RocksReader;
+use playmark_util::{clock::Clock, timeout::with_timeout};
+use tokio::task::spawn_blocking;
+
+use self::pool::ReadKind;
+use crate::{Handle, ReadError};
+
+/// Maximum time that a read waits for the disk.
+///
+/// The timeout exceeds [`STALL_TIMEOUT`](crate::STALL_TIMEOUT), so a node with a hung disk steps aside
+/// before its reads fail.
+const DISK_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// Time after which a step of a scan begins no further disk read, and fails unless it has found a title.
+///
+/// A step usually reads one block. But it also reads past erased titles until a compaction removes them, and a hostile
+/// viewer can leave hundreds of megabytes. Her read must end before it counts as [stuck](crate::STALL_TIMEOUT).
+const SCAN_STEP_MAX: Duration = Duration::from_secs(3);
+
+impl Handle {
+    /// Reads committed state. `read` runs a second time if it needs the disk.
+    pub(crate) async fn read<T: Send + 'static>(
+        &self,
+        kind: ReadKind,
+        read: impl Fn(&dyn Read) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, ReadError> {
+        match self.read_memory(|store| read(store))? {
+            Err(StoreError::WouldBlock) => {}
+            result => return Ok(result?),
+        }
+        // Boxed, so that this path does not enlarge every request's future.
+        Box::pin(self.read_disk(kind, read)).await
+    }
+
+    /// Uses a reader that never blocks. The store stays open only during the call.
+    pub(crate) fn read_memory<T>(
+        &self,
+        read: impl FnOnce(&CachedReader<RocksReader>) -> T,
+    ) -> Result<T, ReadError> {
+        let incarnation = self.incarnation();
+        Ok(read(&incarnation.active.as_ref().ok_or(ReadError::Restarting)?.nonblocking_reader))
+    }
+
+    /// Like [`Self::read`], without trying memory first.
+    pub(crate) async fn read_disk<T: Send + 'static>(
+        &self,
+        kind: ReadKind,
+        read: impl FnOnce(&dyn Read) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, ReadError> {
+        let store = self.weak_reader()?;
+        let read = move || {
+            let store = store.upgrade().ok_or(ReadError::Restarting)?;
+            let result = match kind {
+                ReadKind::Title => read(&*store),
+                ReadKind::Scan => {
+                    let deadline = Clock::wall().plus_ms(to_ms(SCAN_STEP_MAX));
+                    read(&store.with_reader(store.tables().with_deadline(deadline)))
+                }
+            };
+            if let Err(StoreError::WouldBlock) = result { Err(ReadError::TimedOut) } else { Ok(result?) }
+        };
+        let result = self.shared.context.readers.submit(kind, read).ok_or(ReadError::Overloaded)?;
+        with_timeout(DISK_TIMEOUT, result).await.ok_or(ReadError::TimedOut)?.expect("reading does not panic")
+    }
+
+    /// Uses the store on a thread of its own, for the long steps of a job that runs one at a time.
+    pub(crate) async fn run_blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&CachedReader<RocksReader>) -> Result<T, StoreError> + Send + 'static,
+    ) -> Result<T, ReadError> {
+        let store = self.weak_reader()?.upgrade().ok_or(ReadError::Restarting)?;
+        Ok(spawn_blocking(move || work(&store)).await.expect("the work does not panic")?)
+    }
+
+    /// Returns the current store without keeping it open. Its reads block, so use it only on another thread.
+    pub(crate) fn weak_reader(&self) -> Result<Weak<CachedReader<RocksReader>>, ReadError> {
+        let incarnation = self.incarnation();
+        Ok(Arc::downgrade(&incarnation.active.as_ref().ok_or(ReadError::Restarting)?.reader))
+    }
+}

@@ -1,0 +1,269 @@
+//! The threads that wait for the disk on behalf of requests.
+//!
+//! Single titles and scans have separate threads and queues, so that no session waits behind home screens. A scan
+//! queues one short read at a time, so scans take turns.
+
+use std::{
+    collections::VecDeque,
+    fmt, io,
+    num::NonZero,
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+    thread,
+};
+
+use parking_lot::{Condvar, Mutex};
+use playmark_core::crdt::Monotonic;
+use playmark_util::clock::Clock;
+use tokio::sync::oneshot;
+
+use crate::{Counters, health::Health};
+
+/// Maximum number of queued reads of each kind. Further ones are rejected.
+///
+/// A volume with 3,000 IOPS works them off in about a second, which is as long as players wait.
+pub const READS_QUEUED_MAX: usize = 1_024;
+
+/// Threads of each kind per core. A scan waits about as long for a network volume as it computes.
+const THREADS_PER_CORE: usize = 2;
+
+/// Limits of the threads of each kind. At 1 ms per read, four reach 4,000 IOPS. Each thread has its own heap.
+const THREADS_MIN: usize = 4;
+const THREADS_MAX: usize = 32;
+
+/// The queue in which a read waits.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ReadKind {
+    /// One title, with the entry of its profile.
+    Title,
+    /// The next few titles of a profile or a shard, or entries of the change index.
+    Scan,
+}
+
+/// The reader threads of a node. After it is dropped, they finish the queued reads and end.
+#[derive(Debug)]
+pub(crate) struct ReaderPool {
+    titles: Arc<Queue>,
+    scans: Arc<Queue>,
+    clock: Clock,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    state: Mutex<QueueState>,
+    changed: Condvar,
+}
+
+#[derive(Default)]
+struct QueueState {
+    reads: VecDeque<QueuedRead>,
+    is_closed: bool,
+}
+
+impl fmt::Debug for QueueState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("QueueState").field("reads", &self.reads.len()).finish_non_exhaustive()
+    }
+}
+
+struct QueuedRead {
+    queued_at: Monotonic,
+    run: Box<dyn FnOnce() + Send>,
+}
+
+/// One of the threads.
+struct Reader {
+    kind: ReadKind,
+    queue: Arc<Queue>,
+    clock: Clock,
+    health: Arc<Health>,
+    counters: Arc<Counters>,
+}
+
+impl ReaderPool {
+    /// Starts the threads. They report to `health` and `counters` how long their reads take.
+    ///
+    /// # Errors
+    /// The system cannot create a thread.
+    pub(crate) fn start(clock: Clock, health: &Arc<Health>, counters: &Arc<Counters>) -> io::Result<Self> {
+        let pool = Self { titles: Arc::default(), scans: Arc::default(), clock };
+        for (kind, name) in [(ReadKind::Title, "title_reader"), (ReadKind::Scan, "scan_reader")] {
+            for _ in 0..threads_per_kind() {
+                let reader = Reader {
+                    kind,
+                    queue: Arc::clone(pool.queue(kind)),
+                    clock,
+                    health: Arc::clone(health),
+                    counters: Arc::clone(counters),
+                };
+                thread::Builder::new().name(name.into()).spawn(move || reader.run())?;
+            }
+        }
+        Ok(pool)
+    }
+
+    /// Queues a read, and returns the receiver of its result. Returns `None` if the queue is full.
+    pub(crate) fn submit<T: Send + 'static>(
+        &self,
+        kind: ReadKind,
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<oneshot::Receiver<T>> {
+        let (sender, result) = oneshot::channel();
+        let run = Box::new(move || {
+            // A disk that is behind must not work for requests that have given up.
+            if !sender.is_closed() {
+                let _ = sender.send(read());
+            }
+        });
+        let read = QueuedRead { queued_at: self.clock.now().mono, run };
+        self.queue(kind).push(read).then_some(result)
+    }
+
+    /// Number of reads that wait for a thread.
+    pub(crate) fn queued(&self, kind: ReadKind) -> usize {
+        self.queue(kind).state.lock().reads.len()
+    }
+
+    const fn queue(&self, kind: ReadKind) -> &Arc<Queue> {
+        match kind {
+            ReadKind::Title => &self.titles,
+            ReadKind::Scan => &self.scans,
+        }
+    }
+}
+
+fn threads_per_kind() -> usize {
+    let cores = thread::available_parallelism().map_or(1, NonZero::get);
+    (THREADS_PER_CORE * cores).clamp(THREADS_MIN, THREADS_MAX)
+}
+
+impl Drop for ReaderPool {
+    fn drop(&mut self) {
+        self.titles.close();
+        self.scans.close();
+    }
+}
+
+impl Queue {
+    /// Adds a read, unless the queue is full. Returns whether it did.
+    fn push(&self, read: QueuedRead) -> bool {
+        let mut state = self.state.lock();
+        if state.reads.len() >= READS_QUEUED_MAX {
+            return false;
+        }
+        state.reads.push_back(read);
+        drop(state);
+        self.changed.notify_one();
+        true
+    }
+
+    /// Waits for the oldest read. Returns `None` once the queue is closed and empty.
+    fn pop(&self) -> Option<QueuedRead> {
+        let mut state = self.state.lock();
+        self.changed.wait_while(&mut state, |state| state.reads.is_empty() && !state.is_closed);
+        state.reads.pop_front()
+    }
+
+    fn close(&self) {
+        self.state.lock().is_closed = true;
+        self.changed.notify_all();
+    }
+}
+
+impl Reader {
+    fn run(self) {
+        let Self { kind, queue, clock, health, counters } = self;
+        let durations = match kind {
+            ReadKind::Title => &counters.title_reads,
+            ReadKind::Scan => &counters.scan_reads,
+        };
+        while let Some(QueuedRead { queued_at, run }) = queue.pop() {
+            health.read_timers.start(clock.now().mono);
+            // A panic fails its request, but must not cost the pool a thread.
+            let _ = catch_unwind(AssertUnwindSafe(run));
+            health.read_timers.stop();
+            durations.record(clock.now().mono.since(queued_at));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+    use crate::STALL_TIMEOUT;
+
+    /// A read that runs until this is dropped.
+    struct HeldRead {
+        started: oneshot::Receiver<()>,
+        _release: mpsc::SyncSender<()>,
+        _result: oneshot::Receiver<()>,
+    }
+
+    fn hold(pool: &ReaderPool, kind: ReadKind) -> Option<HeldRead> {
+        let (start, started) = oneshot::channel();
+        let (release, released) = mpsc::sync_channel(0);
+        let read = move || {
+            let _ = start.send(());
+            let _ = released.recv();
+        };
+        Some(HeldRead { started, _release: release, _result: pool.submit(kind, read)? })
+    }
+
+    async fn hold_all_threads(pool: &ReaderPool, kind: ReadKind) -> Vec<HeldRead> {
+        let mut running = Vec::new();
+        for _ in 0..threads_per_kind() {
+            let mut read = hold(pool, kind).unwrap();
+            (&mut read.started).await.unwrap();
+            running.push(read);
+        }
+        running
+    }
+
+    #[tokio::test]
+    async fn full_queue_of_scans_rejects_scans_and_delays_no_title() {
+        let pool = ReaderPool::start(Clock::start(), &Arc::default(), &Arc::default()).unwrap();
+        let running = hold_all_threads(&pool, ReadKind::Scan).await;
+        let abandoned = Arc::new(Mutex::new(0));
+        for _ in 0..READS_QUEUED_MAX - 1 {
+            let abandoned = Arc::clone(&abandoned);
+            pool.submit(ReadKind::Scan, move || *abandoned.lock() += 1).unwrap();
+        }
+        let last = pool.submit(ReadKind::Scan, || "scan").unwrap();
+        assert!(hold(&pool, ReadKind::Scan).is_none());
+        assert_eq!(pool.submit(ReadKind::Title, || "title").unwrap().await, Ok("title"));
+        drop(running);
+        assert_eq!(last.await, Ok("scan"));
+        assert_eq!(*abandoned.lock(), 0);
+    }
+
+    #[tokio::test]
+    async fn only_a_running_read_can_stall_however_long_it_was_queued() {
+        let clock = Clock::start();
+        let health = Arc::<Health>::default();
+        let pool = ReaderPool::start(clock, &health, &Arc::default()).unwrap();
+        let running = hold_all_threads(&pool, ReadKind::Title).await;
+        let mut queued = hold(&pool, ReadKind::Title).unwrap();
+        let deadline = clock.now().mono.plus(STALL_TIMEOUT);
+        assert!(health.stall(deadline).is_some());
+        drop(running);
+        (&mut queued.started).await.unwrap();
+        // The other threads may still be ending their reads.
+        let recovered = async {
+            while health.stall(deadline).is_some() {
+                tokio::task::yield_now().await;
+            }
+        };
+        tokio::time::timeout(12 * STALL_TIMEOUT, recovered).await.unwrap();
+        assert!(health.stall(clock.now().mono.plus(STALL_TIMEOUT)).is_some());
+    }
+
+    #[tokio::test]
+    async fn threads_survive_panics() {
+        let pool = ReaderPool::start(Clock::start(), &Arc::default(), &Arc::default()).unwrap();
+        for _ in 0..=threads_per_kind() {
+            assert!(pool.submit(ReadKind::Title, || panic!("on purpose")).unwrap().await.is_err());
+        }
+    }
+}
