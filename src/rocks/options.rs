@@ -67,6 +67,22 @@ const WRITE_BUFFERS: i32 = 4;
 /// Each family's buffer is this fraction of the total, so that one family alone never reaches it.
 const WRITE_BUFFER_DIVISOR: usize = 3;
 
+/// Maximum rate at which flushes and compactions write: half the baseline throughput of AWS's gp3 volumes.
+///
+/// At full speed, a flush fills a network volume's queue, and every read waits behind it. The limit is about twice
+/// what a full cell wrote with 32 million entries. A lower one makes a purge more than a quarter slower.
+/// RocksDB's self-tuning limiter follows the demand, so it would let a purge take all of the volume.
+const BACKGROUND_BYTES_PER_S: i64 = 64 * 1024 * 1024;
+
+/// Interval at which the limiter grants bytes. RocksDB's default of 100 ms allows bursts that delay reads by 50 ms.
+const REFILL_PERIOD_US: i64 = 10_000;
+
+/// Flushes go first, except in one of this many periods. This is RocksDB's default.
+const FLUSH_FAIRNESS: i32 = 10;
+
+/// A table goes to the device in steps of this size. Otherwise the kernel would write all of it with the final sync.
+const WRITEBACK_BYTES: u64 = 1024 * 1024;
+
 /// RocksDB's event log, for incident analysis: four files of 1 MiB.
 const EVENT_LOG_FILES: usize = 4;
 const EVENT_LOG_BYTES: usize = 1024 * 1024;
@@ -156,6 +172,8 @@ pub(super) fn database_options(options: RocksOptions) -> Options {
     database.set_max_open_files(options.open_files.into());
     // Otherwise the last reader of an obsolete table deletes its file, even a reader that may not block.
     database.set_avoid_unnecessary_blocking_io(true);
+    database.set_ratelimiter(BACKGROUND_BYTES_PER_S, REFILL_PERIOD_US, FLUSH_FAIRNESS);
+    database.set_bytes_per_sync(WRITEBACK_BYTES);
     database.set_keep_log_file_num(EVENT_LOG_FILES);
     database.set_max_log_file_size(EVENT_LOG_BYTES);
     database.set_log_level(LogLevel::Warn);
@@ -243,7 +261,7 @@ fn family_options(family: Family, options: RocksOptions, cache: &Cache) -> Optio
 
 #[cfg(test)]
 mod tests {
-    use rocksdb::{WaitForCompactOptions, WriteBatch};
+    use rocksdb::{WaitForCompactOptions, WriteBatch, statistics::Ticker};
 
     use super::*;
     use crate::RocksStore;
@@ -271,6 +289,17 @@ mod tests {
         let mut tables = db.live_files().unwrap();
         tables.retain(|table| table.column_family_name == Family::Titles.name());
         tables.iter().map(|table| table.num_entries).sum()
+    }
+
+    #[test]
+    fn large_flush_waits_for_the_rate_limiter() {
+        let directory = tempfile::TempDir::new().unwrap();
+        let store = RocksStore::open(directory.path(), RocksOptions::default()).unwrap().share_reader();
+        // The journal is not compressed.
+        let family = store.family(Family::Journal);
+        store.db().put_cf(family, "key", vec![1; 12 * 1024 * 1024]).unwrap();
+        store.db().flush_cf(family).unwrap();
+        assert!(store.statistic(Ticker::NumberRateLimiterDrains) > 0);
     }
 
     #[test]
