@@ -3,7 +3,7 @@
 //! Production runs on Linux only. macOS is for development, so a node there does without the calls that
 //! it lacks.
 
-use std::{io, net::TcpStream, time::Duration};
+use std::{fs::File, io, net::TcpStream, time::Duration};
 
 use rustix::{
     process::{Resource, Rlimit, getrlimit, setrlimit},
@@ -39,6 +39,17 @@ pub fn set_user_timeout(stream: &TcpStream, timeout_ms: u32) -> io::Result<()> {
         target_os = "linux" => Ok(rustix::net::sockopt::set_tcp_user_timeout(stream, timeout_ms)?),
         _ => {
             let _ = (stream, timeout_ms);
+            Err(io::ErrorKind::Unsupported.into())
+        }
+    }
+}
+
+/// Stops the kernel from reading more of this open file than was asked for. Linux only.
+pub fn disable_readahead(file: &File) -> io::Result<()> {
+    cfg_select! {
+        target_os = "linux" => Ok(rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::Random)?),
+        _ => {
+            let _ = file;
             Err(io::ErrorKind::Unsupported.into())
         }
     }

@@ -21,6 +21,7 @@
 
 mod erasure_log;
 mod log_task;
+mod paced_file;
 mod replay;
 mod restore;
 mod retention;
@@ -61,14 +62,14 @@ use playmark_rocks::RocksReader;
 use playmark_transport::NodeName;
 use playmark_util::durable;
 
-use self::retention::{remove_old_backups, remove_partial_backups};
+use self::{
+    paced_file::{PacedFile, READ_BYTES},
+    retention::{remove_old_backups, remove_partial_backups},
+};
 use crate::lifecycle::{cluster_name, context::NodeContext};
 
 /// Format version of the manifest.
 const FORMAT: u32 = 3;
-
-/// Size of one read of a file that is hashed.
-const READ_BYTES: usize = 256 * 1024;
 
 const MANIFEST: &str = "manifest.json";
 const STORE: &str = "store";
@@ -220,7 +221,7 @@ impl Backup {
         self.bytes.store(files.iter().map(|entry| entry.bytes).sum(), Relaxed);
         for ManifestEntry { name, bytes, sha256 } in &mut files {
             let path = store.join(name);
-            *sha256 = hash_file(&path).map_err(file_error(&path))?;
+            *sha256 = PacedFile::open(&path).and_then(hash_file).map_err(file_error(&path))?;
             self.done.fetch_add(*bytes, Relaxed);
         }
         let manifest = Manifest { files, ..self.manifest.clone() };
@@ -252,13 +253,13 @@ fn move_or_copy(from: &Path, to: &Path) -> anyhow::Result<()> {
     fs::create_dir(to).map_err(file_error(to))?;
     for source in list_directory(from)? {
         let target = to.join(source.file_name().unwrap_or_default());
-        copy_synced(&source, &target)?;
+        let original = PacedFile::open(&source).map_err(file_error(&source))?;
+        copy_synced(BufReader::with_capacity(READ_BYTES, original), &target)?;
     }
     File::open(to).and_then(|directory| directory.sync_all()).map_err(file_error(to))
 }
 
-fn copy_synced(from: &Path, to: &Path) -> anyhow::Result<()> {
-    let mut original = File::open(from).map_err(file_error(from))?;
+fn copy_synced(mut original: impl io::Read, to: &Path) -> anyhow::Result<()> {
     let mut copy = File::create_new(to).map_err(file_error(to))?;
     io::copy(&mut original, &mut copy).and_then(|_| copy.sync_all()).map_err(file_error(to))
 }
@@ -291,9 +292,9 @@ fn read_manifest(from: &Path) -> anyhow::Result<Manifest> {
 }
 
 /// The SHA-256 checksum of a file.
-fn hash_file(path: &Path) -> io::Result<String> {
+fn hash_file(file: impl io::Read) -> io::Result<String> {
     let mut hash = Digest::new(&SHA256);
-    let mut file = BufReader::with_capacity(READ_BYTES, File::open(path)?);
+    let mut file = BufReader::with_capacity(READ_BYTES, file);
     loop {
         let bytes = file.fill_buf()?;
         if bytes.is_empty() {

@@ -2,7 +2,8 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs, io,
+    fs::{self, File},
+    io,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -155,8 +156,8 @@ fn restore_into(
     for entry in &manifest.files {
         let source = from.join(STORE).join(&entry.name);
         let target = copy.join(&entry.name);
-        copy_synced(&source, &target)?;
-        if hash_file(&target).map_err(file_error(&target))? != entry.sha256 {
+        copy_synced(File::open(&source).map_err(file_error(&source))?, &target)?;
+        if File::open(&target).and_then(hash_file).map_err(file_error(&target))? != entry.sha256 {
             return Err(file_error(&source)("checksum mismatch: the backup is damaged"));
         }
         done += entry.bytes;
