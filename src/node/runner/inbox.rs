@@ -30,10 +30,11 @@ pub const INBOX_QUERIES_MAX: usize = 16;
 /// is for [`Command::Shutdown`].
 pub(crate) const INBOX_COMMANDS_MAX: usize = INBOX_WRITES_MAX + INBOX_QUERIES_MAX + 1;
 
-/// Maximum number of writes of a request in one commit: about 0.1 ms for heartbeats.
+/// Maximum number of writes of a request in one commit: as many as a promotion commits, and under 1 ms.
 ///
-/// Requests with more writes need several commits, so that hundreds of writes do not delay a heartbeat.
-pub const COMMIT_WRITES_MAX: usize = 32;
+/// Requests with more writes need several commits, so that a thousand writes do not delay a heartbeat. With smaller
+/// commits, a gateway's batch waits for the driver so often that a busy machine falls behind.
+pub const COMMIT_WRITES_MAX: usize = 128;
 
 /// The channel to the task that waits for a write's result.
 pub(crate) struct Reply {

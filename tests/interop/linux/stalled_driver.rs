@@ -1,6 +1,7 @@
 //! A driver whose commit hangs.
 
 use harness::{HttpClient, Node, wait_until};
+use playmark_node::COMMIT_WRITES_MAX;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
@@ -11,8 +12,10 @@ async fn row_does_not_wait_for_the_batches_of_a_gateway() {
     let (_home, node) = Node::start_in_temp_dir().await;
     node.store_position("film", 600_000).await;
     let fault = FaultInjection::start_in_threads(&node, "driver", "write", "delay_enter=600000000").await;
+    // Several commits.
+    let size = 3 * COMMIT_WRITES_MAX;
     let heartbeats: Value =
-        (0..100).map(|n| json!({"profile": format!("p{n}"), "content": "film", "position_ms": 1})).collect();
+        (0..size).map(|n| json!({"profile": format!("p{n}"), "content": "film", "position_ms": 1})).collect();
     let mut batches = JoinSet::new();
     // Each client has its own connection, so batches and rows meet on the worker threads.
     let send_batch = |batches: &mut JoinSet<_>| {
@@ -27,7 +30,7 @@ async fn row_does_not_wait_for_the_batches_of_a_gateway() {
     for _ in 0..16 {
         send_batch(&mut batches);
     }
-    wait_until(async || node.status_view().await.write_queue.len >= queued + 200).await;
+    wait_until(async || node.status_view().await.write_queue.len >= queued + 2 * size).await;
 
     for _ in 0..8 {
         let row = HttpClient::new(node.address).get_json("/v1/profiles/ada/continue-watching").await;
