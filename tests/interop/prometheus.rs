@@ -118,6 +118,8 @@ async fn all_queries_of_the_dashboard_and_the_alerts_return_data() {
         position_ms += 100;
         cluster.us.store_position("metropolis", position_ms).await;
         cluster.us.get("/nowhere").await;
+        // Always reads the disk.
+        cluster.us.get("/v1/admin/shards/0").await;
         a.store_heartbeat(&json!({ "profile": b.profile(), "content": "film", "position_ms": position_ms }))
             .await;
         while let Some(query) = missing.first()
