@@ -28,7 +28,9 @@ resources:
 # Neither value can be changed later.
 storage:
   size: 20Gi
-  # Leave empty for the default StorageClass.
+  # Leave empty for the default StorageClass. For up to 20,000 viewers, choose SSD volumes with 3,000
+  # IOPS and 125 MiB/s, such as AWS's gp3. A full cell needs 10,000 IOPS, 300 MiB/s and reads of 0.5 ms.
+  # On some volume types, IOPS depend on the size. See docs/operations/planning.md#disk.
   className: ""
 
 # For services too large for one cluster. Follow docs/operations/kubernetes.md#cells to change this
