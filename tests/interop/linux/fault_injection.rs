@@ -18,11 +18,6 @@ impl FaultInjection {
         Self::attach(&[node.pid().to_string()], &["--follow-forks"], calls, fault).await
     }
 
-    /// Like `start`, but only for the threads that handle requests. The node must have answered one.
-    pub(crate) async fn start_in_requests(node: &Node, calls: &str, fault: &str) -> Self {
-        Self::start_in_threads(node, "http_worker", calls, fault).await
-    }
-
     /// Like `start`, but only for the threads whose names begin with `prefix`.
     pub(crate) async fn start_in_threads(node: &Node, prefix: &str, calls: &str, fault: &str) -> Self {
         let mut threads = Vec::new();

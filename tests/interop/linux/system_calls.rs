@@ -30,7 +30,7 @@ async fn errors_of_a_request_are_logged_with_its_id() {
     let node = serve.start().await;
     node.wait_until_ready().await;
     // If the driver's scrub failed too, the store could be closed before the request reads it.
-    let faults = FaultInjection::start_in_requests(&node, "pread64", "error=EIO").await;
+    let faults = FaultInjection::start_in_threads(&node, "title_reader", "pread64", "error=EIO").await;
     let path = "/v1/profiles/ada/resume-points/metropolis";
     assert_eq!(node.get_with_header(path, "X-Request-Id", "complaint").await.status(), 503);
     faults.stop().await;
