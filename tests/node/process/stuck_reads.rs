@@ -41,7 +41,7 @@ const READERS: [(&str, &str, &str); 23] = [
     ("GET /v1/admin/shard-digests/{group}", "", ""),
 ];
 
-/// The same for requests that read only the profile's own entry. These profiles have one.
+/// Requests that read only a profile's own entry, in the format of [`READERS`]. Their profiles have settings.
 const SETTINGS_READERS: [(&str, &str, &str); 2] = [
     ("GET /v1/profiles/{profile}/settings", "", ""),
     ("PUT /v1/profiles/{profile}/settings", "", r#"{"recording":true}"#),
