@@ -146,7 +146,7 @@ proptest! {
         nodes.heal();
         let earlier: Vec<_> = views.iter().copied().filter(|view| view.minute < 50).collect();
         deliver(&mut nodes, &earlier, before);
-        delete(&mut nodes.all[executed_by], scope.clone(), minute(50));
+        delete(&mut nodes.all[executed_by], scope.clone(), minute(50).minus_ms(1));
         deliver(&mut nodes, &views, after);
         // Every device reports in the end, to any node.
         deliver(&mut nodes, &views, (0..views.len()).map(|view| (view, view % 3, None)).collect());
@@ -234,6 +234,17 @@ fn span_from_the_beginning_is_the_tombstone_of_its_profile() {
     for to in [past.plus_ms(1), now, WallTime::from_ms(TIME_MS_MAX), WallTime::from_ms(u64::MAX)] {
         assert_eq!(tombstone(to).stamp.time, now, "{to:?}");
     }
+}
+
+#[test]
+fn profile_erasure_leaves_no_id_of_a_title_played_in_the_same_millisecond() {
+    let title = title();
+    let now = minute(1);
+    let planner = ErasurePlanner { origin: Origin::from_random(9), now, margin: Margin::None };
+    let plan = planner.plan(&title.profile, &[], ErasureTarget::Profile, BTreeSet::new());
+    let stored = title_state(&[played(1, now.as_ms(), &at(100_000))]);
+    assert_eq!(plan.title_writes(&title, &stored), []);
+    assert!(stored.registers[0].1.stamp <= plan.final_write().stamp);
 }
 
 #[test]
