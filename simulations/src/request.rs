@@ -3,7 +3,7 @@
 use playmark_core::{
     admission::needs_promotion,
     cells::CellState,
-    crdt::{Key, ProfileId, RegisterValue, Stamp, TitleId},
+    crdt::{Key, ProfileId, RegisterValue, Series, Stamp, TitleId},
     driver::{DurabilityLevel, WriteResponse},
     playback::{Claims, Heartbeat, Sender, SessionId, Write},
 };
@@ -52,8 +52,13 @@ pub(crate) struct Erasure {
 pub(crate) enum ErasureScope {
     Title,
     Profile,
-    /// All times up to now.
-    TimeRange,
+    /// The series that all titles name.
+    Series,
+}
+
+/// The series of every title that players report.
+pub(crate) fn only_series() -> Series {
+    Series::parse("s").expect("it is a series key")
 }
 
 /// Writes that share a commit.

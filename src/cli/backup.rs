@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context, anyhow};
 use playmark_http::admin::BackupView;
-use playmark_node::{ErasuresUnknown, RestoreMode, RestoreOptions, Restored, restore};
+use playmark_node::{ErasuresUnknown, MissingLog, RestoreMode, RestoreOptions, Restored, restore};
 use playmark_util::clock::Clock;
 
 use super::{
@@ -86,7 +86,7 @@ pub(super) fn restore_data_dir(from: &Path, data: &Path, options: RestoreOptions
         print_line(format_args!("ignored {}: it is from another cluster with the same name", log.display()))?;
     }
     match complete_up_to {
-        Some(end) => {
+        Ok(end) => {
             let age = format_duration(Clock::wall().ms_since(end));
             print_line(format_args!(
                 "erasures after the backup: applied {erasures} from {logs} log(s), complete up to {age} ago \
@@ -94,8 +94,9 @@ pub(super) fn restore_data_dir(from: &Path, data: &Path, options: RestoreOptions
                 end.as_ms()
             ))?;
         }
-        None => print_line(format_args!(
-            "erasures after the backup: applied {erasures}; no log was found, so erased data has reappeared"
+        Err(MissingLog { cluster }) => print_line(format_args!(
+            "erasures after the backup: applied {erasures} from {logs} log(s), but cluster {cluster} has no \
+             log here, so data erased there has reappeared"
         ))?,
     }
     Ok(())

@@ -12,7 +12,7 @@ use rocksdb::{ErrorKind, LiveFile};
 
 use crate::error::store_error;
 
-const FORMAT: &str = "playmark store 7\n";
+const FORMAT: &str = "playmark store 8\n";
 const FORMAT_FILE: &str = "FORMAT";
 /// The first file that RocksDB creates. A directory with it contains a database.
 pub(super) const CURRENT_FILE: &str = "CURRENT";

@@ -21,7 +21,7 @@
 //! Every node dials the members that it knows, its configured peers, and the addresses of its `join`
 //! list. Both sides authenticate with TLS 1.3 certificates of the cluster's CA, which
 //! [`certs`] creates. A node that dials a peer by name also requires `name.region.cluster` in its
-//! certificate. Sessions are never resumed. The ALPN protocol is `playmark/6` ([`ALPN`]).
+//! certificate. Sessions are never resumed. The ALPN protocol is `playmark/7` ([`ALPN`]).
 //!
 //! Each side opens four streams, in this order, and keeps them open as long as the link:
 //!

@@ -29,7 +29,7 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 use crate::{NodeName, TlsPaths};
 
 /// The ALPN protocol (RFC 7301). Nodes with another major version cannot connect.
-pub const ALPN: &[u8] = b"playmark/6";
+pub const ALPN: &[u8] = b"playmark/7";
 
 /// A node's certificate and trusted CA, as configurations for both roles.
 pub(super) struct Identity {

@@ -294,7 +294,7 @@ BUGS = [
         "has erased"),
     Bug("fallback-erased-series", "names no series in its request",
         '        title["series"] = session._details["series"]\n', "", "has erased"),
-    Bug("fallback-erased-span", "skips an answer without a position",
+    Bug("fallback-erased-history", "skips an answer without a position",
         "if (reply := attempt.result())]", f'if (reply := attempt.result()) and {POINT}.get("position_ms")]',
         "has erased"),
     Bug("fallback-erased-profile", "prefers any position to none",

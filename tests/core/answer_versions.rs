@@ -3,8 +3,7 @@
 use playmark_core::{
     crdt::{ProfileId, Register, RegisterValue, Slot, WallTime},
     playback::{
-        AnswerVersion, PartialErasure, PartialErasures, PartialScope, Sample, Series, TitleState, Tombstone,
-        Watched,
+        AnswerVersion, Sample, Series, SeriesErasure, SeriesErasures, TitleState, Tombstone, Watched,
         slot::{DISMISSED, TOMBSTONE, WATCHED},
     },
 };
@@ -40,9 +39,7 @@ fn each_erasure_beats_what_it_covers_and_nothing_later() {
     for erased in [
         title_state(&[command(TOMBSTONE, 200, RegisterValue::default())]),
         of_profile,
-        with_deletion(&[], PartialScope::Series(series("dark")), 200),
-        // The span ends long before the request.
-        with_deletion(&[played(1, 10, &episode())], PartialScope::TimeRange(50, 200), 900),
+        with_erased_series(&[], "dark", 200),
     ] {
         check_order(version(&title_state(&[played(2, 200, &episode())])), version(&erased));
         check_order(version(&erased), version(&title_state(&[played(2, 201, &episode())])));
@@ -54,9 +51,9 @@ fn each_erasure_beats_what_it_covers_and_nothing_later() {
 fn erasure_that_does_not_cover_a_title_leaves_the_latest_position_winning() {
     let old = [played(1, 100, &episode())];
     let new = [played(2, 200, &episode())];
-    let other_series = with_deletion(&old, PartialScope::Series(series("other")), 900);
+    let other_series = with_erased_series(&old, "other", 900);
     check_order(version(&other_series), version(&title_state(&new)));
-    let known_to_both = |registers| with_deletion(registers, PartialScope::TimeRange(500, 600), 900);
+    let known_to_both = |registers| with_erased_series(registers, "dark", 50);
     check_order(version(&known_to_both(&old)), version(&known_to_both(&new)));
 }
 
@@ -72,11 +69,12 @@ fn version(title: &TitleState) -> AnswerVersion {
     AnswerVersion::new(title, &title.resume(), Some(&series("dark")))
 }
 
-fn with_deletion(registers: &[(Slot, Register)], scope: PartialScope, ms: u64) -> TitleState {
-    let write = PartialErasure { scope, tombstone: Tombstone::at(stamp_ms(ms, 9)) }.to_write(&ada());
+fn with_erased_series(registers: &[(Slot, Register)], key: &str, ms: u64) -> TitleState {
+    let write =
+        SeriesErasure { series: series(key), tombstone: Tombstone::at(stamp_ms(ms, 9)) }.to_write(&ada());
     let mut title = title_state(registers);
-    title.profile.partial_erasures =
-        PartialErasures::new(&[register(write.key.slot, write.stamp, write.value)]);
+    title.profile.series_erasures =
+        SeriesErasures::new(&[register(write.key.slot, write.stamp, write.value)]);
     title
 }
 

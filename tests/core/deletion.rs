@@ -1,13 +1,13 @@
-//! Erasures of a series or a time range cover late reports at every node.
+//! Erasures of a series or of old history cover late reports at every node.
 
 use std::collections::BTreeSet;
 
 use playmark_core::{
     crdt::{Origin, ProfileId, Register, RegisterValue, Slot, Stamp, TitleId, WallTime},
     playback::{
-        CLOCK_TOLERANCE_MS, CommandContext, ErasurePlan, ErasurePlanner, ErasureTarget, Margin,
-        PartialErasure, PartialErasures, PartialScope, ProfileState, Sample, Series, SessionId, Settings,
-        TIME_MS_MAX, TitleState, Tombstone, Write, close_profile,
+        CLOCK_TOLERANCE_MS, CommandContext, ErasurePlan, ErasurePlanner, ErasureTarget, Margin, Sample,
+        Series, SeriesErasure, SeriesErasures, SessionId, Settings, TIME_MS_MAX, TitleState, Tombstone,
+        Write, close_profile,
         slot::{TOMBSTONE, WATCHED, session},
     },
 };
@@ -61,23 +61,19 @@ fn context<'a>(title: &'a TitleId, state: &'a TitleState, now: WallTime) -> Comm
 }
 
 /// The erasure that a single node makes of a request.
-fn erasure(profile: &ProfileId, scope: PartialScope, now: WallTime) -> ErasurePlan {
+fn erasure(profile: &ProfileId, target: ErasureTarget, now: WallTime) -> ErasurePlan {
     let planner = ErasurePlanner { origin: Origin::from_random(9), now, margin: Margin::None };
-    let target = match scope {
-        PartialScope::Series(series) => ErasureTarget::Series(series),
-        PartialScope::TimeRange(from_ms, to_ms) => ErasureTarget::TimeRange(from_ms..=to_ms),
-    };
     planner.plan(profile, &[], target, BTreeSet::new())
 }
 
 /// Executes a deletion at a node, as the API does.
-fn delete(node: &mut Node, scope: PartialScope, now: WallTime) {
+fn delete(node: &mut Node, target: ErasureTarget, now: WallTime) {
     let profile = View { episode: 0, minute: 0 }.title().profile;
-    let erasure = erasure(&profile, scope, now);
+    let erasure = erasure(&profile, target, now);
     let mut writes = vec![erasure.final_write()];
     for (content, state) in node.titles(&profile) {
         let title = TitleId { profile: profile.clone(), content };
-        writes.extend(erasure.title_writes(&title, &state));
+        writes.extend(erasure.title_tombstone(&title, &state));
     }
     node.deliver(&Request::Command(writes));
     node.commit();
@@ -107,12 +103,9 @@ fn any_views() -> impl Strategy<Value = Vec<View>> {
     })
 }
 
-fn any_scope() -> impl Strategy<Value = PartialScope> {
-    // A time range from 0 is erased with the profile's tombstone.
-    let range = (prop_oneof![Just(0), 0..100_u64], 0..100_u64).prop_map(|(one, other)| {
-        PartialScope::TimeRange(minute(one.min(other)).as_ms(), minute(one.max(other)).as_ms())
-    });
-    prop_oneof![Just(PartialScope::Series(series(0))), range]
+fn any_target() -> impl Strategy<Value = ErasureTarget> {
+    let up_to = (0..100_u64).prop_map(|last| ErasureTarget::UpTo(minute(last)));
+    prop_oneof![Just(ErasureTarget::Series(series(0))), up_to]
 }
 
 /// A number of a view, a node, and links to partition before.
@@ -139,14 +132,14 @@ proptest! {
 
     #[test]
     fn deletion_covers_late_reports_and_nothing_else(
-        views in any_views(), scope in any_scope(), before in any_deliveries(), after in any_deliveries(),
+        views in any_views(), target in any_target(), before in any_deliveries(), after in any_deliveries(),
         executed_by in 0..3_usize,
     ) {
         let mut nodes = Nodes::new([0; 3]);
         nodes.heal();
         let earlier: Vec<_> = views.iter().copied().filter(|view| view.minute < 50).collect();
         deliver(&mut nodes, &earlier, before);
-        delete(&mut nodes.all[executed_by], scope.clone(), minute(50).minus_ms(1));
+        delete(&mut nodes.all[executed_by], target.clone(), minute(50).minus_ms(1));
         deliver(&mut nodes, &views, after);
         // Every device reports in the end, to any node.
         deliver(&mut nodes, &views, (0..views.len()).map(|view| (view, view % 3, None)).collect());
@@ -155,9 +148,10 @@ proptest! {
 
         let mut expected = BTreeSet::new();
         for view in &views {
-            let is_in_scope = match &scope {
-                PartialScope::Series(deleted) => *deleted == series(view.episode),
-                PartialScope::TimeRange(from, to) => (*from..=*to).contains(&minute(view.minute).as_ms()),
+            let is_in_scope = match &target {
+                ErasureTarget::Series(deleted) => *deleted == series(view.episode),
+                ErasureTarget::UpTo(last) => minute(view.minute) <= *last,
+                ErasureTarget::Profile => true,
             };
             if view.minute >= 50 || !is_in_scope {
                 expected.insert(view.minute);
@@ -169,14 +163,13 @@ proptest! {
     }
 }
 
-/// The deletions of a profile after this command.
-fn deletions(scope: PartialScope) -> PartialErasures {
-    PartialErasures::new(&[written(
-        &PartialErasure { scope, tombstone: Tombstone::at(stamp_ms(100, 9)) }.to_write(&title().profile),
-    )])
+/// The erasures of a profile that has erased the even episodes at 100 ms.
+fn erased_series() -> SeriesErasures {
+    let erasure = SeriesErasure { series: series(0), tombstone: Tombstone::at(stamp_ms(100, 9)) };
+    SeriesErasures::new(&[written(&erasure.to_write(&title().profile))])
 }
 
-fn remaining(deletions: &PartialErasures, registers: &[(Slot, Register)]) -> Vec<Slot> {
+fn remaining(deletions: &SeriesErasures, registers: &[(Slot, Register)]) -> Vec<Slot> {
     deletions.apply(registers.into()).iter().map(|(slot, _)| *slot).collect()
 }
 
@@ -184,44 +177,32 @@ fn remaining(deletions: &PartialErasures, registers: &[(Slot, Register)]) -> Vec
 fn deletion_covers_marks_but_nothing_later() {
     let marked = register(WATCHED, stamp_ms(90, 7), RegisterValue::default());
     let later = played(2, 101, &at(900_000));
-    let deleted = deletions(PartialScope::Series(series(0)));
+    let deleted = erased_series();
     assert_eq!(remaining(&deleted, &[of_series(0), marked.clone(), later.clone()]), [session(id(2))]);
     assert_eq!(remaining(&deleted, &[of_series(1), marked, later]).len(), 3);
 
-    let deleted = deletions(PartialScope::TimeRange(10, 20));
-    let (slot, late) = played(2, 15, &at(100_000));
+    let (slot, late) = of_series(0);
     let late = Write { key: title().key(slot), stamp: late.stamp, value: late.value };
-    assert!(deleted.covers(&[], &late) && !PartialErasures::default().covers(&[], &late));
+    assert!(deleted.covers(&[], &late) && !SeriesErasures::default().covers(&[], &late));
 }
 
 #[test]
-fn erased_registers_win_over_their_old_values_and_stay_hidden() {
+fn series_erasure_writes_a_tombstone_for_each_title_that_names_it() {
     let title = title();
-    let registers = [played(1, 15, &at(100_000)), played(2, 25, &at(100_000))];
     let now = minute(1);
-    let writes = erasure(&title.profile, PartialScope::TimeRange(10, 20), now)
-        .title_writes(&title, &title_state(&registers));
-    let [write] = &writes[..] else { panic!("{writes:?}") };
-    let named = title_state(&[played(1, 15, &Sample { series: Some(series(0)), ..at(100_000) })]);
-    let of_series = erasure(&title.profile, PartialScope::Series(series(0)), now);
-    assert_eq!(
-        of_series.title_writes(&title, &named),
-        [crate::fixtures::erase_title(&context(&title, &named, now))]
-    );
-    let erased = written(write);
-    for (mut one, other) in [(erased.1.clone(), &registers[0].1), (registers[0].1.clone(), &erased.1)] {
-        one.merge(other);
-        assert_eq!(one.value, erased.1.value);
-    }
-    assert_eq!(remaining(&deletions(PartialScope::TimeRange(1, 2)), &[erased]), []);
+    let plan = erasure(&title.profile, ErasureTarget::Series(series(0)), now);
+    let named = title_state(&[of_series(0)]);
+    let tombstone = crate::fixtures::erase_title(&context(&title, &named, now));
+    assert_eq!(plan.title_tombstone(&title, &named), Some(tombstone));
+    assert_eq!(plan.title_tombstone(&title, &title_state(&[of_series(1)])), None);
 }
 
 #[test]
-fn span_from_the_beginning_is_the_tombstone_of_its_profile() {
+fn erasure_up_to_a_time_is_the_tombstone_of_its_profile() {
     let profile = title().profile;
     let now = minute(10);
     let tombstone = |to: WallTime| {
-        let write = erasure(&profile, PartialScope::TimeRange(0, to.as_ms()), now).final_write();
+        let write = erasure(&profile, ErasureTarget::UpTo(to), now).final_write();
         assert_eq!(write.key, profile.profile_entry().key(TOMBSTONE));
         Tombstone::decode(&written(&write).1)
     };
@@ -240,10 +221,9 @@ fn span_from_the_beginning_is_the_tombstone_of_its_profile() {
 fn profile_erasure_leaves_no_id_of_a_title_played_in_the_same_millisecond() {
     let title = title();
     let now = minute(1);
-    let planner = ErasurePlanner { origin: Origin::from_random(9), now, margin: Margin::None };
-    let plan = planner.plan(&title.profile, &[], ErasureTarget::Profile, BTreeSet::new());
+    let plan = erasure(&title.profile, ErasureTarget::Profile, now);
     let stored = title_state(&[played(1, now.as_ms(), &at(100_000))]);
-    assert_eq!(plan.title_writes(&title, &stored), []);
+    assert_eq!(plan.title_tombstone(&title, &stored), None);
     assert!(stored.registers[0].1.stamp <= plan.final_write().stamp);
 }
 
@@ -275,68 +255,22 @@ fn of_series(n: u8) -> (Slot, Register) {
     played(1, 100, &Sample { series: Some(series(n)), ..at(100_000) })
 }
 
-/// With one write per range, a title's writes would never fit into the driver's queue, and the purge would hang.
 #[test]
-fn overlapping_spans_remove_a_register_with_one_write() {
-    let title = View { episode: 1, minute: 1 }.title();
-    let stamp = |time| Stamp { time, ..Stamp::default() };
-    let mut entry = TitleState::default();
-    for from_ms in 0..128 {
-        let scope = PartialScope::TimeRange(from_ms, minute(2).as_ms());
-        entry.apply(&[
-            PartialErasure { scope, tombstone: Tombstone::at(stamp(minute(3))) }.to_write(&title.profile)
-        ]);
-    }
-    let mut stored = TitleState::default();
-    let key = title.key(session(SessionId::from_random(1)));
-    stored.apply(&[Write { key, stamp: stamp(minute(1)), value: at(100_000).encode() }]);
-    assert_eq!(PartialErasures::new(&entry.registers).remove_covered(&title, &stored.registers).len(), 1);
-}
-
-#[test]
-fn time_range_is_recovered_from_its_slot() {
-    let slot = |erasure: &PartialErasure| erasure.to_write(&title().profile).key.slot;
-    for (time_ms, golden) in
-        [(258, b"open\0\0\0\0\0\x01\0\0\0\0\x01\x02"), (259, b"past\0\0\0\0\0\x01\0\0\0\0\x01\x02")]
-    {
-        let tombstone = Tombstone::at(Stamp { time: WallTime::from_ms(time_ms), ..Stamp::default() });
-        let range = PartialErasure { scope: PartialScope::TimeRange(1, 258), tombstone };
-        assert_eq!(&slot(&range).id, golden);
-        assert_eq!(PartialErasure::from_slot(slot(&range)), Some(range));
-    }
-    let of_series = PartialErasure { scope: PartialScope::Series(series(0)), tombstone: Tombstone::CLOSED };
-    assert_eq!(PartialErasure::from_slot(slot(&of_series)), None);
-    assert_eq!(PartialErasure::from_slot(TOMBSTONE), None);
-}
-
-#[test]
-fn open_range_reaches_beyond_its_end_only_in_an_earlier_backup() {
-    let tombstone = Tombstone::at(stamp_ms(100, 9));
-    let untouched = ProfileState::default();
-    let erased = ProfileState { tombstone: Some(tombstone), ..ProfileState::default() };
-    let partly_erased = ProfileState {
-        partial_erasures: deletions(PartialScope::Series(series(0))),
-        ..ProfileState::default()
-    };
-    for (to_ms, backup, made_at_ms, end_ms) in [
-        (100, &untouched, 99, u64::MAX),
-        (20, &untouched, 99, 20),
-        // The backup of an isolated region.
-        (100, &untouched, 101, 100),
-        // The erasing node's clock was ahead.
-        (100, &erased, 99, 100),
-        (100, &partly_erased, 99, 100),
-    ] {
-        let erasure = PartialErasure { scope: PartialScope::TimeRange(10, to_ms), tombstone };
-        assert_eq!(
-            erasure.range_in_backup(backup.latest_erasure(), WallTime::from_ms(made_at_ms)),
-            Some(10..=end_ms)
-        );
+fn only_a_title_with_hidden_registers_is_missing_a_tombstone() {
+    let title = title();
+    let tombstone = Tombstone::at(stamp_ms(100, 9)).to_write(&title);
+    assert_eq!(erased_series().missing_tombstone(&title, &[of_series(0)]), Some(tombstone.clone()));
+    let later = played(2, 101, &Sample { series: Some(series(0)), ..at(100_000) });
+    for registers in [vec![of_series(1)], vec![later, written(&tombstone)]] {
+        assert_eq!(erased_series().missing_tombstone(&title, &registers), None);
     }
 }
 
 #[test]
-fn restore_removes_a_late_report_that_the_backup_only_hides() {
-    let held = deletions(PartialScope::TimeRange(10, 20));
-    assert_eq!(held.remove_restored(&[], &title(), &[played(1, 15, &at(100_000))]).len(), 1);
+fn series_erasure_keeps_its_encoding() {
+    let tombstone = Tombstone { stamp: stamp_ms(100, 9), requested_at: WallTime::from_ms(7) };
+    let write = SeriesErasure { series: series(0), tombstone }.to_write(&title().profile);
+    assert_eq!(*write.value, *b"\x02\x92\xa4even\x07");
+    // The first half of the series' SHA-256.
+    assert_eq!(u128::from_be_bytes(write.key.slot.id), 0xec38_063c_881f_0a5e_dfef_6a52_3392_5fe7);
 }

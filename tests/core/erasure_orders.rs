@@ -30,7 +30,7 @@ enum Action {
     Close,
     EraseTitle,
     EraseSeries,
-    EraseTimeRange,
+    EraseUpToNow,
     EraseProfile,
 }
 
@@ -39,7 +39,7 @@ const ACTIONS: [Action; 6] = [
     Action::Close,
     Action::EraseTitle,
     Action::EraseSeries,
-    Action::EraseTimeRange,
+    Action::EraseUpToNow,
     Action::EraseProfile,
 ];
 
@@ -112,11 +112,11 @@ fn act(node: &Node, title: &TitleId, action: Action, index: usize) -> Vec<Write>
         Action::Play => return play(node, title, &state, index),
         Action::EraseTitle => return vec![planner.title_tombstone(title, &state)],
         Action::EraseSeries => ErasureTarget::Series(Series::parse("films").unwrap()),
-        Action::EraseTimeRange => ErasureTarget::TimeRange(1..=u64::MAX),
+        Action::EraseUpToNow => ErasureTarget::UpTo(planner.now),
         Action::EraseProfile => ErasureTarget::Profile,
     };
     let erasure = planner.plan(profile, &node.stored(&profile.profile_entry()), target, BTreeSet::new());
-    let mut writes = erasure.title_writes(title, &state);
+    let mut writes = Vec::from_iter(erasure.title_tombstone(title, &state));
     writes.push(erasure.final_write());
     writes
 }

@@ -4,7 +4,7 @@
 //! * [`clocks`]: hybrid clocks, and the detection of wrong clocks
 //! * [`codecs`]: encoded values can be decoded, and decoders never panic
 //! * [`examples`]: the worked examples of `docs/design/rules.md`
-//! * [`deletion`]: erasures of a series or a time range cover late reports
+//! * [`deletion`]: erasures of a series or of old history cover late reports
 //! * [`full_profile`]: a full profile keeps its latest titles
 //! * [`diagrams`]: the diagrams of the documentation
 //! * [`scenarios`]: delivers the reports of an example in many ways

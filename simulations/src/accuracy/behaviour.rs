@@ -1,5 +1,7 @@
 //! Behaviour of viewers: they start, play, pause, seek and leave.
 
+use std::collections::BTreeSet;
+
 use playmark_core::playback::Event;
 use rand::RngExt;
 
@@ -14,7 +16,8 @@ use super::{
     },
     event::{PlayerResponse, ViewerEvent},
     screen::{Screen, ScreenOptions, ScreenPhase},
-    viewers::{RETRY_MS, Viewer, ViewerGroup, add_ms},
+    truth::Viewing,
+    viewers::{RETRY_MS, ViewerGroup, add_ms},
 };
 use crate::{network::chance, params::pick, time::SimTime};
 
@@ -89,33 +92,24 @@ impl ViewerGroup {
         if sitting.is_wanted() && self.viewing(programme).is_finished { Sitting::Restarts } else { sitting }
     }
 
-    /// Deletes all sessions of the last hours.
-    ///
-    /// A node stores only the last position of a session, so the span never starts within one.
+    /// Deletes the titles that the viewer has opened in the last hours, with all their sessions.
     fn delete_last_hours(&mut self, viewer: usize, at: SimTime) {
-        let mut from = SimTime::from_ms(at.as_ms().saturating_sub(DELETED.draw_ms(&mut self.rng)));
-        while let Some(screen) = self.screens.iter().find(|screen| {
-            screen.viewer == viewer
-                && screen.started_at < from
-                && screen.ms_since_movement(from) <= DELETION_MARGIN_MS
-        }) {
-            from = screen.started_at;
-        }
-        for screen in self.screens.iter_mut().rev() {
-            if screen.viewer != viewer || screen.started_at < from || screen.is_deleted {
-                continue;
-            }
+        let from = SimTime::from_ms(at.as_ms().saturating_sub(DELETED.draw_ms(&mut self.rng)));
+        let recent =
+            self.screens.iter().filter(|screen| screen.viewer == viewer && screen.started_at >= from);
+        let titles: BTreeSet<_> = recent.map(|screen| screen.programme.title.clone()).collect();
+        for screen in self.screens.iter_mut().filter(|screen| titles.contains(&screen.programme.title)) {
             screen.is_deleted = true;
             // Players that were left paused get an error, and open a new session later.
             screen.phase = ScreenPhase::Ended;
             screen.playback_number += 1;
-            let truth = self.truth.entry(screen.programme.title.clone()).or_default();
-            truth.viewing = screen.viewing_before;
+        }
+        for title in titles {
+            self.regions.delete_title(self.viewers[viewer].devices[0].home_region, at, &title);
+            let truth = self.truth.entry(title).or_default();
+            truth.viewing = Viewing::default();
             truth.has_deletion = true;
         }
-        let Viewer { profile, devices, .. } = &self.viewers[viewer];
-        let from = SimTime::from_ms(from.as_ms().saturating_sub(DELETION_MARGIN_MS / 2));
-        self.regions.delete_since(devices[0].home_region, at, profile, from);
     }
 
     /// The screen on which the viewer paused this title, if it is online.

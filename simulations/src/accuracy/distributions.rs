@@ -145,11 +145,11 @@ pub(super) const OFFLINE_PERCENT: u32 = 20;
 pub(super) const OUTAGE_PERCENT: u32 = 1;
 /// Percentage of sittings that return to a screen that was left paused, if there is one.
 pub(super) const RETURN_PERCENT: u32 = 30;
-/// Percentage of sittings before which the viewer deletes the last hours, and their duration.
+/// Percentage of sittings before which the viewer deletes the titles of the last hours, and their duration.
 pub(super) const DELETION_PERCENT: u32 = 2;
 pub(super) const DELETED: Deciles =
     Deciles([60, 600, 1_200, 1_800, 2_700, 3_600, 5_400, 7_200, 9_000, 14_400, 28_800]);
-/// Minimum time between a deletion, or the start of its span, and other sessions. Exceeds all errors of
+/// Minimum time between a deletion and the next session. Exceeds all errors of
 /// clocks that nodes trust.
 pub(super) const DELETION_MARGIN_MS: u64 = 60_000;
 /// Percentage of wrong wall clocks that are corrected while their device is offline.

@@ -14,7 +14,7 @@ use super::{
 pub(super) const REOPENING: &str = "start on reopening";
 /// A reopening while no device holds back a report of the title. Only partitions can then hide one.
 pub(super) const REOPENING_DELIVERED: &str = "start on reopening, if a region has each report";
-/// A viewer opens a title after marking it, or after deleting one of its sessions.
+/// A viewer opens a title after marking it, or after deleting it.
 pub(super) const REOPENING_CHANGED: &str = "start on reopening, after a mark or a deletion";
 
 impl ViewerGroup {
@@ -145,8 +145,7 @@ impl ViewerGroup {
         let viewer = &self.viewers[viewer];
         for programme in &viewer.programmes {
             let truth = self.truth_of(programme);
-            // Limit: a title has one register for the next title. A deleted session may have replaced it.
-            if truth.lacks_event_time || (truth.has_deletion && truth.viewing.is_finished) {
+            if truth.lacks_event_time {
                 return;
             }
         }
@@ -176,7 +175,7 @@ impl ViewerGroup {
 
     /// Checks that no deleted session has come back.
     ///
-    /// Limit: a device whose wall clock was set can timestamp a session before the deleted span.
+    /// Limit: a device whose wall clock was set can timestamp a deleted session after the deletion.
     pub(super) fn check_deletions(&mut self) {
         for screen in self.screens.iter().filter(|screen| screen.is_deleted && !screen.lacks_event_time) {
             let title = &screen.programme.title;

@@ -3,8 +3,6 @@
 //! A commit reaches linked regions immediately. A relay may wait for timers, which run only when a link changes.
 //! Other kinds of run check how replicas converge.
 
-use std::collections::BTreeSet;
-
 use bugs::{Bug, planted};
 use playmark_core::{
     admission::{
@@ -14,10 +12,10 @@ use playmark_core::{
     deferral::Window,
     driver::DurabilityLevel,
     playback::{
-        AnswerVersion, Claims, CommandContext, CommandKind, ContinueWatchingItem, ErasurePlanner,
-        ErasureTarget, Grouping, Heartbeat, Margin, OfflineCommand, OfflineSession, PLAYED_MS_MIN, PageItem,
-        Policy, RejectReason, ResumePoint, Rights, RowEntry, Sender, SessionId, TitleFilter, TitleState,
-        Watched, Write, continue_watching, reply, retain, slot::TOMBSTONE,
+        AnswerVersion, Claims, CommandContext, CommandKind, ContinueWatchingItem, ErasurePlanner, Grouping,
+        Heartbeat, Margin, OfflineCommand, OfflineSession, PLAYED_MS_MIN, PageItem, Policy, RejectReason,
+        ResumePoint, Rights, RowEntry, Sender, SessionId, TitleFilter, TitleState, Watched, Write,
+        continue_watching, reply, retain, slot::TOMBSTONE,
     },
     replica::{
         INDEX_MEMORY_BYTES, Linger, Replica, ReplicaOptions, RetainRule, SOLO_TIMEOUT, STATUS_INTERVAL,
@@ -37,7 +35,7 @@ use super::{
 use crate::{
     disk::read_title_state,
     params::region_of,
-    time::{RUN_START, SimTime, WallClock},
+    time::{SimTime, WallClock},
 };
 
 /// Maximum number of status intervals until connected replicas are equal.
@@ -342,23 +340,12 @@ impl Regions {
         self.exchange_messages(index, time);
     }
 
-    /// Deletes what the viewer did since `from`, as the API does.
-    pub(super) fn delete_since(&mut self, index: usize, time: SimTime, profile: &ProfileId, from: SimTime) {
-        let replica = &self.nodes[index].replica;
-        let origin = replica.origin();
-        let now = self.wall(index, time);
-        let entry = profile.profile_entry();
-        let titles = replica.store().titles(profile, None, usize::MAX).expect("memory can be read");
-        let from_ms = RUN_START.plus_ms(from.as_ms()).as_ms();
-        let registers = replica.store().title(&entry).expect("memory can be read");
-        let planner = ErasurePlanner { origin, now, margin: Margin::ClockSkew };
-        let erasure =
-            planner.plan(profile, &registers, ErasureTarget::TimeRange(from_ms..=u64::MAX), BTreeSet::new());
-        let mut writes = vec![erasure.final_write()];
-        for title in &titles {
-            writes.extend(erasure.title_writes(title, &self.title_state(index, title)));
-        }
-        self.write(index, time, &writes);
+    /// Erases a title, as the API does.
+    pub(super) fn delete_title(&mut self, index: usize, time: SimTime, title: &TitleId) {
+        let origin = self.nodes[index].replica.origin();
+        let planner = ErasurePlanner { origin, now: self.wall(index, time), margin: Margin::ClockSkew };
+        let tombstone = planner.title_tombstone(title, &self.title_state(index, title));
+        self.write(index, time, [&tombstone]);
     }
 
     /// Handles a heartbeat in each of the baselines.

@@ -15,7 +15,7 @@ pub(super) struct GroundTruth {
     pub(super) in_flight: usize,
     /// See [`Screen::lacks_event_time`](super::screen::Screen::lacks_event_time).
     pub(super) lacks_event_time: bool,
-    /// Whether the viewer has deleted a session.
+    /// Whether the viewer has ever deleted the title.
     pub(super) has_deletion: bool,
     /// Whether the viewer has ever marked the title as watched or unwatched.
     pub(super) has_mark: bool,

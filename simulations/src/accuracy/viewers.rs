@@ -381,7 +381,7 @@ impl ViewerGroup {
         };
         let new_token = match reply {
             Reply::Accepted(new_token) => new_token,
-            // Limit: a device whose wall clock was set can timestamp a session into a deleted span.
+            // Limit: a device whose wall clock was set can timestamp a later session before the deletion.
             Reply::Rejected(RejectReason::Erased)
                 if entry.is_deleted || self.truth[&entry.programme.title].lacks_event_time =>
             {

@@ -16,7 +16,7 @@ use playmark_core::{
 
 use crate::{
     disk::Disk,
-    request::{Erasure, ErasureScope, HeartbeatRequest, SessionRequest},
+    request::{Erasure, ErasureScope, HeartbeatRequest, SessionRequest, only_series},
 };
 
 /// Decides on a report, from the committed state of its title.
@@ -54,14 +54,14 @@ pub(super) fn erase(erasure: &Erasure, disk: &Disk, origin: Origin, wall: WallTi
     let target = match scope {
         ErasureScope::Title => return vec![planner.title_tombstone(title, &image.title_state(title))],
         ErasureScope::Profile => ErasureTarget::Profile,
-        ErasureScope::TimeRange => ErasureTarget::TimeRange(1..=u64::MAX),
+        ErasureScope::Series => ErasureTarget::Series(only_series()),
     };
     let plan = planner.plan(&title.profile, &registers, target, BTreeSet::new());
     let mut writes = Vec::new();
     for title in image.store().titles(&title.profile, None, usize::MAX).expect("memory can be read") {
         // An empty profile state also exposes the registers that earlier erasures hide.
         let stored = TitleState::new(image.title(&title).into(), ProfileState::default());
-        writes.extend(plan.title_writes(&title, &stored));
+        writes.extend(plan.title_tombstone(&title, &stored));
     }
     writes.push(plan.final_write());
     writes

@@ -275,10 +275,10 @@ impl Players {
     /// Sends an erasure of a player's title to a random node.
     fn erase(&mut self, player: PlayerId, at: SimTime, rng: &mut ChaCha8Rng) -> Option<PlayerAction> {
         let title = self.sessions[player].title.clone();
-        let scope = pick(rng, &[ErasureScope::Title, ErasureScope::Profile, ErasureScope::TimeRange]);
+        let scope = pick(rng, &[ErasureScope::Title, ErasureScope::Profile, ErasureScope::Series]);
         let covered = self.sessions_left.keys().filter(|other| match scope {
             ErasureScope::Title => **other == title,
-            ErasureScope::Profile | ErasureScope::TimeRange => other.profile == title.profile,
+            ErasureScope::Profile | ErasureScope::Series => other.profile == title.profile,
         });
         self.erased.extend(covered.cloned());
         let node = rng.random_range(0..self.nodes);

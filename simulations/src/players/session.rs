@@ -9,7 +9,7 @@ use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 use super::ViewerBehaviour;
-use crate::{network::chance, params::pick, time::SimTime};
+use crate::{network::chance, params::pick, request::only_series, time::SimTime};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum SessionState {
@@ -263,7 +263,7 @@ impl PlayerSession {
             rate_thousandths: 1_000,
             played_ms: Some(sample.played_ms),
             deliberate: Some(sample.deliberate),
-            series: None,
+            series: Some(only_series()),
             live: None,
             row: None,
             state: None,

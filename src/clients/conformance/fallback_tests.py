@@ -248,10 +248,9 @@ def fallback_erased_series(stage, tv):
 
 
 @test()
-def fallback_erased_span(stage, tv):
-    """The viewer erases the last hour of the history. Other regions still have the position."""
-    hour_ago_ms = round((time.time() - 3_600) * 1_000)
-    erase_in_each_region(stage, tv, lambda _content: f"/history?from_ms={hour_ago_ms}")
+def fallback_erased_history(stage, tv):
+    """The viewer erases the history up to now. Other regions still have the position."""
+    erase_in_each_region(stage, tv, lambda _content: f"/history?to_ms={round(time.time() * 1_000)}")
 
 
 @test()

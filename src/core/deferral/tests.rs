@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     crdt::{Dot, Monotonic, Now, Register, Slot, Stamp, TitleId, WallTime},
     playback::{
-        Event, PartialErasure, PartialScope, ProfileState, Sample, SessionId, TitleState, Write,
+        Event, ProfileState, Sample, SeriesErasure, SessionId, TitleState, Write,
         slot::{self, NEXT, WATCHED},
     },
 };
@@ -141,13 +141,14 @@ fn promotion_replaces_registers_and_creates_none() {
     assert_eq!(entry.to_writes(&stored(&[playing(0)])), [playing(5)]);
     assert_eq!(entry.to_writes(&stored(&[write(slot::TOMBSTONE, 1, b"")])), []);
 
-    let erasure = PartialErasure {
-        scope: PartialScope::TimeRange(4_000, 6_000),
-        tombstone: crate::playback::Tombstone::at(playing(7).stamp),
-    };
+    let series = crate::crdt::Series::parse("dark").unwrap();
+    let naming = Sample { series: Some(series.clone()), ..Sample::new(0, Event::Playing) };
+    let with_series = [episode(0), vec![write(slot::start(SESSION), 0, &naming.encode())]].concat();
+    assert_eq!(entry.to_writes(&stored(&with_series)), episode(5));
+    let erasure = SeriesErasure { series, tombstone: crate::playback::Tombstone::at(playing(7).stamp) };
     let Write { key, stamp, value } = erasure.to_write(&title().profile);
     let profile = ProfileState::new(&[(key.slot, Register::new(&key, stamp, Dot::default(), value))]);
-    assert_eq!(entry.to_writes(&TitleState { profile, ..stored(&episode(0)) }), []);
+    assert_eq!(entry.to_writes(&TitleState { profile, ..stored(&with_series) }), []);
 }
 
 #[test]

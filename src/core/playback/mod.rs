@@ -20,13 +20,13 @@ pub mod fields;
 mod ingest;
 pub mod json;
 mod limits;
-mod partial_erasure;
 mod player_state;
 mod policy;
 mod read;
 mod reject;
 mod retain;
 mod sample;
+mod series_erasure;
 mod settings;
 pub mod slot;
 mod token;
@@ -45,7 +45,6 @@ pub use ingest::{
 };
 pub use json::{InvalidRequest, Request};
 pub use limits::{POSITION_MS_MAX, SPAN_MS_MAX, TIME_MS_MAX};
-pub use partial_erasure::{PartialErasure, PartialErasures, PartialScope};
 pub use player_state::{PlayerState, STATE_BYTES_MAX};
 pub use policy::{COUNTS_FROM_MS, PLAYED_MS_MIN, Policy, UNMOVED_TOLERANCE_MS, bookmark_event, to_ms};
 pub use read::{
@@ -57,6 +56,7 @@ pub use read::{
 pub use reject::RejectReason;
 pub use retain::{latest_tombstone, retain};
 pub use sample::{DEVICE_CHARS_MAX, Device, Sample};
+pub use series_erasure::{SeriesErasure, SeriesErasures};
 pub use settings::Settings;
 pub use slot::{SessionId, SlotKind, Write};
 pub use token::{

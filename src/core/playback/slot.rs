@@ -13,9 +13,9 @@ use crate::crdt::{IdError, Key, RegisterValue, Slot, Stamp, TitleId, WallTime};
 pub const SESSIONS_MAX: usize = 8;
 /// Maximum ends per title: one a week for five years.
 pub const COMPLETIONS_MAX: usize = 256;
-/// Maximum partial erasures per profile. Beyond this limit, late reports can resurrect data that
+/// Maximum series erasures per profile. Beyond this limit, late reports can resurrect data that
 /// the oldest one covered.
-pub const PARTIAL_ERASURES_MAX: usize = 128;
+pub const SERIES_ERASURES_MAX: usize = 128;
 
 /// The kind of a slot. Numbers are on disk and never reused.
 ///
@@ -27,7 +27,7 @@ pub const PARTIAL_ERASURES_MAX: usize = 128;
 /// 4 watched       zeros        Watched          the command's
 /// 5 dismissed     zeros        Dismissal        the command's
 /// 6 tombstone     zeros        Tombstone        the command's
-/// 6 tombstone     its scope    PartialErasure   the command's
+/// 6 tombstone     its hash     SeriesErasure    the command's
 /// 7 settings      zeros        Settings         the command's
 /// 8 state         session      PlayerState      time, seq, session
 /// 9 next          zeros        a content id     time, seq, session, or the command's

@@ -1,4 +1,4 @@
-//! Erases a title, a series, a time range or a profile, and reports which replicas have confirmed.
+//! Erases a title, a series, old history or a profile, and reports which replicas have confirmed.
 
 use axum::{
     Json,
@@ -7,7 +7,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use playmark_core::{
-    crdt::{Dot, ProfileId, ReplicaId, TitleId},
+    crdt::{Dot, ProfileId, ReplicaId, TitleId, WallTime},
     playback::{ErasureTarget, Margin, fields},
 };
 use playmark_node::{DurabilityLevel, ErasureReceipt, NodeName, ReplicationStatus};
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     api::{
         params::{
-            DurabilityQuery, ProfileParams, TitleParams, check_time_range, parse_profile, parse_series_path,
+            DurabilityQuery, ProfileParams, TitleParams, check_time, parse_profile, parse_series_path,
             write_headers,
         },
         schemas,
@@ -26,18 +26,15 @@ use crate::{
     server::{App, path::PathParameters},
 };
 
-/// How far ahead of the node's clock an erased range may start or end. A day allows "until midnight".
+/// How far ahead of the node's clock a cutoff may be. A day allows "until midnight".
 const AHEAD_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
 
-/// A time range.
+/// The cutoff of an erasure.
 #[derive(Deserialize, utoipa::IntoParams)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct TimeRangeQuery {
-    /// Start of the time range. Defaults to the beginning of the history.
-    #[param(value_type = Option<fields::Timestamp>)]
-    from_ms: Option<u64>,
-    /// End of the time range. Defaults to now.
-    #[param(value_type = Option<fields::Timestamp>)]
+pub(crate) struct CutoffQuery {
+    /// The last millisecond to erase.
+    #[param(value_type = fields::Timestamp)]
     to_ms: Option<u64>,
 }
 
@@ -128,12 +125,11 @@ pub(crate) async fn erase_series(
     delete,
     path = "/v1/profiles/{profile}/history",
     tag = "profiles",
-    summary = "Erase a time range",
-    description = "Permanently erases the viewer's activity in this time range, even if a device reports \
-        it later. Requires `from_ms`, `to_ms` or both. If `from_ms` is absent or 0, this removes \
-        everything up to `to_ms`, including title ids, and ends any sessions opened by then. A \
-        time more than a day ahead of the node's clock gets 422.",
-    params(ProfileParams, TimeRangeQuery, DurabilityQuery),
+    summary = "Erase history up to a time",
+    description = "Permanently erases the viewer's activity up to `to_ms`, including title ids, even if a \
+        device reports it later. Also ends any sessions opened by then. A time more than a day ahead of \
+        the node's clock gets 422. So does `from_ms`: to erase recent activity, erase its titles.",
+    params(ProfileParams, CutoffQuery, DurabilityQuery),
     responses((status = 202, description = "Erased on this node. Others will follow.",
         body = Erasure, headers(("Playmark-Dot"), ("Playmark-Durability"), ("Location")))),
 )]
@@ -141,25 +137,24 @@ pub(crate) async fn erase_history(
     State(app): State<App>,
     auth: RequestAuth,
     profile: ProfileId,
-    query: Result<Query<TimeRangeQuery>, QueryRejection>,
+    query: Result<Query<CutoffQuery>, QueryRejection>,
     durability: DurabilityLevel,
 ) -> Result<Response, Problem> {
-    let Query(TimeRangeQuery { from_ms, to_ms }) = query?;
-    if from_ms.is_none() && to_ms.is_none() {
-        let fix = "is missing: send `from_ms`, `to_ms` or both, or erase the profile";
-        return Err(Problem::invalid("from_ms", fix));
-    }
+    let Query(CutoffQuery { to_ms }) = query?;
+    let Some(to_ms) = to_ms else {
+        return Err(Problem::invalid(
+            "to_ms",
+            "is missing: send the last time to erase, or erase the profile",
+        ));
+    };
     // A cutoff in microseconds, or with the wrong sign, would erase the whole history.
-    let latest_ms = app.node.now().wall.plus_ms(AHEAD_MS_MAX).as_ms();
-    for (field, time_ms) in [("from_ms", from_ms), ("to_ms", to_ms)] {
-        if time_ms.is_some_and(|time_ms| time_ms > latest_ms) {
-            let fix = "is more than a day ahead of this node's clock: send a past time in milliseconds since \
-                1970. To erase up to now, omit `to_ms` and send only `from_ms`";
-            return Err(Problem::invalid(field, fix));
-        }
+    if to_ms > app.node.now().wall.plus_ms(AHEAD_MS_MAX).as_ms() {
+        let fix =
+            "is more than a day ahead of this node's clock: send a past time in milliseconds since 1970";
+        return Err(Problem::invalid("to_ms", fix));
     }
-    let range_ms = check_time_range(from_ms, to_ms)?;
-    scan_and_erase(&app, &auth, &profile, ErasureTarget::TimeRange(range_ms), durability).await
+    check_time("to_ms", to_ms)?;
+    scan_and_erase(&app, &auth, &profile, ErasureTarget::UpTo(WallTime::from_ms(to_ms)), durability).await
 }
 
 #[utoipa::path(

@@ -22,8 +22,8 @@ use futures_util::stream::unfold;
 use playmark_core::{
     crdt::{ContentId, ProfileId, Register, Slot, TitleId},
     playback::{
-        Completion, Dismissal, Event, PartialErasure, PartialScope, PlayerState, Sample, SessionId, Settings,
-        SlotKind, TitleState, Watched, fields, slot::TOMBSTONE,
+        Completion, Dismissal, Event, PlayerState, Sample, SeriesErasure, SessionId, Settings, SlotKind,
+        TitleState, Watched, fields, slot::TOMBSTONE,
     },
 };
 use playmark_node::{CursorStatus, ReadError};
@@ -140,10 +140,6 @@ enum RegisterValue {
     },
     Series {
         series: String,
-    },
-    Span {
-        from_ms: u64,
-        to_ms: u64,
     },
     Dismissed {
         /// False if the viewer undid the dismissal.
@@ -405,13 +401,10 @@ impl RegisterValue {
                 let event = report.event().map(Event::as_str);
                 Self::Completed { certain, length_ms, event, position_ms: report.seek_ms() }
             }
-            SlotKind::Tombstone => {
-                match PartialErasure::decode(slot, register).map(|erasure| erasure.scope) {
-                    Some(PartialScope::Series(series)) => Self::Series { series: series.as_str().to_owned() },
-                    Some(PartialScope::TimeRange(from_ms, to_ms)) => Self::Span { from_ms, to_ms },
-                    None => Self::Nothing {},
-                }
-            }
+            SlotKind::Tombstone => match SeriesErasure::decode(slot, register) {
+                Some(erasure) => Self::Series { series: erasure.series.as_str().to_owned() },
+                None => Self::Nothing {},
+            },
             SlotKind::Dismissed => match Dismissal::decode(value) {
                 Dismissal::Dismissed { position_ms } => Self::Dismissed { dismissed: true, position_ms },
                 Dismissal::Undone => Self::Dismissed { dismissed: false, position_ms: None },

@@ -130,19 +130,24 @@ pub(super) fn parse_title(profile: &str, content: &str) -> Result<TitleId, Probl
 /// Times that are plainly in seconds: as seconds, they begin in 2000, and as milliseconds, they end in 1973.
 const IN_SECONDS: Range<u64> = 946_684_800..100_000_000_000;
 
+/// Validates a time in milliseconds since 1970.
+pub(super) fn check_time(field: &str, time_ms: u64) -> Result<(), Problem> {
+    if time_ms > TIME_MS_MAX {
+        return Err(Problem::invalid(field, format!("must be at most {TIME_MS_MAX}")));
+    }
+    if IN_SECONDS.contains(&time_ms) {
+        return Err(Problem::invalid(field, "seems to be in seconds: send milliseconds since 1970"));
+    }
+    Ok(())
+}
+
 /// Validates a time range. A missing bound leaves that end open.
 pub(super) fn check_time_range(
     from_ms: Option<u64>,
     to_ms: Option<u64>,
 ) -> Result<RangeInclusive<u64>, Problem> {
     for (field, time_ms) in [("from_ms", from_ms), ("to_ms", to_ms)] {
-        if time_ms.is_some_and(|time_ms| time_ms > TIME_MS_MAX) {
-            return Err(Problem::invalid(field, format!("must be at most {TIME_MS_MAX}")));
-        }
-        if time_ms.is_some_and(|time_ms| IN_SECONDS.contains(&time_ms)) {
-            let fix = "seems to be in seconds: send milliseconds since 1970, or 0 for the beginning";
-            return Err(Problem::invalid(field, fix));
-        }
+        check_time(field, time_ms.unwrap_or_default())?;
     }
     let range = from_ms.unwrap_or_default()..=to_ms.unwrap_or(u64::MAX);
     if range.is_empty() { Err(Problem::invalid("to_ms", "must not be before `from_ms`")) } else { Ok(range) }

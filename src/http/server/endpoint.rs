@@ -103,17 +103,22 @@ impl Operation {
     /// Returns the query parameters that the operation does not recognise.
     ///
     /// # Errors
-    /// Fails if a `DELETE` has an unknown parameter: ignoring a misspelt `from_ms` would erase the
-    /// whole history.
+    /// Fails if a `DELETE` has an unknown parameter: a caller who adds `from_ms` wants to erase
+    /// less than the request would without it.
     pub(crate) fn check_query(&self, request: &Request) -> Result<Vec<Ignored>, Problem> {
         let Some(query) = request.uri().query() else { return Ok(Vec::new()) };
         if self.policy.purpose == Purpose::Operate {
             return Ok(Vec::new());
         }
         let unknown = find_unknown_parameters(query, &self.parameters);
-        match unknown.first() {
-            Some(first) if self.method == Method::DELETE => Err(Problem::invalid(&first.name, &first.reason)),
-            Some(_) | None => Ok(unknown),
+        match unknown.first().filter(|_| self.method == Method::DELETE) {
+            Some(first) if first.name == "from_ms" => {
+                let fix =
+                    "is not supported: to erase recent activity, list the history and erase those titles";
+                Err(Problem::invalid(&first.name, fix))
+            }
+            Some(first) => Err(Problem::invalid(&first.name, &first.reason)),
+            None => Ok(unknown),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Logs erasures next to the backups, so that restoring a backup does not bring erased data back.
 //!
 //! ```text
-//! backup.dir/NAME.ID.erasures         erasures and watermarks, one per line, as JSON; synced
+//! backup.dir/NAME.ID.erasures         erasures and watermarks, one per line; synced
 //! backup.dir/NAME.ID.erasures.upto    the version vector up to which the log is complete
 //! ```
 //!
@@ -16,44 +16,42 @@
 //!
 //! A log belongs to one cluster ID. If the store's ID changes, the node starts a new log.
 //!
-//! `backup.dir` may be on a volume that hangs, so the log holds the store only for individual reads
-//! and never prevents a failed store from being reopened.
+//! # Invariants
+//!
+//! `backup.dir` may be on a volume that hangs. Therefore:
+//!
+//! - The log holds the store only for individual reads, so a failed store can always be reopened.
+//! - `file` is locked for the whole of an update or a compaction. `health` is locked after it, and
+//!   never during I/O, so the status can report a hang.
 
 use std::{
     fs::{self, File},
-    io::{self, BufRead as _, BufReader, BufWriter, Read as _, Seek as _, SeekFrom, Write as _},
+    io::{self, BufWriter, Seek as _, Write as _},
     path::{Path, PathBuf},
     sync::Weak,
     time::Duration,
 };
 
-use parking_lot::Mutex;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use playmark_core::{
     cells::CellDescriptor,
-    crdt::{
-        ContentId, Dot, IndexEntry, Key, Monotonic, Now, Origin, ProfileId, Register, Span, Stamp, TitleId,
-        Version, VersionVector, WallTime, decode, encode,
-    },
+    crdt::{Monotonic, Now, Span, Version, VersionVector, decode, encode},
     membership::ClusterId,
-    playback::{PartialErasure, PartialScope, Tombstone, Write, slot::TOMBSTONE},
+    playback::{Write, slot::TOMBSTONE},
     store::{Read, StoreError},
 };
 use playmark_util::{clock::Clock, durable};
-use serde::{Deserialize, Serialize};
 
+use super::log_format::{
+    ERASURES_EXTENSION, LogLine, LoggedErasure, Watermark, open_for_appending, visit_lines,
+};
 use crate::identity;
-
-/// File extension of the erasure log.
-pub(super) const ERASURES_EXTENSION: &str = "erasures";
 
 /// Format version of the vector file.
 const PROGRESS_FORMAT: u8 = 1;
 
 /// Maximum number of index entries that are read at a time.
 const ENTRIES_MAX: usize = 4_096;
-
-/// Maximum line length, derived from the limits on ids.
-const LINE_BYTES_MAX: u64 = 4_096;
 
 /// Interval between watermarks while nothing is being erased.
 pub(super) const WATERMARK_INTERVAL: Duration = Duration::from_mins(1);
@@ -70,183 +68,41 @@ pub(crate) struct ErasureLog {
     directory: PathBuf,
     node: String,
     cluster: String,
-    /// The file that was used last, and its cluster.
-    current: Mutex<Option<(PathBuf, ClusterId)>>,
-    /// Held while appending to the file or compacting it.
-    writer: Mutex<Writer>,
-    /// Why the last attempt to write the log failed.
-    error: Mutex<Option<String>>,
     clock: Clock,
-    /// When the running update began or last read the store; `None` between updates.
-    progressed_at: Mutex<Option<Monotonic>>,
+    /// `None` until the first use.
+    file: Mutex<Option<LogFile>>,
+    health: Mutex<Health>,
 }
 
-/// Exclusive write access to the log file.
-#[derive(Default, Debug)]
-struct Writer {
+/// The file that holds one cluster's log.
+#[derive(Debug)]
+struct LogFile {
+    path: PathBuf,
+    cluster_id: ClusterId,
+    /// When this process last added a watermark.
     watermarked_at: Option<Monotonic>,
+    /// The size when the file was found, built from scratch or compacted.
+    base_bytes: u64,
+}
+
+/// How the log's upkeep is going.
+#[derive(Default, Debug)]
+struct Health {
+    /// When the running upkeep began or last made progress; `None` if none is running.
+    progressed_at: Option<Monotonic>,
+    /// Why the last upkeep failed.
+    error: Option<String>,
 }
 
 /// Whether an update of the log ends with a watermark.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Watermarking {
+pub(super) enum Watermarking {
     /// The node may be missing some of its peers' erasures.
     Never,
     /// After new erasures, or after [`WATERMARK_INTERVAL`].
     IfDue(Now),
     /// A backup is being taken at this time.
     Always(Now),
-}
-
-/// A line of the log.
-#[derive(Serialize, Deserialize)]
-#[serde(untagged)]
-enum JsonLine {
-    Erasure(LogRecord),
-    Watermark(Watermark),
-}
-
-/// A parsed line.
-#[derive(PartialEq, Eq, Debug)]
-pub(super) enum LogLine {
-    Erasure {
-        /// The write that replays the erasure.
-        write: Write,
-        /// When a node of the log's cluster accepted it.
-        accepted_at: WallTime,
-        /// The dot of a time range's erasure.
-        dot: Option<Dot>,
-    },
-    Watermark(Watermark),
-}
-
-/// Certifies that the preceding lines include every erasure the node had received by its time.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(super) struct Watermark {
-    pub(super) cluster: String,
-    pub(super) cluster_id: ClusterId,
-    pub(super) complete_ms: WallTime,
-    /// The cells that this one replaces.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) predecessors: Vec<String>,
-    /// The cells that replace this one, and log the later erasures of its profiles.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) successors: Vec<String>,
-}
-
-/// The log line for one erasure.
-#[derive(Serialize, Deserialize)]
-struct LogRecord {
-    profile: ProfileId,
-    /// The title, if one was erased.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    content: Option<ContentId>,
-    /// The series or time range, if one was erased.
-    #[serde(rename = "deletion", default, skip_serializing_if = "Option::is_none")]
-    scope: Option<PartialScope>,
-    /// The time of the request, if the erasure has a clock-skew margin.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    requested_ms: Option<WallTime>,
-    time_ms: WallTime,
-    counter: u32,
-    /// 32 hexadecimal digits.
-    writer: String,
-    /// When a node accepted the erasure. A closed profile's stamp is not a real time.
-    accepted_ms: WallTime,
-    /// The dot of a time range's erasure, which tells whether a backup already holds its blanks.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    dot: Option<String>,
-}
-
-impl LogRecord {
-    /// Returns `None` if the register is not an erasure.
-    fn new(key: &Key, register: &Register) -> Option<Self> {
-        let TitleId { profile, content } = &key.title;
-        let Stamp { time, counter, writer } = register.stamp;
-        let is_profile = key.title.is_profile_entry();
-        let mut scope = None;
-        let mut tombstone = Tombstone::decode(register);
-        if key.slot != TOMBSTONE {
-            if !is_profile {
-                return None;
-            }
-            let decoded = PartialErasure::decode(key.slot, register)?;
-            scope = Some(decoded.scope);
-            tombstone = decoded.tombstone;
-        }
-        Some(Self {
-            profile: profile.clone(),
-            content: if is_profile { None } else { Some(content.clone()) },
-            requested_ms: Some(tombstone.requested_at).filter(|&requested_at| requested_at != time),
-            dot: matches!(scope, Some(PartialScope::TimeRange(..))).then(|| register.dot.to_string()),
-            scope,
-            time_ms: time,
-            counter,
-            writer: format!("{:032x}", u128::from_be_bytes(writer)),
-            accepted_ms: register.dot.version.wall(),
-        })
-    }
-
-    /// The write that replays the erasure; `None` if the line is invalid.
-    fn into_write(self) -> Option<Write> {
-        let Self { profile, content, scope, requested_ms, time_ms: time, counter, writer, .. } = self;
-        let writer = u128::from_str_radix(&writer, 16).ok()?.to_be_bytes();
-        let tombstone =
-            Tombstone { stamp: Stamp { time, counter, writer }, requested_at: requested_ms.unwrap_or(time) };
-        if let Some(scope) = scope {
-            return Some(PartialErasure { scope, tombstone }.to_write(&profile));
-        }
-        let title = match content {
-            Some(content) => TitleId { profile, content },
-            None => profile.profile_entry(),
-        };
-        Some(tombstone.to_write(&title))
-    }
-}
-
-/// Visits each line and its text, except an incomplete last line, which will be logged again.
-///
-/// # Errors
-/// Returns an error if the file cannot be read. An invalid line is an error too, named by its
-/// number: skipping it could bring erased data back.
-pub(super) fn visit_lines(
-    file: &Path,
-    mut visit: impl FnMut(LogLine, &[u8]) -> io::Result<()>,
-) -> io::Result<()> {
-    let mut reader = BufReader::new(File::open(file)?);
-    let mut text = Vec::new();
-    for number in 1_u64.. {
-        text.clear();
-        (&mut reader).take(LINE_BYTES_MAX).read_until(b'\n', &mut text)?;
-        if !text.ends_with(b"\n") && reader.fill_buf()?.is_empty() {
-            break;
-        }
-        let line = match serde_json::from_slice(&text) {
-            Ok(JsonLine::Erasure(record)) => {
-                let accepted_at = record.accepted_ms;
-                let dot = record.dot.as_ref().and_then(|text| text.parse().ok());
-                record.into_write().map(|write| LogLine::Erasure { write, accepted_at, dot })
-            }
-            Ok(JsonLine::Watermark(watermark)) => Some(LogLine::Watermark(watermark)),
-            Err(_) => None,
-        };
-        let Some(line) = line else {
-            return Err(io::Error::other(format!(
-                "line {number} is not a valid erasure: correct or remove it"
-            )));
-        };
-        visit(line, &text)?;
-    }
-    Ok(())
-}
-
-fn encode_line(line: &JsonLine) -> String {
-    serde_json::to_string(line).expect("a line can be encoded as JSON") + "\n"
-}
-
-/// Length of the complete lines in bytes.
-fn complete_len(bytes: &[u8]) -> usize {
-    bytes.iter().rposition(|&byte| byte == b'\n').map_or(0, |last| last + 1)
 }
 
 impl ErasureLog {
@@ -256,237 +112,242 @@ impl ErasureLog {
             directory: directory.to_owned(),
             node: node.to_owned(),
             cluster: cluster.to_owned(),
-            current: Mutex::default(),
-            writer: Mutex::default(),
-            error: Mutex::default(),
             clock,
-            progressed_at: Mutex::default(),
+            file: Mutex::default(),
+            health: Mutex::default(),
         }
     }
 
     /// Why the log cannot be written. An idle node finds out with its next watermark.
     pub(crate) fn error(&self) -> Option<String> {
-        let progressed_at = *self.progressed_at.lock();
-        let waited = progressed_at.map_or(Duration::ZERO, |at| self.clock.now().mono.since(at));
+        let health = self.health.lock();
+        let waited = health.progressed_at.map_or(Duration::ZERO, |at| self.clock.now().mono.since(at));
         if waited >= HANG_TIMEOUT {
             return Some(format!("no response for {} s", waited.as_secs()));
         }
-        self.error.lock().clone()
+        health.error.clone()
     }
 
     /// Updates the log, compacts it if it has doubled, and records the result for [`Self::error`].
-    /// Takes and returns its size after the last compaction.
     pub(super) fn maintain(
         &self,
         store: &Weak<impl Read>,
         up_to: &VersionVector,
         watermarking: Watermarking,
-        compacted_bytes: Option<u64>,
-    ) -> io::Result<u64> {
-        *self.progressed_at.lock() = Some(self.clock.now().mono);
-        let result = self.file(store).and_then(|(file, _)| {
+    ) -> io::Result<()> {
+        self.health.lock().progressed_at = Some(self.clock.now().mono);
+        let result = self.lock_file(store).and_then(|mut file| {
             // If the file is lost while the node runs, an empty one would replace the uploaded copy.
-            if watermarking != Watermarking::Never || file.exists() {
-                self.update(store, up_to, watermarking)?;
+            if watermarking == Watermarking::Never && !file.path.exists() {
+                return Ok(());
             }
-            match compacted_bytes {
-                Some(bytes) => self.compact_if_doubled(store, bytes),
-                None => self.bytes(store),
+            self.append(&mut file, store, up_to, watermarking)?;
+            // A viewer could otherwise fill the disk by repeating one erasure.
+            if file_bytes(&file.path) >= COMPACTED_BYTES_MIN.max(2 * file.base_bytes) {
+                self.rewrite(&mut file, store)?;
             }
+            Ok(())
         });
-        *self.progressed_at.lock() = None;
+        let mut health = self.health.lock();
+        health.progressed_at = None;
         // The end of an incarnation says nothing about the directory.
         if store.strong_count() > 0 {
-            *self.error.lock() = result.as_ref().err().map(ToString::to_string);
+            health.error = result.as_ref().err().map(ToString::to_string);
         }
         result
     }
 
-    /// Reads the store, which stays open only during the call.
-    fn read<S, T>(&self, store: &Weak<S>, read: impl FnOnce(&S) -> Result<T, StoreError>) -> io::Result<T> {
-        if let Some(progressed_at) = &mut *self.progressed_at.lock() {
-            *progressed_at = self.clock.now().mono;
-        }
-        let store = store.upgrade().ok_or_else(|| io::Error::other("the store was closed"))?;
-        read(&store).map_err(io::Error::other)
-    }
-
-    /// Logs the missing tombstones up to a vector, then saves the vector.
-    pub(crate) fn update(
+    /// Logs the missing erasures up to a vector.
+    pub(super) fn update(
         &self,
         store: &Weak<impl Read>,
         up_to: &VersionVector,
         watermarking: Watermarking,
     ) -> io::Result<()> {
-        let mut writer = self.writer.lock();
-        let (ref file, cluster_id) = self.file(store)?;
-        if !file.exists() {
-            // An operator may have moved the log away, so the new one starts from scratch.
-            match fs::remove_file(progress_path(file)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                Ok(()) | Err(_) => writer.watermarked_at = None,
-            }
-        }
-        // Without a valid progress file, start from the beginning.
-        let progress = fs::read(progress_path(file)).unwrap_or_default();
-        let missing = up_to.missing_in(&decode(PROGRESS_FORMAT, &progress).unwrap_or_default());
-        let has_advanced = !missing.is_empty();
-        fs::create_dir_all(&self.directory)?;
-        // Open the log first: the scan can be slow, and is wasted if the disk is not writable.
-        let mut log = open_log(file)?;
-        let end = log.stream_position()?;
-        // Truncate on failure, because the next attempt logs the same erasures again.
-        self.append_erasures(&mut log, store, missing).inspect_err(|_| drop(log.set_len(end)))?;
-        let has_erasures = log.stream_position()? > end;
-        let watermark = match watermarking {
-            Watermarking::Never => None,
-            Watermarking::IfDue(now) => {
-                let is_due =
-                    writer.watermarked_at.is_none_or(|last| now.mono.since(last) >= WATERMARK_INTERVAL);
-                (is_due || has_erasures).then_some(now)
-            }
-            Watermarking::Always(now) => Some(now),
-        };
-        // Skip the watermark if a later one was written while this call waited for the lock.
-        if let Some(now) = watermark.filter(|now| writer.watermarked_at.is_none_or(|at| now.mono >= at)) {
-            let CellDescriptor { predecessors, successors, .. } =
-                self.read(store, |store| CellDescriptor::read(store))?;
-            let watermark = Watermark {
-                cluster: self.cluster.clone(),
-                cluster_id,
-                complete_ms: now.wall,
-                predecessors,
-                successors,
-            };
-            log.write_all(encode_line(&JsonLine::Watermark(watermark)).as_bytes())?;
-            writer.watermarked_at = Some(now.mono);
-        }
-        // Erasures are rare, and this runs every second.
-        if log.stream_position()? > end {
-            log.sync_all()?;
-        }
-        if !has_advanced {
-            return Ok(());
-        }
-        let target = progress_path(file);
-        let unfinished = target.with_extension("new");
-        fs::write(&unfinished, encode(PROGRESS_FORMAT, up_to))?;
-        fs::rename(unfinished, target)
-    }
-
-    fn append_erasures(&self, log: &mut File, store: &Weak<impl Read>, missing: Vec<Span>) -> io::Result<()> {
-        for mut span in missing {
-            loop {
-                let entries = self.read(store, |store| store.changes(span, ENTRIES_MAX))?;
-                log.write_all(
-                    self.read(store, |store| encode_erasures(store, span.origin, &entries))?.as_bytes(),
-                )?;
-                match entries.last() {
-                    Some((last, _)) if entries.len() == ENTRIES_MAX => span.after = *last,
-                    Some(_) | None => break,
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the log's path and the store's cluster ID. Reuses the node's existing log for that
-    /// cluster, or picks a name for a new one.
-    fn file(&self, store: &Weak<impl Read>) -> io::Result<(PathBuf, ClusterId)> {
-        let mut current = self.current.lock();
-        let cluster_id = self.read(store, |store| identity::read_cluster(store))?.id;
-        current.take_if(|(_, id)| *id != cluster_id);
-        let file = current.get_or_insert_with(|| {
-            let Self { directory, node, cluster, .. } = self;
-            let new_name = format!("{node}.{:016x}.{ERASURES_EXTENSION}", rand::random::<u64>());
-            (find_log(directory, node, cluster, cluster_id).unwrap_or(directory.join(new_name)), cluster_id)
-        });
-        Ok(file.clone())
-    }
-
-    fn bytes(&self, store: &Weak<impl Read>) -> io::Result<u64> {
-        let (file, _) = self.file(store)?;
-        Ok(fs::metadata(file).map_or(0, |file| file.len()))
-    }
-
-    /// Keeps a viewer from filling the disk by repeating one erasure. Takes and returns the size after the
-    /// last compaction.
-    fn compact_if_doubled(&self, store: &Weak<impl Read>, compacted_bytes: u64) -> io::Result<u64> {
-        if self.bytes(store)? < COMPACTED_BYTES_MIN.max(2 * compacted_bytes) {
-            return Ok(compacted_bytes);
-        }
-        self.compact(store)?;
-        self.bytes(store)
+        self.append(&mut *self.lock_file(store)?, store, up_to, watermarking)
     }
 
     /// Drops lines superseded by an erasure of the whole profile, since they name its titles and
     /// series. Also drops erasures that were repeated later, and all but the last watermark.
     pub(crate) fn compact(&self, store: &Weak<impl Read>) -> io::Result<()> {
-        let logged = self.read(store, Read::vector)?;
-        self.update(store, &logged, Watermarking::Never)?;
-        let _writer = self.writer.lock();
-        let (file, _) = self.file(store)?;
-        let unfinished = file.with_added_extension("compacted");
+        self.rewrite(&mut *self.lock_file(store)?, store)
+    }
+
+    /// Locks the log of the store's cluster. Reuses the node's existing file for that cluster, or picks
+    /// a name for a new one.
+    fn lock_file(&self, store: &Weak<impl Read>) -> io::Result<MappedMutexGuard<'_, LogFile>> {
+        let mut file = self.file.lock();
+        let cluster_id = read(store, |store| identity::read_cluster(store))?.id;
+        file.take_if(|file| file.cluster_id != cluster_id);
+        Ok(MutexGuard::map(file, |file| {
+            file.get_or_insert_with(|| {
+                let new_name = format!("{}.{:016x}.{ERASURES_EXTENSION}", self.node, rand::random::<u64>());
+                let path = self.find_file(cluster_id).unwrap_or(self.directory.join(new_name));
+                LogFile { base_bytes: file_bytes(&path), path, cluster_id, watermarked_at: None }
+            })
+        }))
+    }
+
+    /// Returns the node's most recently written log.
+    fn find_file(&self, cluster_id: ClusterId) -> Option<PathBuf> {
+        let prefix = format!("{}.", self.node);
+        let entries = fs::read_dir(&self.directory).ok()?.flatten();
+        let files = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix));
+        let logs = files.filter(|entry| entry.path().extension().is_some_and(|it| it == ERASURES_EXTENSION));
+        let own = logs.filter(|entry| is_of_cluster(&entry.path(), &self.cluster, cluster_id));
+        Some(own.max_by_key(|entry| entry.metadata().and_then(|it| it.modified()).ok())?.path())
+    }
+
+    /// Appends the missing erasures and perhaps a watermark, syncs them, and then saves the vector.
+    fn append(
+        &self,
+        file: &mut LogFile,
+        store: &Weak<impl Read>,
+        up_to: &VersionVector,
+        watermarking: Watermarking,
+    ) -> io::Result<()> {
+        let logged = file.load_progress()?;
+        let missing = up_to.missing_in(&logged);
+        fs::create_dir_all(&self.directory)?;
+        // Open the log first: the scan can be slow, and is wasted if the disk is not writable.
+        let mut log = open_for_appending(&file.path)?;
+        let old_end = log.stream_position()?;
+        // Truncate on failure, because the next attempt logs the same erasures again.
+        self.append_erasures(&mut log, store, &missing).inspect_err(|_| drop(log.set_len(old_end)))?;
+        let has_erasures = log.stream_position()? > old_end;
+
+        let time = match watermarking {
+            Watermarking::Always(now) => Some(now),
+            Watermarking::IfDue(now) if has_erasures || file.is_watermark_due(now.mono) => Some(now),
+            Watermarking::IfDue(_) | Watermarking::Never => None,
+        };
+        // Skip the watermark if a later one was written while this call waited for the lock.
+        if let Some(now) = time.filter(|now| file.watermarked_at.is_none_or(|at| now.mono >= at)) {
+            log.write_all(self.watermark(store, file.cluster_id, now)?.to_line().as_bytes())?;
+            file.watermarked_at = Some(now.mono);
+        }
+
+        let end = log.stream_position()?;
+        // Erasures are rare, and this runs every second.
+        if end > old_end {
+            log.sync_all()?;
+        }
+        // A log that was built from scratch has no repetitions, so compacting it would gain nothing.
+        if old_end == 0 {
+            file.base_bytes = end;
+        }
+        if missing.is_empty() { Ok(()) } else { file.save_progress(up_to) }
+    }
+
+    fn append_erasures(&self, log: &mut File, store: &Weak<impl Read>, missing: &[Span]) -> io::Result<()> {
+        for &span in missing {
+            let mut rest = Some(span);
+            while let Some(span) = rest {
+                let (lines, last) = read(store, |store| encode_erasures(store, span))?;
+                log.write_all(lines.as_bytes())?;
+                self.record_progress();
+                rest = last.map(|after| Span { after, ..span });
+            }
+        }
+        Ok(())
+    }
+
+    fn watermark(&self, store: &Weak<impl Read>, cluster_id: ClusterId, now: Now) -> io::Result<Watermark> {
+        let CellDescriptor { predecessors, successors, .. } =
+            read(store, |store| CellDescriptor::read(store))?;
+        Ok(Watermark {
+            cluster: self.cluster.clone(),
+            cluster_id,
+            complete_ms: now.wall,
+            predecessors,
+            successors,
+        })
+    }
+
+    /// Compacts the file. See [`Self::compact`].
+    fn rewrite(&self, file: &mut LogFile, store: &Weak<impl Read>) -> io::Result<()> {
+        // A line may go only once the erasure that supersedes it is in the log.
+        let logged = read(store, Read::vector)?;
+        self.append(file, store, &logged, Watermarking::Never)?;
+
+        let unfinished = file.path.with_added_extension("compacted");
         let mut compacted = BufWriter::new(File::create(&unfinished)?);
         let mut last_watermark: Option<Watermark> = None;
-        visit_lines(&file, |line, text| {
-            let write = match line {
-                LogLine::Erasure { write, .. } => write,
+        visit_lines(&file.path, |line| {
+            self.record_progress();
+            match line {
+                LogLine::Erasure(erasure) => {
+                    let write = erasure.clone().into_write();
+                    if !read(store, |store| is_superseded(&write, store, &logged))? {
+                        compacted.write_all(erasure.into_line().as_bytes())?;
+                    }
+                }
                 LogLine::Watermark(mut watermark) => {
                     // A retired cell forgets its predecessors.
                     if let Some(last) = last_watermark.take().filter(|_| watermark.predecessors.is_empty()) {
                         watermark.predecessors = last.predecessors;
                     }
                     last_watermark = Some(watermark);
-                    return Ok(());
                 }
-            };
-            if self.read(store, |store| is_obsolete(&write, store, &logged))? {
-                return Ok(());
             }
-            compacted.write_all(text)
+            Ok(())
         })?;
         if let Some(watermark) = last_watermark {
-            compacted.write_all(encode_line(&JsonLine::Watermark(watermark)).as_bytes())?;
+            compacted.write_all(watermark.to_line().as_bytes())?;
         }
+        let bytes = compacted.stream_position()?;
         compacted.into_inner()?.sync_all()?;
-        durable::rename(&unfinished, &file)
+        durable::rename(&unfinished, &file.path)?;
+        file.base_bytes = bytes;
+        Ok(())
+    }
+
+    /// Restarts the timeout of the running upkeep, which may be waiting for this call's lock.
+    fn record_progress(&self) {
+        if let Some(progressed_at) = &mut self.health.lock().progressed_at {
+            *progressed_at = self.clock.now().mono;
+        }
     }
 }
 
-/// Whether a later erasure in the log covers all of this one.
-fn is_obsolete(erasure: &Write, store: &impl Read, logged: &VersionVector) -> Result<bool, StoreError> {
-    let Write { key, stamp, value } = erasure;
-    let profile_key = key.title.profile.profile_entry().key(TOMBSTONE);
-    if *key != profile_key
-        && let Some(tombstone) = store.register(&profile_key)?
-        && tombstone.stamp >= *stamp
-        && logged.covers(tombstone.dot)
-    {
-        return Ok(true);
+impl LogFile {
+    fn is_watermark_due(&self, now: Monotonic) -> bool {
+        self.watermarked_at.is_none_or(|last| now.since(last) >= WATERMARK_INTERVAL)
     }
-    let erasure = Register::new(key, *stamp, Dot::default(), value.clone());
-    if let Some(PartialErasure { scope: PartialScope::TimeRange(from_ms, to_ms), .. }) =
-        PartialErasure::decode(key.slot, &erasure)
-    {
-        // An open-ended time range gets a new end, and so a new key, each time it is erased.
-        let entry = store.title(&key.title)?;
-        let later = entry.iter().filter(|(_, later)| later.stamp > *stamp && logged.covers(later.dot));
-        return Ok(later.filter_map(|(slot, register)| PartialErasure::decode(*slot, register)).any(
-            |later| matches!(later.scope, PartialScope::TimeRange(from, to) if from <= from_ms && to >= to_ms),
-        ));
+
+    /// Returns the vector up to which the log is complete. In doubt, the log starts from scratch.
+    fn load_progress(&mut self) -> io::Result<VersionVector> {
+        // An operator may have moved the log away.
+        if !self.path.exists() {
+            match fs::remove_file(self.progress_path()) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                Ok(()) | Err(_) => self.watermarked_at = None,
+            }
+        }
+        let saved = fs::read(self.progress_path()).unwrap_or_default();
+        Ok(decode(PROGRESS_FORMAT, &saved).unwrap_or_default())
     }
-    Ok(store.register(key)?.is_some_and(|latest| latest.stamp > *stamp && logged.covers(latest.dot)))
+
+    fn save_progress(&self, up_to: &VersionVector) -> io::Result<()> {
+        let target = self.progress_path();
+        let unfinished = target.with_extension("new");
+        fs::write(&unfinished, encode(PROGRESS_FORMAT, up_to))?;
+        fs::rename(unfinished, target)
+    }
+
+    fn progress_path(&self) -> PathBuf {
+        self.path.with_added_extension("upto")
+    }
 }
 
-/// Returns the node's most recently written log.
-fn find_log(directory: &Path, node: &str, cluster: &str, cluster_id: ClusterId) -> Option<PathBuf> {
-    let prefix = format!("{node}.");
-    let entries = fs::read_dir(directory).ok()?.flatten();
-    let files = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix));
-    let logs = files.filter(|entry| entry.path().extension().is_some_and(|it| it == ERASURES_EXTENSION));
-    let own = logs.filter(|entry| is_of_cluster(&entry.path(), cluster, cluster_id));
-    Some(own.max_by_key(|entry| entry.metadata().and_then(|it| it.modified()).ok())?.path())
+/// Reads the store, which stays open only during the call.
+fn read<S, T>(store: &Weak<S>, read: impl FnOnce(&S) -> Result<T, StoreError>) -> io::Result<T> {
+    let store = store.upgrade().ok_or_else(|| io::Error::other("the store was closed"))?;
+    read(&store).map_err(io::Error::other)
+}
+
+fn file_bytes(path: &Path) -> u64 {
+    fs::metadata(path).map_or(0, |file| file.len())
 }
 
 /// Whether a log's watermarks name this cluster. Nodes in two cells can share a name and directory.
@@ -495,7 +356,7 @@ fn find_log(directory: &Path, node: &str, cluster: &str, cluster_id: ClusterId) 
 fn is_of_cluster(log: &Path, cluster: &str, cluster_id: ClusterId) -> bool {
     let mut is_own = false;
     // If a line is invalid, go by the watermarks before it.
-    let _ = visit_lines(log, |line, _| {
+    let _ = visit_lines(log, |line| {
         if let LogLine::Watermark(watermark) = line {
             is_own = watermark.cluster == cluster && watermark.cluster_id == cluster_id;
         }
@@ -504,50 +365,39 @@ fn is_of_cluster(log: &Path, cluster: &str, cluster_id: ClusterId) -> bool {
     is_own
 }
 
-/// Encodes the erasures among some index entries as lines.
-fn encode_erasures(
-    store: &impl Read,
-    origin: Origin,
-    entries: &[(Version, IndexEntry)],
-) -> Result<String, StoreError> {
+/// Encodes the erasures among the first index entries of a span as lines. Also returns the last
+/// version that it read, if the span may have more.
+///
+/// An erasure that is no longer stored needs no line: a later one covers it, or it is a series erasure
+/// that its profile has dropped, whose titles have their own tombstones.
+fn encode_erasures(store: &impl Read, span: Span) -> Result<(String, Option<Version>), StoreError> {
+    let entries = store.changes(span, ENTRIES_MAX)?;
     let mut lines = String::new();
-    for &(version, ref entry) in entries {
+    for (_, entry) in &entries {
         if let Some(key) = entry.key.register()
             && key.slot.kind == TOMBSTONE.kind
-            && let Some(tombstone) =
-                store.register(&key)?.or_else(|| recover_forgotten(&key, Dot { origin, version }))
-            && let Some(erasure) = LogRecord::new(&key, &tombstone)
+            && let Some(register) = store.register(&key)?
+            && let Some(erasure) = LoggedErasure::from_register(&key, &register)
         {
-            lines += &encode_line(&JsonLine::Erasure(erasure));
+            lines += &erasure.into_line();
         }
     }
-    Ok(lines)
+    let last = entries.last().filter(|_| entries.len() == ENTRIES_MAX);
+    Ok((lines, last.map(|(version, _)| *version)))
 }
 
-/// Recovers a time range that its profile forgot before it was logged, from its index entry. Other
-/// erasures that are gone need no line, because logged tombstones cover their titles.
-fn recover_forgotten(key: &Key, dot: Dot) -> Option<Register> {
-    let Write { stamp, value, .. } = PartialErasure::from_slot(key.slot)?.to_write(&key.title.profile);
-    Some(Register::new(key, stamp, dot, value))
-}
-
-/// Opens a log for appending, and removes any incomplete last line left by a power cut.
-fn open_log(file: &Path) -> io::Result<File> {
-    let mut log = File::options().create(true).truncate(false).read(true).write(true).open(file)?;
-    let tail = log.metadata()?.len().saturating_sub(LINE_BYTES_MAX);
-    log.seek(SeekFrom::Start(tail))?;
-    let mut last_lines = Vec::new();
-    log.read_to_end(&mut last_lines)?;
-    let complete = tail + complete_len(&last_lines) as u64;
-    if complete_len(&last_lines) < last_lines.len() {
-        log.set_len(complete)?;
+/// Whether a later erasure in the log covers all of this one.
+fn is_superseded(erasure: &Write, store: &impl Read, logged: &VersionVector) -> Result<bool, StoreError> {
+    let Write { key, stamp, .. } = erasure;
+    let profile_key = key.title.profile.profile_entry().key(TOMBSTONE);
+    if *key != profile_key
+        && let Some(tombstone) = store.register(&profile_key)?
+        && tombstone.stamp >= *stamp
+        && logged.covers(tombstone.dot)
+    {
+        return Ok(true);
     }
-    log.seek(SeekFrom::Start(complete))?;
-    Ok(log)
-}
-
-fn progress_path(file: &Path) -> PathBuf {
-    file.with_extension(format!("{ERASURES_EXTENSION}.upto"))
+    Ok(store.register(key)?.is_some_and(|latest| latest.stamp > *stamp && logged.covers(latest.dot)))
 }
 
 #[cfg(test)]
@@ -555,79 +405,86 @@ mod tests {
     use std::sync::Arc;
 
     use playmark_core::{
-        playback::Series,
+        crdt::{ContentId, Dot, Origin, ProfileId, Register, Series, Stamp, TitleId, WallTime},
+        playback::{SeriesErasure, Tombstone, slot::SETTINGS},
         store::{Batch, CommitMode, MemoryStore, Store},
     };
+    use tempfile::TempDir;
 
     use super::*;
 
-    fn tombstone(profile: &str, content: Option<&str>, time: u64) -> Write {
-        let profile = ProfileId::parse(profile).unwrap();
-        let title = match content {
-            Some(content) => TitleId { profile, content: ContentId::parse(content).unwrap() },
-            None => profile.profile_entry(),
-        };
-        let stamp = Stamp { time: WallTime::from_ms(time), counter: 2, writer: [7; 16] };
-        Tombstone::at(stamp).to_write(&title)
+    /// A log, and the store that it follows.
+    struct Logged {
+        log: ErasureLog,
+        store: Arc<MemoryStore>,
+        version: u64,
+        _directory: TempDir,
     }
 
-    fn series_erasure(profile: &str) -> Write {
-        let Write { key, stamp, .. } = tombstone(profile, None, 7);
-        let scope = PartialScope::Series(Series::parse("a").unwrap());
-        PartialErasure { scope, tombstone: Tombstone::at(stamp) }.to_write(&key.title.profile)
+    impl Logged {
+        fn new() -> Self {
+            let directory = TempDir::new().unwrap();
+            let log = ErasureLog::new(&directory.path().join("backups"), "eu-1", "demo", Clock::start());
+            let mut store = MemoryStore::default();
+            identity::load_cluster(&mut store, WallTime::default()).unwrap();
+            Self { log, store: Arc::new(store), version: 0, _directory: directory }
+        }
+
+        /// Commits a write with its index entry.
+        fn commit(&mut self, Write { key, stamp, value }: &Write) {
+            self.version += 1;
+            let dot = Dot { origin: Origin::from_random(1), version: Version::from_u64(self.version) };
+            let mut batch = Batch::default();
+            batch.registers.insert(key.clone(), Some(Register::new(key, *stamp, dot, value.clone())));
+            batch.changes.push((dot, Some(key.clone().into())));
+            batch.vector.advance(dot.origin, dot.version);
+            Arc::get_mut(&mut self.store).unwrap().commit(&batch, CommitMode::Synced).unwrap();
+        }
+
+        fn maintain(&self) {
+            let watermarking = Watermarking::IfDue(self.log.clock.now());
+            self.log
+                .maintain(&Arc::downgrade(&self.store), &self.store.vector().unwrap(), watermarking)
+                .unwrap();
+        }
+
+        fn path(&self) -> PathBuf {
+            self.log.lock_file(&Arc::downgrade(&self.store)).unwrap().path.clone()
+        }
+
+        fn erasures(&self) -> Vec<Write> {
+            let mut erasures = Vec::new();
+            visit_lines(&self.path(), |line| {
+                if let LogLine::Erasure(erasure) = line {
+                    erasures.push(erasure.into_write());
+                }
+                Ok(())
+            })
+            .unwrap();
+            erasures
+        }
     }
 
-    fn register(write: &Write, dot: Dot) -> Register {
-        Register::new(&write.key, write.stamp, dot, write.value.clone())
+    fn at(time_ms: u64) -> Tombstone {
+        Tombstone::at(Stamp { time: WallTime::from_ms(time_ms), counter: 2, writer: [7; 16] })
     }
 
-    fn new_store() -> Arc<MemoryStore> {
-        let mut store = MemoryStore::default();
-        identity::load_cluster(&mut store, WallTime::default()).unwrap();
-        Arc::new(store)
+    fn of_profile(profile: &str, time_ms: u64) -> Write {
+        at(time_ms).to_write(&ProfileId::parse(profile).unwrap().profile_entry())
     }
 
-    fn read(file: &Path) -> io::Result<Vec<Write>> {
-        let mut erasures = Vec::new();
-        visit_lines(file, |line, _| {
-            if let LogLine::Erasure { write, .. } = line {
-                erasures.push(write);
-            }
-            Ok(())
-        })?;
-        Ok(erasures)
+    fn of_title(content: &str, time_ms: u64) -> Write {
+        let profile = ProfileId::parse("ada").unwrap();
+        at(time_ms).to_write(&TitleId { profile, content: ContentId::parse(content).unwrap() })
+    }
+
+    fn of_series(series: &str, time_ms: u64) -> Write {
+        let erasure = SeriesErasure { series: Series::parse(series).unwrap(), tombstone: at(time_ms) };
+        erasure.to_write(&ProfileId::parse("ada").unwrap())
     }
 
     #[test]
-    fn records_keep_their_encoding_and_unknown_fields_are_ignored() {
-        let writer = "07".repeat(16);
-        let table = [
-            (
-                tombstone("ada", Some("film"), 5),
-                r#"{"profile":"ada","content":"film","time_ms":5,"counter":2,"writer":"W","accepted_ms":0}"#,
-            ),
-            (
-                Tombstone { stamp: tombstone("cy", None, 9_007).stamp, requested_at: WallTime::from_ms(7) }
-                    .to_write(&tombstone("cy", None, 9_007).key.title),
-                r#"{"profile":"cy","requested_ms":7,"time_ms":9007,"counter":2,"writer":"W","accepted_ms":0}"#,
-            ),
-            (
-                tombstone("bob", None, 6),
-                r#"{"profile":"bob","time_ms":6,"counter":2,"writer":"W","accepted_ms":0}"#,
-            ),
-            (
-                series_erasure("bob"),
-                r#"{"profile":"bob","deletion":{"s":"a"},"time_ms":7,"counter":2,"writer":"W","accepted_ms":0}"#,
-            ),
-        ];
-        for (write, golden) in table {
-            let golden = golden.replace('W', &writer);
-            let erasure = LogRecord::new(&write.key, &register(&write, Dot::default())).unwrap();
-            assert_eq!(serde_json::to_string(&erasure).unwrap(), golden);
-            let later = golden.replace("{\"profile", "{\"reason\":[\"asked\"],\"profile");
-            let read: LogRecord = serde_json::from_str(&later).unwrap();
-            assert_eq!(read.into_write(), Some(write));
-        }
+    fn progress_keeps_its_encoding() {
         let up_to = [(Origin::from_random(1), Version::from_u64(258))].into_iter().collect();
         let golden = b"\x01\x81\xc4\x10\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\xcd\x01\x02";
         assert_eq!(encode(PROGRESS_FORMAT, &up_to), golden);
@@ -635,124 +492,62 @@ mod tests {
     }
 
     #[test]
+    fn log_has_each_erasure_once_and_nothing_else() {
+        let mut logged = Logged::new();
+        let erasures = [of_title("film", 5), of_profile("bob", 6), of_series("dark", 7)];
+        for erasure in &erasures {
+            logged.commit(erasure);
+            logged.commit(&Write { key: erasure.key.title.key(SETTINGS), ..erasure.clone() });
+            logged.maintain();
+        }
+        assert_eq!(logged.erasures(), erasures);
+
+        fs::remove_file(logged.path()).unwrap();
+        logged.maintain();
+        assert_eq!(logged.erasures(), erasures, "a log that was moved away starts again");
+    }
+
+    #[test]
+    fn update_logs_more_erasures_than_it_reads_at_a_time() {
+        let mut logged = Logged::new();
+        for viewer in 0..=ENTRIES_MAX {
+            logged.commit(&of_profile(&format!("viewer {viewer}"), 5));
+        }
+        logged.maintain();
+        assert_eq!(logged.erasures().len(), ENTRIES_MAX + 1);
+    }
+
+    #[test]
     fn log_does_not_grow_with_the_repetitions_of_an_erasure() {
-        let directory = tempfile::TempDir::new().unwrap();
-        let log = ErasureLog::new(directory.path(), "eu-1", "demo", Clock::start());
-        let mut store = new_store();
-        let (file, _) = log.file(&Arc::downgrade(&store)).unwrap();
-        let mut compacted_bytes = 0;
-        let content = "x".repeat(256);
-        let profile = ProfileId::parse(&"y".repeat(100)).unwrap();
-        for time in 1..400 {
-            let now = WallTime::from_ms(time);
-            let range = PartialErasure {
-                scope: PartialScope::TimeRange(1, time),
-                tombstone: Tombstone::at(Stamp { time: now, ..Stamp::default() }),
-            };
-            let write =
-                if time < 200 { tombstone("ada", Some(&content), time) } else { range.to_write(&profile) };
-            let up_to = commit(&mut store, &write, time);
-            log.update(&Arc::downgrade(&store), &up_to, Watermarking::Never).unwrap();
-            compacted_bytes = log.compact_if_doubled(&Arc::downgrade(&store), compacted_bytes).unwrap();
-            assert!(log.bytes(&Arc::downgrade(&store)).unwrap() < COMPACTED_BYTES_MIN);
-            assert_eq!(read(&file).unwrap().last(), Some(&write));
+        let mut logged = Logged::new();
+        let id = "x".repeat(100);
+        for time_ms in 1..400 {
+            let erasure = if time_ms < 200 { of_title(&id, time_ms) } else { of_series(&id, time_ms) };
+            logged.commit(&erasure);
+            logged.maintain();
+            assert!(file_bytes(&logged.path()) < COMPACTED_BYTES_MIN);
+            assert_eq!(logged.erasures().last(), Some(&erasure));
         }
     }
 
     #[test]
     fn compaction_drops_an_erasure_only_for_a_later_one_that_covers_all_of_it() {
-        let range = |from_ms, to_ms, time| {
-            let Write { key, stamp, .. } = tombstone("ada", None, time);
-            let scope = PartialScope::TimeRange(from_ms, to_ms);
-            PartialErasure { scope, tombstone: Tombstone::at(stamp) }.to_write(&key.title.profile)
-        };
-        let film = tombstone("ada", Some("film"), 500);
         for (first, second, is_dropped) in [
-            (range(10, 20, 500), range(10, 21, 600), true),
-            (range(10, 20, 500), range(9, 20, 600), true),
-            (range(10, 20, 500), range(11, 30, 600), false),
-            (range(10, 20, 500), range(5, 19, 600), false),
-            (range(10, 20, 500), tombstone("ada", None, 600), true),
-            (film.clone(), tombstone("ada", None, 500), true),
+            (of_series("dark", 500), of_series("dark", 600), true),
+            (of_series("dark", 500), of_series("lost", 600), false),
+            (of_series("dark", 500), of_profile("ada", 600), true),
+            (of_title("film", 500), of_profile("ada", 500), true),
             // An erasure up to an earlier date.
-            (film.clone(), tombstone("ada", None, 499), false),
-            (film.clone(), tombstone("bob", None, 600), false),
-            (film, tombstone("ada", Some("other"), 600), false),
+            (of_title("film", 500), of_profile("ada", 499), false),
+            (of_title("film", 500), of_profile("bob", 600), false),
+            (of_title("film", 500), of_title("other", 600), false),
         ] {
-            let directory = tempfile::TempDir::new().unwrap();
-            let log = ErasureLog::new(directory.path(), "eu-1", "demo", Clock::start());
-            let mut store = new_store();
-            commit(&mut store, &first, 1);
-            commit(&mut store, &second, 2);
-            let store = Arc::downgrade(&store);
-            log.compact(&store).unwrap();
-            let kept = read(&log.file(&store).unwrap().0).unwrap();
-            assert_eq!(kept, if is_dropped { vec![second] } else { vec![first, second] });
+            let mut logged = Logged::new();
+            logged.commit(&first);
+            logged.maintain();
+            logged.commit(&second);
+            logged.log.compact(&Arc::downgrade(&logged.store)).unwrap();
+            assert_eq!(logged.erasures(), if is_dropped { vec![second] } else { vec![first, second] });
         }
-    }
-
-    #[test]
-    fn update_logs_more_erasures_than_it_reads_at_a_time() {
-        let directory = tempfile::TempDir::new().unwrap();
-        let log = ErasureLog::new(directory.path(), "eu-1", "demo", Clock::start());
-        let mut store = new_store();
-        for version in (1..).take(ENTRIES_MAX + 1) {
-            commit(&mut store, &tombstone(&format!("viewer {version}"), None, 5), version);
-        }
-        let reader = Arc::downgrade(&store);
-        log.update(&reader, &store.vector().unwrap(), Watermarking::Never).unwrap();
-        assert_eq!(read(&log.file(&reader).unwrap().0).unwrap().len(), ENTRIES_MAX + 1);
-    }
-
-    /// Commits a write with its index entry, and returns the new vector.
-    fn commit(store: &mut Arc<MemoryStore>, write: &Write, version: u64) -> VersionVector {
-        let dot = Dot { origin: Origin::from_random(1), version: Version::from_u64(version) };
-        let mut batch = Batch::default();
-        batch.registers.insert(write.key.clone(), Some(register(write, dot)));
-        batch.changes.push((dot, Some(write.key.clone().into())));
-        batch.vector.advance(dot.origin, dot.version);
-        Arc::get_mut(store).unwrap().commit(&batch, CommitMode::Synced).unwrap();
-        batch.vector
-    }
-
-    #[test]
-    fn log_has_each_tombstone_once_and_ignores_a_torn_line() {
-        let directory = tempfile::TempDir::new().unwrap();
-        let log = ErasureLog::new(&directory.path().join("backups"), "eu-1", "demo", Clock::start());
-        let mut store = new_store();
-        let (file, _) = log.file(&Arc::downgrade(&store)).unwrap();
-        let tombstones =
-            [tombstone("ada", Some("film"), 5), tombstone("bob", None, 6), series_erasure("bob")];
-        for (version, write) in (1..).zip(&tombstones) {
-            let dot = Dot { origin: Origin::from_random(1), version: Version::from_u64(version) };
-            let other =
-                Write { key: write.key.title.key(playmark_core::playback::slot::SETTINGS), ..write.clone() };
-            let mut batch = Batch::default();
-            for write in [write, &other] {
-                batch.registers.insert(write.key.clone(), Some(register(write, dot)));
-            }
-            batch.changes.push((dot, Some(write.key.clone().into())));
-            batch.vector.advance(dot.origin, dot.version);
-            Arc::get_mut(&mut store).unwrap().commit(&batch, CommitMode::Synced).unwrap();
-            let up_to = store.vector().unwrap();
-            log.update(&Arc::downgrade(&store), &up_to, Watermarking::Never).unwrap();
-        }
-        assert_eq!(read(&file).unwrap(), tombstones, "each of them once");
-        fs::remove_file(&file).unwrap();
-        let up_to = store.vector().unwrap();
-        log.update(&Arc::downgrade(&store), &up_to, Watermarking::Never).unwrap();
-        assert_eq!(read(&file).unwrap(), tombstones, "a log that was moved away starts again");
-
-        let torn = fs::read_to_string(&file).unwrap() + "{\"profile\":\"ada\",\"time";
-        fs::write(&file, &torn).unwrap();
-        assert_eq!(read(&file).unwrap(), tombstones, "an incomplete line is ignored");
-        let record = LogRecord::new(&tombstones[0].key, &register(&tombstones[0], Dot::default()));
-        let duplicate = serde_json::to_string(&record).unwrap();
-        let log = open_log(&file).and_then(|mut log| log.write_all((duplicate + "\n").as_bytes()));
-        log.unwrap();
-        assert_eq!(read(&file).unwrap().len(), 4, "it does not affect later lines");
-        fs::write(&file, torn + "\n").unwrap();
-        let error = read(&file).expect_err("a complete line that is invalid").to_string();
-        assert!(error.contains("line 4"), "{error}");
     }
 }

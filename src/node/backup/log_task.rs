@@ -22,7 +22,6 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Maintains the log until the task is dropped. One task serves all incarnations, so a hanging directory blocks
 /// only one thread.
 pub(crate) async fn log_erasures(node: Handle, log: Arc<ErasureLog>) {
-    let mut compacted_bytes = None;
     loop {
         // Take the store before the vector, so that the update fails if it is reopened in between.
         let Ok(store) = node.weak_reader() else {
@@ -37,10 +36,10 @@ pub(crate) async fn log_erasures(node: Handle, log: Arc<ErasureLog>) {
         let up_to = commits.borrow_and_update().clone();
         let writer = Arc::clone(&log);
         let reader = Weak::clone(&store);
-        let maintain = move || writer.maintain(&reader, &up_to, watermarking, compacted_bytes);
+        let maintain = move || writer.maintain(&reader, &up_to, watermarking);
         let Ok(result) = spawn_blocking(maintain).await else { return };
         match result {
-            Ok(bytes) => compacted_bytes = Some(bytes),
+            Ok(()) => {}
             // The incarnation has ended, so the next one's store takes over.
             Err(_) if store.strong_count() == 0 => continue,
             Err(error) => {

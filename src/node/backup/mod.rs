@@ -20,6 +20,8 @@
 //! they may lack erasures, unless it is forced.
 
 mod erasure_log;
+mod log_format;
+mod log_selection;
 mod log_task;
 mod paced_file;
 mod replay;
@@ -44,8 +46,8 @@ use parking_lot::Mutex;
 use ring::digest::{Context as Digest, SHA256};
 use serde::{Deserialize, Serialize};
 
-use erasure_log::ERASURES_EXTENSION;
-pub(super) use erasure_log::{ErasureLog, Watermarking};
+pub(super) use erasure_log::ErasureLog;
+pub use log_selection::MissingLog;
 pub(super) use log_task::log_erasures;
 pub use restore::{
     ErasuresUnknown, MissingErasures, RestoreMode, RestoreOptions, Restored, TargetCluster, restore,
@@ -63,6 +65,7 @@ use playmark_transport::NodeName;
 use playmark_util::durable;
 
 use self::{
+    erasure_log::Watermarking,
     paced_file::{PacedFile, READ_BYTES},
     retention::{remove_old_backups, remove_partial_backups},
 };

@@ -1,9 +1,7 @@
 //! Creates a data directory from a backup and the erasure logs next to it.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
     fs::{self, File},
-    io,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -16,10 +14,10 @@ use playmark_rocks::{RocksOptions, RocksStore};
 use playmark_util::{clock::Clock, durable};
 
 use super::{
-    ERASURES_EXTENSION, Manifest, STORE, copy_synced,
-    erasure_log::{LogLine, Watermark, visit_lines},
-    file_error, hash_file, list_directory, read_manifest,
-    replay::{LogFile, replay},
+    Manifest, STORE, copy_synced, file_error, hash_file, list_directory,
+    log_selection::{BackupOrigin, LogSelection, MissingLog, SelectedLog},
+    read_manifest,
+    replay::replay,
 };
 use crate::identity;
 
@@ -75,8 +73,8 @@ pub struct Restored {
     pub erasures: usize,
     /// The logs of other clusters with the same name, which began before the backup.
     pub ignored_logs: Vec<PathBuf>,
-    /// The time up to which the logs are complete; `None` without a log.
-    pub complete_up_to: Option<WallTime>,
+    /// The time up to which the logs are complete.
+    pub complete_up_to: Result<WallTime, MissingLog>,
 }
 
 /// A restore could bring erased data back. It has changed nothing.
@@ -105,9 +103,13 @@ pub fn restore(
     mut on_progress: impl FnMut(u64, u64),
 ) -> anyhow::Result<Restored> {
     let manifest = read_manifest(from)?;
-    let logs = ErasureLogs::find(from, &manifest)?;
+    let backup = fs::canonicalize(from).map_err(file_error(from))?;
+    let directory = backup.parent().unwrap_or(&backup);
+    let made_at = WallTime::from_ms(manifest.made_at_ms);
+    let origin = BackupOrigin { cluster: &manifest.cluster, cluster_id: manifest.cluster_id, made_at };
+    let logs = LogSelection::find(directory, origin)?;
     if options.missing == MissingErasures::Refuse {
-        logs.check_complete(&manifest, options.mode, Clock::wall())?;
+        check_complete(&logs, directory, made_at, options.mode)?;
     }
     let is_new = !data.exists();
     fs::create_dir_all(data).map_err(file_error(data))?;
@@ -122,7 +124,7 @@ pub fn restore(
     if list_directory(data)?.iter().any(|path| !path.ends_with("lost+found")) {
         return Err(file_error(data)("not an empty directory; choose a new or empty one"));
     }
-    let restored = restore_into(data, from, &partial, &manifest, &logs.files, options, &mut on_progress);
+    let restored = restore_into(data, from, &partial, &manifest, &logs.selected, options, &mut on_progress);
     // If this fails, the next attempt reports the leftovers.
     let _ = fs::remove_dir_all(&partial);
     if restored.is_err() && is_new {
@@ -130,11 +132,32 @@ pub fn restore(
     }
     Ok(Restored {
         manifest,
-        logs: logs.files.len(),
+        logs: logs.selected.len(),
         erasures: restored?,
         ignored_logs: logs.ignored,
-        complete_up_to: logs.complete_up_to.ok(),
+        complete_up_to: logs.complete_up_to,
     })
+}
+
+/// Checks that the logs in `directory` leave out no erasure since a backup was made.
+fn check_complete(
+    logs: &LogSelection,
+    directory: &Path,
+    made_at: WallTime,
+    mode: RestoreMode,
+) -> Result<(), ErasuresUnknown> {
+    let directory = directory.to_owned();
+    let end = match &logs.complete_up_to {
+        Ok(end) if *end >= made_at => *end,
+        Ok(_) => return Err(ErasuresUnknown::OlderThanBackup(directory)),
+        Err(missing) => return Err(ErasuresUnknown::NoLog(directory, missing.cluster.clone())),
+    };
+    // Negative if the node's clock was ahead. The true age is unknown then.
+    let age_ms = Clock::wall().as_ms().cast_signed().saturating_sub(end.as_ms().cast_signed());
+    if mode == RestoreMode::LastCopy && Duration::from_millis(age_ms.unsigned_abs()) > CURRENT_LOG_AGE_MAX {
+        return Err(ErasuresUnknown::NotCurrent(directory, age_ms / 60_000));
+    }
+    Ok(())
 }
 
 /// Returns the number of erasures that the backup lacked.
@@ -143,7 +166,7 @@ fn restore_into(
     from: &Path,
     partial: &Path,
     manifest: &Manifest,
-    logs: &[LogFile],
+    logs: &[SelectedLog],
     options: RestoreOptions,
     on_progress: &mut dyn FnMut(u64, u64),
 ) -> anyhow::Result<usize> {
@@ -171,211 +194,8 @@ fn restore_into(
     // The manifest's ID counts, not the store's: a rollback edits it to start a new cluster.
     identity::save_cluster(&mut store, ClusterIdentity { id: manifest.cluster_id, standing })?;
     identity::replace_replica_id(&mut store, options.mode == RestoreMode::LastCopy)?;
-    let erasures = replay(store, WallTime::from_ms(manifest.made_at_ms), logs)?;
+    let erasures = replay(store, logs)?;
     let store = data.join(STORE);
     durable::rename(&copy, &store).map_err(file_error(&store))?;
     Ok(erasures)
-}
-
-/// The erasure logs next to a backup.
-struct ErasureLogs {
-    directory: PathBuf,
-    files: Vec<LogFile>,
-    /// See [`Restored::ignored_logs`].
-    ignored: Vec<PathBuf>,
-    /// The time of the latest watermark of the backup's own cluster.
-    own_end: Option<WallTime>,
-    /// The time up to which all cells that now serve the backup's profiles have logs, or a cell that has none.
-    complete_up_to: Result<WallTime, String>,
-}
-
-/// What the watermarks of all logs in a directory say about their clusters.
-#[derive(Default)]
-struct Lineage {
-    /// The time of each cluster's latest watermark.
-    ends: BTreeMap<String, WallTime>,
-    /// The successors that this watermark names.
-    successors: BTreeMap<String, Vec<String>>,
-    /// Pairs of an old cell and a new one, whichever of them says so. The change may not have ended.
-    changes: BTreeSet<(String, String)>,
-}
-
-impl Lineage {
-    fn add(&mut self, Watermark { cluster, complete_ms, predecessors, successors, .. }: Watermark) {
-        self.changes.extend(predecessors.into_iter().map(|old| (old, cluster.clone())));
-        self.changes.extend(successors.iter().map(|new| (cluster.clone(), new.clone())));
-        // A retired cell can be restored, serve again, and get other successors.
-        if self.ends.get(&cluster).is_none_or(|&end| complete_ms >= end) {
-            self.successors.insert(cluster.clone(), successors);
-            self.ends.insert(cluster, complete_ms);
-        }
-    }
-
-    /// The clusters of the same service as this one.
-    fn relatives<'a>(&'a self, cluster: &'a str) -> BTreeSet<&'a str> {
-        let mut found = BTreeSet::from([cluster]);
-        while let Some((old, new)) = self
-            .changes
-            .iter()
-            .find(|(old, new)| found.contains(old.as_str()) != found.contains(new.as_str()))
-        {
-            found.extend([old.as_str(), new.as_str()]);
-        }
-        found
-    }
-
-    /// See [`ErasureLogs::complete_up_to`].
-    fn complete_up_to(&self, cluster: &str) -> Result<WallTime, String> {
-        let mut earliest = None;
-        let mut waiting = vec![cluster];
-        // A name may have been used again.
-        let mut seen = BTreeSet::from([cluster]);
-        while let Some(cell) = waiting.pop() {
-            if let Some(successors) = self.successors.get(cell).filter(|names| !names.is_empty()) {
-                waiting.extend(successors.iter().map(String::as_str).filter(|name| seen.insert(name)));
-                continue;
-            }
-            let end = *self.ends.get(cell).ok_or_else(|| cell.to_owned())?;
-            earliest = Some(end.min(earliest.unwrap_or(end)));
-        }
-        earliest.or_else(|| self.ends.get(cluster).copied()).ok_or_else(|| cluster.to_owned())
-    }
-}
-
-impl ErasureLogs {
-    /// Reads and checks the logs. Leaves out those of other services, whose profiles can have the same ids.
-    fn find(backup: &Path, manifest: &Manifest) -> anyhow::Result<Self> {
-        let backup = fs::canonicalize(backup).map_err(file_error(backup))?;
-        let directory = backup.parent().unwrap_or(&backup).to_owned();
-        let mut lineage = Lineage::default();
-        let mut found = Vec::new();
-        let mut ignored = Vec::new();
-        let mut own_end = None;
-        for file in list_directory(&directory)? {
-            if file.extension().is_none_or(|extension| extension != ERASURES_EXTENSION) {
-                continue;
-            }
-            let watermarks = read_watermarks(&file).map_err(file_error(&file))?;
-            let owner = watermarks.last().cloned();
-            if let Some(owner) = owner.as_ref().filter(|owner| owner.cluster == manifest.cluster) {
-                if owner.cluster_id == manifest.cluster_id {
-                    own_end = own_end.max(watermarks.iter().map(|watermark| watermark.complete_ms).max());
-                } else if owner.cluster_id.created_at().as_ms() < manifest.made_at_ms {
-                    // Only a cluster that began after the backup can be its successor after a disaster.
-                    ignored.push(file);
-                    continue;
-                }
-            }
-            for watermark in watermarks {
-                lineage.add(watermark);
-            }
-            found.push((file, owner));
-        }
-        let relatives = lineage.relatives(&manifest.cluster);
-        let mut files = Vec::new();
-        for (path, owner) in found {
-            let applies_from = match owner {
-                Some(owner) if owner.cluster == manifest.cluster => WallTime::default(),
-                Some(owner) if !relatives.contains(owner.cluster.as_str()) => continue,
-                // Old and new cells run side by side, and a log without a watermark may be anybody's.
-                Some(_) | None => manifest.cluster_id.created_at(),
-            };
-            files.push(LogFile { path, applies_from });
-        }
-        Ok(Self {
-            directory,
-            files,
-            ignored,
-            own_end,
-            complete_up_to: lineage.complete_up_to(&manifest.cluster),
-        })
-    }
-
-    fn check_complete(
-        &self,
-        manifest: &Manifest,
-        mode: RestoreMode,
-        now: WallTime,
-    ) -> Result<(), ErasuresUnknown> {
-        let directory = self.directory.clone();
-        let end =
-            self.complete_up_to.clone().map_err(|cell| ErasuresUnknown::NoLog(directory.clone(), cell))?;
-        // The log of a later cluster with the same name lacks the erasures before the disaster.
-        let own_end = self
-            .own_end
-            .ok_or_else(|| ErasuresUnknown::NoLog(directory.clone(), manifest.cluster.clone()))?;
-        if end.min(own_end).as_ms() < manifest.made_at_ms {
-            return Err(ErasuresUnknown::OlderThanBackup(directory));
-        }
-        // Negative if the node's clock was ahead. The true age is unknown then.
-        let age_ms = now.as_ms().cast_signed().saturating_sub(end.as_ms().cast_signed());
-        if mode == RestoreMode::LastCopy && Duration::from_millis(age_ms.unsigned_abs()) > CURRENT_LOG_AGE_MAX
-        {
-            return Err(ErasuresUnknown::NotCurrent(directory, age_ms / 60_000));
-        }
-        Ok(())
-    }
-}
-
-/// Checks all lines of a log, and returns its watermarks.
-fn read_watermarks(log: &Path) -> io::Result<Vec<Watermark>> {
-    let mut watermarks = Vec::new();
-    visit_lines(log, |line, _| {
-        if let LogLine::Watermark(watermark) = line {
-            watermarks.push(watermark);
-        }
-        Ok(())
-    })?;
-    Ok(watermarks)
-}
-
-#[cfg(test)]
-mod tests {
-    use playmark_core::membership::ClusterId;
-
-    use super::*;
-
-    /// `old` was split into `a`, restored from an earlier backup, and then split into `b`.
-    #[test]
-    fn restore_follows_only_the_latest_watermark_of_a_cell() {
-        let mut watermarks = [
-            watermark("old", 10, &["a"]),
-            watermark("a", 20, &[]),
-            watermark("old", 30, &["b"]),
-            watermark("b", 40, &[]),
-        ];
-        // The logs of several nodes are read in any order.
-        for _ in 0..watermarks.len() {
-            let mut lineage = Lineage::default();
-            for watermark in &watermarks {
-                lineage.add(watermark.clone());
-            }
-            assert_eq!(lineage.complete_up_to("old"), Ok(WallTime::from_ms(40)), "{watermarks:?}");
-            assert_eq!(lineage.relatives("old"), BTreeSet::from(["old", "a", "b"]), "all logs still apply");
-
-            lineage.add(watermark("old", 50, &[]));
-            assert_eq!(lineage.complete_up_to("old"), Ok(WallTime::from_ms(50)), "it serves again");
-            watermarks.rotate_left(1);
-        }
-    }
-
-    #[test]
-    fn logs_are_only_as_complete_as_the_one_that_ends_first() {
-        let mut lineage = Lineage::default();
-        lineage.add(watermark("old", 10, &["a", "b", "c"]));
-        for (cell, end_ms) in [("a", 40), ("b", 20), ("c", 30)] {
-            lineage.add(watermark(cell, end_ms, &[]));
-        }
-        assert_eq!(lineage.complete_up_to("old"), Ok(WallTime::from_ms(20)));
-    }
-
-    fn watermark(cluster: &str, complete_ms: u64, successors: &[&str]) -> Watermark {
-        Watermark {
-            cluster: cluster.to_owned(),
-            cluster_id: ClusterId::default(),
-            complete_ms: WallTime::from_ms(complete_ms),
-            predecessors: Vec::new(),
-            successors: successors.iter().map(ToString::to_string).collect(),
-        }
-    }
 }

@@ -101,7 +101,7 @@ impl RunningIncarnation {
         };
         let is_alone = options.replication.is_none() || options.other_members(&members).is_empty();
         if is_alone {
-            damage::refuse_if_marked(&options.store)?;
+            damage::refuse_if_marked(&options.store, &mut store)?;
             store.tables().share_reader().fail_on_corrupt_titles()?;
         } else {
             damage::accept_if_marked(&options.store, &mut store, &context.damage)?;

@@ -130,7 +130,7 @@ impl ProfileReader<'_> {
 fn title_state(title: &TitleId, stored: Option<SharedRegisters>, profile: ProfileState) -> TitleState {
     let registers = stored.unwrap_or_default();
     if title.is_profile_entry() {
-        return TitleState { registers, profile, latest_blanked: None };
+        return TitleState { registers, profile };
     }
     TitleState::new(registers, profile)
 }

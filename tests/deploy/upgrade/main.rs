@@ -104,7 +104,7 @@ async fn backup_and_erasure_log_of_the_previous_build_are_restored() {
     let old = serve.with_binary(previous_binary()).start().await;
     let mut rows = Vec::new();
     for profile in ["ada", "bob", "cy"] {
-        for (time_ms, content) in (TIME_MS..).zip(["old", "range", "earlier", "title", "episode", "kept"]) {
+        for (time_ms, content) in (TIME_MS..).zip(["old", "earlier", "title", "episode", "kept"]) {
             let row = json!({
                 "profile": profile, "content": content, "series": content, "time_ms": time_ms, "position_ms": 600_000,
             });
@@ -114,13 +114,12 @@ async fn backup_and_erasure_log_of_the_previous_build_are_restored() {
     old.post("/v1/import", "application/x-ndjson", rows.join("\n")).await.error_for_status().unwrap();
     let erase =
         async |path: &str| old.delete(&format!("/v1/profiles/{path}")).await.error_for_status().unwrap();
-    let range = |time_ms| format!("ada/history?from_ms={time_ms}&to_ms={time_ms}");
-    erase(&range(TIME_MS + 2)).await;
+    erase("ada/series/earlier").await;
     let printed = old.run_command(&["backup"]).await.expect_success();
     let (backup, _) = printed.split_once(": ").unwrap();
 
     let up_to = format!("ada/history?to_ms={TIME_MS}");
-    for path in [&up_to, &range(TIME_MS + 1), "ada/titles/title", "ada/series/episode", "bob", "cy/account"] {
+    for path in [&up_to, "ada/titles/title", "ada/series/episode", "bob", "cy/account"] {
         erase(path).await;
     }
     // A backup brings the erasure log up to date.
@@ -134,7 +133,7 @@ async fn backup_and_erasure_log_of_the_previous_build_are_restored() {
             .await
             .expect_success();
     // The series also has a tombstone for its episode.
-    assert!(printed.contains("applied 7 "), "{printed}");
+    assert!(printed.contains("applied 6 "), "{printed}");
     let new = Node::start_in(new_home.path()).await;
     assert_eq!(new.history_titles().await, ["kept"]);
     assert_eq!(new.position("kept").await, Some(600_000));

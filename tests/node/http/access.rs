@@ -169,7 +169,7 @@ impl Fixture {
         ] {
             path = path.replace(parameter, value);
         }
-        if row.method == "DELETE" && path.ends_with("/history") { path + "?from_ms=0" } else { path }
+        if row.method == "DELETE" && path.ends_with("/history") { path + "?to_ms=0" } else { path }
     }
 
     /// A valid body for the profile `ada`, or `null` if the operation has none.

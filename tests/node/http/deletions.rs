@@ -1,4 +1,4 @@
-//! Erasing a series or a span of time, and devices that report later.
+//! Erasing a series or old history, and devices that report later.
 
 use futures_util::future::join_all;
 use harness::{HttpClient, Node, expect_invalid, expect_problem, session_heartbeat, wait_for, wait_until};
@@ -87,92 +87,61 @@ async fn each_title_of_a_long_series_gets_its_own_tombstone() {
     assert_eq!(erased.count(), EPISODES);
 }
 
+/// Ignoring the start would erase everything before it too.
 #[tokio::test]
-async fn erased_span_stays_erased_and_the_rest_remains() {
+async fn erasure_with_a_start_or_without_an_end_is_invalid_and_erases_nothing() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    let watched = [
-        ("metropolis", DAY_MS),
-        ("metropolis", DAY_MS + 2 * HOUR_MS),
-        ("nosferatu", DAY_MS + 2 * HOUR_MS),
-        ("faust", DAY_MS + 4 * HOUR_MS),
-    ];
-    assert_eq!(import(&node, &watched).await["stored"], 4);
-    let from_ms = DAY_MS + HOUR_MS;
-    let to_ms = DAY_MS + 3 * HOUR_MS;
-    let path = format!("/v1/profiles/ada/history?from_ms={from_ms}&to_ms={to_ms}");
-    let erased = node.delete(&path).await;
-    expect_erasure(&node, erased).await;
-    assert_eq!(node.history_titles().await, ["faust", "metropolis"]);
-    assert_eq!(node.position("metropolis").await, Some(610_000), "the earlier one");
-
-    let again = import(&node, &[("sunrise", DAY_MS + 2 * HOUR_MS), ("greed", DAY_MS)]).await;
-    assert_eq!((&again["stored"], &again["rejected"][0]["line"]), (&json!(1), &json!(1)), "{again}");
-    assert_eq!(node.history_titles().await, ["faust", "greed", "metropolis"]);
-    let export = node.get_text("/v1/profiles/ada/export").await;
-    assert!(!export.contains("nosferatu"), "{export}");
-
-    node.store_position("caligari", 61_000).await;
-    let in_an_hour_ms = Clock::wall().as_ms() + HOUR_MS;
-    let everything_before = node.delete(&format!("/v1/profiles/ada/history?to_ms={in_an_hour_ms}")).await;
-    expect_erasure(&node, everything_before).await;
-    assert_eq!(node.history_titles().await, Vec::<String>::new());
-    let played_later = node.open_session("caligari").await;
-    node.store_heartbeat(&session_heartbeat(&played_later, 1, 5_000, "playing")).await;
-    assert_eq!(node.history_titles().await, ["caligari"], "the span ends at the request");
+    assert_eq!(import(&node, &[("metropolis", DAY_MS)]).await["stored"], 1);
+    let to_ms = DAY_MS + 2 * HOUR_MS;
+    for (query, field) in [
+        (String::new(), "to_ms"),
+        (format!("from_ms={DAY_MS}"), "from_ms"),
+        (format!("from_ms={}&to_ms={to_ms}", DAY_MS + HOUR_MS), "from_ms"),
+        (format!("to_ms={to_ms}&from_ms=0"), "from_ms"),
+        (format!("to_ms={to_ms}&from%5Fms="), "from_ms"),
+    ] {
+        expect_invalid(node.delete(&format!("/v1/profiles/ada/history?{query}")).await, field, &query).await;
+    }
+    assert_eq!(node.history_titles().await, ["metropolis"]);
 }
 
 #[tokio::test]
-async fn span_in_seconds_is_invalid_and_erases_nothing() {
+async fn time_in_seconds_is_invalid_and_erases_nothing() {
     let (_home, node) = Node::start_in_temp_dir().await;
-    node.store_position("metropolis", 600_000).await;
+    assert_eq!(import(&node, &[("metropolis", 1_000)]).await["stored"], 1);
+    expect_invalid(node.delete("/v1/profiles/ada/history?to_ms=1798600000").await, "to_ms", "an erasure")
+        .await;
     for field in ["from_ms", "to_ms"] {
-        let response = node.delete(&format!("/v1/profiles/ada/history?{field}=1798600000")).await;
-        expect_invalid(response, field, "an erasure").await;
         let response = node.get(&format!("/v1/profiles/ada/plays?{field}=1798600000")).await;
         expect_invalid(response, field, "a read").await;
     }
     assert_eq!(node.history_titles().await, ["metropolis"]);
-    expect_erasure(&node, node.delete("/v1/profiles/ada/history?from_ms=0").await).await;
-    assert_eq!(node.history_titles().await, Vec::<String>::new());
 }
 
 #[tokio::test]
-async fn span_far_in_the_future_is_invalid_and_erases_nothing() {
+async fn time_far_in_the_future_is_invalid_and_erases_nothing() {
     let (_home, node) = Node::start_in_temp_dir().await;
     node.store_position("metropolis", 600_000).await;
     let in_microseconds = DAY_MS * 1_000;
     for time in [in_microseconds, Clock::wall().as_ms() + 25 * HOUR_MS] {
-        for (query, field) in [
-            (format!("to_ms={time}"), "to_ms"),
-            (format!("from_ms={DAY_MS}&to_ms={time}"), "to_ms"),
-            (format!("from_ms={time}"), "from_ms"),
-        ] {
-            let response = node.delete(&format!("/v1/profiles/ada/history?{query}")).await;
-            expect_invalid(response, field, &query).await;
-            // A read of such a range does no harm.
-            node.get_profile_path(&format!("plays?{query}")).await;
-        }
+        let query = format!("to_ms={time}");
+        expect_invalid(node.delete(&format!("/v1/profiles/ada/history?{query}")).await, "to_ms", &query)
+            .await;
     }
+    // A read up to such a time does no harm.
+    node.get_profile_path(&format!("plays?to_ms={}", Clock::wall().as_ms() + 25 * HOUR_MS)).await;
     assert_eq!(node.history_titles().await, ["metropolis"]);
 }
 
 #[tokio::test]
-async fn span_without_limits_or_with_its_end_first_is_invalid() {
-    let (_home, node) = Node::start_in_temp_dir().await;
-    for (query, field) in [("", "from_ms"), ("?from_ms=5&to_ms=4", "to_ms")] {
-        let refused = node.delete(&format!("/v1/profiles/ada/history{query}")).await;
-        expect_invalid(refused, field, query).await;
-    }
-}
-
-#[tokio::test]
-async fn span_that_ends_now_erases_a_report_that_is_ahead() {
+async fn erasure_up_to_now_erases_a_report_that_is_ahead_and_keeps_later_ones() {
     let (_home, node) = Node::start_in_temp_dir().await;
     assert_eq!(import(&node, &[("metropolis", Clock::wall().as_ms() + 4_000)]).await["stored"], 1);
-    let now_ms = Clock::wall().as_ms();
-    let last_hour = format!("/v1/profiles/ada/history?from_ms={}&to_ms={now_ms}", now_ms - HOUR_MS);
-    expect_erasure(&node, node.delete(&last_hour).await).await;
+    let up_to_now = format!("/v1/profiles/ada/history?to_ms={}", Clock::wall().as_ms());
+    expect_erasure(&node, node.delete(&up_to_now).await).await;
     assert_eq!(node.history_titles().await, Vec::<String>::new());
+    node.store_in_new_session("metropolis", 5_000, "playing").await;
+    assert_eq!(node.history_titles().await, ["metropolis"]);
 }
 
 #[tokio::test]

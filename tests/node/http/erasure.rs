@@ -148,9 +148,7 @@ async fn erasure_covers_all_that_its_node_has_whatever_the_event_times_are() {
     let (_home, node) = Node::start_in_temp_dir().await;
     let in_a_minute_ms = node.status_view().await.now_ms + 60_000;
     let until_later = format!("/history?to_ms={in_a_minute_ms}");
-    for (number, path) in
-        ["/titles/film", "/series/films", "/history?from_ms=1", &until_later, ""].iter().enumerate()
-    {
+    for (number, path) in ["/titles/film", "/series/films", &until_later, ""].iter().enumerate() {
         let profile = format!("viewer-{number}");
         let request = json!({ "profile": profile, "content": "film", "series": "films" });
         let session = node.post_json("/v1/sessions", &request).await.json().await.unwrap();

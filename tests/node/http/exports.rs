@@ -94,15 +94,15 @@ async fn export_contains_settings_and_tombstones() {
 }
 
 #[tokio::test]
-async fn export_contains_completions_and_deletions_of_a_part() {
+async fn export_contains_completions_and_series_erasures() {
     let (_home, node) = Node::start_in_temp_dir().await;
     node.store_heartbeat(&anonymous_heartbeat("metropolis", 5_400_000, "ended")).await;
-    node.delete("/v1/profiles/ada/history?from_ms=1&to_ms=1000").await;
+    node.delete("/v1/profiles/ada/series/dark").await;
     let export = exported(&node).await;
     let [profile, metropolis, _] = &export[..] else { panic!("{export:?}") };
     assert_eq!(find_register(metropolis, "completed")["certain"], true);
     let deletion = find_register(profile, "tombstone");
-    assert_eq!((&deletion["from_ms"], &deletion["to_ms"]), (&json!(1), &json!(1_000)));
+    assert_eq!(deletion["series"], "dark");
 }
 
 #[tokio::test]

@@ -49,7 +49,7 @@ async fn erasure_reaches_the_change_feed_once_however_often_it_is_repeated() {
     let [change] = &changes[..] else { panic!("{changes:?}") };
     assert_eq!((&change["profile"], &change["whole_profile"]), (&json!("ada"), &json!(true)));
 
-    for query in [format!("from_ms=0&to_ms={CUTOFF_MS}"), format!("to_ms={}", CUTOFF_MS - 1)] {
+    for query in [format!("to_ms={CUTOFF_MS}"), format!("to_ms={}", CUTOFF_MS - 1)] {
         let repeated = node.delete(&format!("/v1/profiles/ada/history?{query}")).await;
         assert_eq!(repeated.text().await.unwrap(), first, "{query} names the same erasure");
     }

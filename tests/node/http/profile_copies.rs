@@ -98,7 +98,7 @@ async fn send_rare_request(node: &HttpClient, rng: &mut ChaCha8Rng) {
     let response = match rng.random_range(0..20) {
         0 => node.delete("/v1/profiles/ada").await,
         1 => node.delete("/v1/profiles/ada/series/s").await,
-        2 => node.delete(&format!("/v1/profiles/ada/history?from_ms={}", Clock::wall().as_ms() - 50)).await,
+        2 => node.delete(&format!("/v1/profiles/ada/history?to_ms={}", Clock::wall().as_ms() - 6_000)).await,
         3 | 4 => {
             let settings =
                 json!({"recording": rng.random_bool(0.8), "completed_percent": rng.random_range(80..100)});

@@ -68,7 +68,6 @@ async fn viewer_over_the_write_limit_is_refused_on_every_path() {
         ("settings", eve.put(&path("/settings"), &json!({"recording": true})).await),
         ("title", eve.delete(&path("/titles/0")).await),
         ("series", eve.delete(&path("/series/dark")).await),
-        ("span", eve.delete(&path("/history?from_ms=1")).await),
         ("old history", eve.delete(&path("/history?to_ms=1")).await),
         ("profile", eve.delete(&path("")).await),
     ] {

@@ -383,7 +383,7 @@ async fn restore_applies_erasures_that_are_newer_than_the_backup() {
         assert!(erased.status().is_success(), "{path}: {erased:?}");
     }
     let list = erasure_log(backups.path());
-    wait_for(async || fs::read_to_string(&list).ok().filter(|text| text.matches("\"profile\"").count() == 2))
+    wait_for(async || fs::read_to_string(&list).ok().filter(|text| text.matches("\"dot\"").count() == 2))
         .await;
     eu.kill().await;
     us.kill().await;
@@ -397,8 +397,9 @@ async fn restore_applies_erasures_that_are_newer_than_the_backup() {
     assert!(output.contains("spoilt.erasures") && output.contains("line 1"), "{output}");
     fs::remove_file(backups.path().join("spoilt.erasures")).unwrap();
     // The same profile in another cluster.
-    let foreign =
-        r#"{"profile":"ada","time_ms":7000000000000,"counter":0,"writer":"00","accepted_ms":7000000000000}"#;
+    let foreign = r#"{"profile":"ada","erased":"profile","time_ms":7000000000000,"counter":0,"writer":"00",
+        "dot":"00000000000000000000000000000001:458752000000000000"}"#
+        .replace('\n', "");
     let watermark = r#"{"cluster":"other","cluster_id":"00000000-0000-7000-8000-000000000001","complete_ms":7000000000000}"#;
     fs::write(backups.path().join("other.erasures"), format!("{foreign}\n{watermark}\n")).unwrap();
     let output = playmark_in(&backup, args).await.expect_success();
@@ -479,7 +480,7 @@ async fn restore_that_could_bring_erased_data_back_says_so_and_needs_force() {
     }
     fs::remove_file(elsewhere.path().join("node.erasures")).unwrap();
     let output = restore(&backup, &data, &["--last-copy", "--force"]).await.expect_success();
-    assert!(output.contains("erased data has reappeared"), "{output}");
+    assert!(output.contains("data erased there has reappeared"), "{output}");
     assert_eq!(Node::start_in(elsewhere.path()).await.position("film").await, Some(61_000));
 }
 

@@ -141,7 +141,7 @@ async fn single_node_warns_if_its_clock_is_behind_its_data() {
 async fn erasure_by_a_clock_that_was_ahead_deletes_earlier_offline_sessions_but_not_later_ones() {
     let home = TempDir::new().unwrap();
     let node = ServeCommand::with_config(home.path(), &clock_offset(72 * HOUR_MS)).start().await;
-    for path in ["/v1/profiles/ada", "/v1/profiles/ada/titles/film", "/v1/profiles/ada/history?from_ms=1"] {
+    for path in ["/v1/profiles/ada", "/v1/profiles/ada/titles/film", "/v1/profiles/ada/series/films"] {
         assert_eq!(node.delete(path).await.status(), 202, "{path}");
     }
     node.stop().await;

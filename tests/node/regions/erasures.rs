@@ -154,7 +154,9 @@ async fn play(node: &Node, profile: &str, ahead_ms: u32, position_ms: u64) -> Va
 #[tokio::test]
 async fn erasure_covers_a_report_that_is_timestamped_ahead_and_has_not_arrived() {
     let TwoRegions { eu, ap, link, _authority } = TwoRegions::start_partitioned().await;
-    let paths = ["title/titles/film", "series/series/films", "span/history?from_ms=1", "profile"];
+    // A minute ahead, because this test may be slow and a recent time must count as now.
+    let up_to_now = format!("history/history?to_ms={}", Clock::wall().as_ms() + 60_000);
+    let paths = ["title/titles/film", "series/series/films", &up_to_now, "profile"];
     let profiles = paths.map(|path| path.split('/').next().unwrap());
     let mut last = String::new();
     for (profile, path) in profiles.into_iter().zip(paths) {
@@ -173,7 +175,7 @@ async fn erasure_covers_a_report_that_is_timestamped_ahead_and_has_not_arrived()
 #[tokio::test]
 async fn repeated_erasures_do_not_add_up_their_margins() {
     let TwoRegions { ap, eu: _eu, link: _link, _authority } = TwoRegions::start_partitioned().await;
-    for path in ["ada/series/other", "ada/titles/film", "ada/history?from_ms=1", "ada", "ada"] {
+    for path in ["ada/series/other", "ada/titles/film", "ada/series/films", "ada", "ada"] {
         play(&ap, "ada", 1, 100_000).await;
         erase(&ap, path).await;
     }
@@ -238,7 +240,7 @@ async fn closing_during_a_partition_erases_what_the_other_side_plays_later() {
 }
 
 #[tokio::test]
-async fn writes_after_an_erased_span_win_over_erased_registers_from_a_clock_that_was_ahead() {
+async fn writes_after_an_erasure_win_over_erased_registers_from_a_clock_that_was_ahead() {
     let authority = Authority::create().await;
     let serve_eu = authority.prepare_node("eu", &[]).await;
     let eu = serve_eu.start().await;
@@ -252,10 +254,7 @@ async fn writes_after_an_erased_span_win_over_erased_registers_from_a_clock_that
     };
     write_all(&us).await;
     eu.wait_until_position("played", 600_000).await;
-    assert_eq!(
-        eu.delete("/v1/profiles/ada/history?from_ms=1700000000000").await.status(),
-        StatusCode::ACCEPTED
-    );
+    assert_eq!(eu.delete("/v1/profiles/ada").await.status(), StatusCode::ACCEPTED);
     assert!(eu.history_titles().await.is_empty());
 
     write_all(&eu).await;

@@ -6,17 +6,16 @@
 use std::{
     collections::BTreeSet,
     fs,
-    ops::RangeInclusive,
     path::{Path, PathBuf},
 };
 
 use futures_util::future::join_all;
 use harness::{Authority, HttpClient, Node, ServeCommand, days_ms, start_in_process, wait_until};
 use playmark_core::{
-    crdt::ProfileId,
+    crdt::{ProfileId, Series},
     playback::{
         ErasureTarget, Margin, Policy,
-        slot::{COMPLETIONS_MAX, PARTIAL_ERASURES_MAX},
+        slot::{COMPLETIONS_MAX, SERIES_ERASURES_MAX},
     },
 };
 use playmark_http::api::IMPORT_ROWS_MAX;
@@ -88,7 +87,11 @@ async fn restore_applies_the_quota_and_a_large_erasure_to_a_full_profile() {
     let home = TempDir::new().unwrap();
     let node = with_backups(ServeCommand::new(home.path())).start().await;
     let mut ada = Viewer::new(&node, "ada", 0);
-    let film = |ada: &Viewer, number| ada.row(&format!("film-{number}"), FIRST_DAY_MS + number);
+    let film = |ada: &Viewer, number| {
+        let mut row = ada.row(&format!("film-{number}"), FIRST_DAY_MS + number);
+        row["series"] = json!((1_000..9_900).contains(&number).then_some("long"));
+        row
+    };
     let mut titles = 10_000;
     ada.import((0..titles).map(|number| film(&ada, number)).collect()).await;
     let backup = create_backup(&node).await;
@@ -101,8 +104,8 @@ async fn restore_applies_the_quota_and_a_large_erasure_to_a_full_profile() {
     }
     let left = ada.export(&node).await;
     ada.expect_erased(|register| !left.contains(register));
-    ada.erase_range(FIRST_DAY_MS + 1_000..=FIRST_DAY_MS + 9_900).await;
-    ada.erase_many_days(1).await;
+    ada.erase("/series/long", |register| register.series.is_some()).await;
+    ada.erase_many_series(1).await;
     create_backup(&node).await;
     let (_home, restored) = start_restored(&backup, "local").await;
     ada.check(&backup, &restored).await;
@@ -119,13 +122,13 @@ async fn restore_applies_erasures_that_its_node_missed_while_it_was_down() {
     let us = serve_us.start().await;
     us.wait_until_ready().await;
     let mut ada = Viewer::new(&eu, "ada", 0);
-    ada.import((0..DAYS).map(|day| ada.row(&format!("film-{day}"), day_ms(day))).collect()).await;
+    ada.import((0..DAYS).map(|day| ada.episode(day)).collect()).await;
     wait_until(async || ada.export(&us).await == ada.export(&eu).await).await;
     let backup = create_backup(&us).await;
     ada.record(&backup).await;
 
     us.stop().await;
-    ada.erase_many_days(1).await;
+    ada.erase_many_series(1).await;
     let us = serve_us.start().await;
     us.wait_until_ready().await;
     create_backup(&us).await;
@@ -138,19 +141,60 @@ async fn purge_loses_no_erasure_while_the_log_is_behind() {
     let home = TempDir::new().unwrap();
     let node = with_backups(ServeCommand::new(home.path())).start().await;
     let mut ada = Viewer::new(&node, "ada", 0);
-    ada.import(vec![ada.row("film", day_ms(1))]).await;
+    ada.import(vec![ada.episode(1)]).await;
     let backup = create_backup(&node).await;
     ada.record(&backup).await;
 
     // A directory in place of the log fails every write.
     let log = erasure_log(backup.parent().unwrap());
     wait_until(async || fs::remove_file(&log).and_then(|()| fs::create_dir(&log)).is_ok()).await;
-    ada.erase_many_days(1).await;
+    ada.erase_many_series(1).await;
     node.run_command(&["purge"]).await.expect_failure(1);
     fs::remove_dir(&log).unwrap();
     create_backup(&node).await;
     let (_home, restored) = start_restored(&backup, "local").await;
     ada.check(&backup, &restored).await;
+}
+
+#[tokio::test]
+async fn replayed_series_erasures_uncover_nothing_that_the_backup_only_hides() {
+    let home = TempDir::new().unwrap();
+    let node = with_backups(ServeCommand::new(home.path())).start().await;
+    let mut ada = Viewer::new(&node, "ada", 0);
+    ada.import(vec![ada.row("pilot", day_ms(1))]).await;
+    ada.erase("/series/dark", |_| false).await;
+    // Only this report reveals that the erasure covers the imported one, so the title has no tombstone.
+    node.store_heartbeat(
+        &json!({"profile": "ada", "content": "pilot", "series": "dark", "position_ms": 700_000}),
+    )
+    .await;
+    assert_eq!(ada.export(&node).await.len(), 1);
+    let backup = create_backup(&node).await;
+    ada.record(&backup).await;
+
+    ada.erase_many_series(1).await;
+    create_backup(&node).await;
+    let (_home, restored) = start_restored(&backup, "local").await;
+    ada.check(&backup, &restored).await;
+}
+
+/// One viewer can add millions of such lines, so a restore must not look them up. This one would erase a
+/// title if it did.
+#[tokio::test]
+async fn restore_skips_the_lines_that_its_backup_has_seen() {
+    let home = TempDir::new().unwrap();
+    let node = with_backups(ServeCommand::new(home.path())).start().await;
+    node.store_position("kept", 600_000).await;
+    node.delete("/v1/profiles/ada/series/dark").await.error_for_status().unwrap();
+    let backup = create_backup(&node).await;
+    node.stop().await;
+    let log = erasure_log(backup.parent().unwrap());
+    let text = fs::read_to_string(&log).unwrap();
+    assert!(text.contains(r#"{"series":"dark"}"#), "{text}");
+    fs::write(&log, text.replace(r#"{"series":"dark"}"#, r#"{"title":"kept"}"#)).unwrap();
+
+    let (_home, restored) = start_restored(&backup, "local").await;
+    assert_eq!(restored.history_titles().await, ["kept"]);
 }
 
 /// The node's versions stay in the future, and a restored node logs the erasures again under new ones.
@@ -163,7 +207,7 @@ async fn later_activity_survives_a_wrong_clock_and_repeated_restores() {
     node.stop().await;
     let node = serve.start().await;
     let before = create_backup(&node).await;
-    for path in ["ada/history?from_ms=1", "ada"] {
+    for path in ["ada/series/dark", "ada"] {
         node.delete(&format!("/v1/profiles/{path}")).await.error_for_status().unwrap();
     }
     node.store_position("later", 600_000).await;
@@ -190,12 +234,12 @@ async fn erasure_that_too_many_others_overtake_is_still_stored() {
     let policy = Policy::default();
     let ingest = handle.ingest(&policy, None);
     let ada = ProfileId::parse("ada").unwrap();
-    let begin = async |day| {
-        let target = ErasureTarget::TimeRange(day_ms(day)..=day_ms(day));
+    let begin = async |day: u64| {
+        let target = ErasureTarget::Series(Series::parse(&day.to_string()).unwrap());
         ingest.begin_erasure(&ada, target, Margin::None, DurabilityLevel::Synced).await.unwrap()
     };
     let slow = begin(0).await;
-    for day in (1..).take(PARTIAL_ERASURES_MAX) {
+    for day in (1..).take(SERIES_ERASURES_MAX) {
         ingest.finish_erasure(begin(day).await).await.unwrap();
     }
     let previous = ingest.finish_erasure(begin(DAYS).await).await.unwrap();
@@ -264,7 +308,8 @@ impl<'a> Viewer<'a> {
             let day = self.rng.random_range(0..DAYS);
             match self.rng.random_range(0..100) {
                 0..30 => {
-                    let rows = (0..40).map(|_| self.any_row()).collect();
+                    let mut rows: Vec<_> = (0..40).map(|_| self.any_row()).collect();
+                    rows.extend((day % 10..DAYS).step_by(10).map(|day| self.episode(day)));
                     self.import(rows).await;
                 }
                 30..33 => self.import_many_ends(&content).await,
@@ -272,14 +317,12 @@ impl<'a> Viewer<'a> {
                 33..43 => self.import(vec![self.row(&content, Clock::wall().as_ms() + 4_900)]).await,
                 43..58 => self.play(&content).await,
                 58..64 => self.erase(&format!("/titles/{content}"), |it| it.content == content).await,
-                64..70 => self.erase_series().await,
-                70..77 => self.erase_range(day_ms(day)..=day_ms(day + 30)).await,
-                77..81 => self.erase_range(0..=day_ms(day / 4)).await,
-                81..88 => {
-                    let from_ms = day_ms(DAYS - day / 4);
-                    self.erase(&format!("/history?from_ms={from_ms}"), |it| it.time_ms >= from_ms).await;
+                64..80 => self.erase_series().await,
+                80..88 => {
+                    let to_ms = day_ms(day / 2);
+                    self.erase(&format!("/history?to_ms={to_ms}"), |it| it.time_ms <= to_ms).await;
                 }
-                88..97 => self.erase_many_days(day).await,
+                88..97 => self.erase_many_series(day).await,
                 97..99 => self.erase("", |_| true).await,
                 _ => self.erase("/account", |_| true).await,
             }
@@ -297,6 +340,13 @@ impl<'a> Viewer<'a> {
 
     fn row(&self, content: &str, time_ms: u64) -> Value {
         json!({"profile": self.profile, "content": content, "time_ms": time_ms, "position_ms": 600_000})
+    }
+
+    /// The only episode of a series that is named after its day.
+    fn episode(&self, day: u64) -> Value {
+        let mut row = self.row(&format!("episode-{day}"), day_ms(day));
+        row["series"] = json!(day.to_string());
+        row
     }
 
     fn any_row(&mut self) -> Value {
@@ -365,16 +415,11 @@ impl<'a> Viewer<'a> {
         }
     }
 
-    /// Erases more days, one by one, than a profile remembers.
-    async fn erase_many_days(&mut self, first: u64) {
-        for day in (first..).take(PARTIAL_ERASURES_MAX + 12) {
-            self.erase_range(day_ms(day)..=day_ms(day) + 1_000).await;
+    /// Erases more of the series of [`Self::episode`] than a profile remembers.
+    async fn erase_many_series(&mut self, first_day: u64) {
+        for day in (first_day..).take(SERIES_ERASURES_MAX + 12) {
+            self.erase(&format!("/series/{day}"), |it| it.series == Some(day.to_string())).await;
         }
-    }
-
-    async fn erase_range(&mut self, range: RangeInclusive<u64>) {
-        let path = format!("/history?from_ms={}&to_ms={}", range.start(), range.end());
-        self.erase(&path, |it| range.contains(&it.time_ms)).await;
     }
 
     async fn erase(&mut self, path: &str, covers: impl Fn(&Register) -> bool) {

@@ -10,7 +10,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use anyhow::{Result, ensure};
 use harness::{Authority, HttpClient, Issuer, KeyFile, Node, ada_claims, title_json};
 use load::{Audience, Balancer, Connection, Endpoint, Habits, Kind, Meter, Player, Request};
-use playmark_core::playback::slot::{COMPLETIONS_MAX, PARTIAL_ERASURES_MAX};
+use playmark_core::playback::slot::{COMPLETIONS_MAX, SERIES_ERASURES_MAX};
 use playmark_util::clock::Clock;
 use serde_json::{Value, json};
 use tokio::{
@@ -191,7 +191,7 @@ fn endpoint(address: SocketAddr, credential: &str) -> Endpoint {
 
 /// Builds the profiles as a service, because Eve's own write limit would stretch that over an hour.
 async fn fill(service: &mut Connection, full_titles: usize) -> Result<()> {
-    for series in 0..PARTIAL_ERASURES_MAX {
+    for series in 0..SERIES_ERASURES_MAX {
         service.send(&Request::delete(format!("/v1/profiles/eve/series/erased{series}"))).await?;
     }
     import_films(service, "ada", 1_000).await?;

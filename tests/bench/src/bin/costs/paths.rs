@@ -6,8 +6,8 @@ use bench::fixtures::{self, NOW, TURN, claims, replica, title, title_with_eight_
 use playmark_core::{
     crdt::{ReplicaId, Stamp, TitleId},
     playback::{
-        Grouping, Heartbeat, PageBuilder, PartialErasure, PartialScope, ProfileState, RowEntry, Series,
-        TitleFilter, TitleState, Tombstone, Write, continue_watching, resume, slot::PARTIAL_ERASURES_MAX,
+        Grouping, Heartbeat, PageBuilder, ProfileState, RowEntry, Series, SeriesErasure, TitleFilter,
+        TitleState, Tombstone, Write, continue_watching, resume, slot::SERIES_ERASURES_MAX,
     },
     replica::{Message, Replica, wire},
     store::{CachedStore, CommitMode, MemoryStore, Read, Store, TITLE_CACHE_BYTES},
@@ -191,9 +191,9 @@ fn worst_resume_point(meter: &mut Meter) {
         write(&mut replica, &writes(&claims(title(), session), &seek));
     }
     let tombstone = Tombstone::at(Stamp { time: NOW.wall.plus_ms(1), ..Stamp::default() });
-    for number in 0..PARTIAL_ERASURES_MAX {
-        let scope = PartialScope::Series(Series::parse(&format!("erased {number}")).expect("a key"));
-        write(&mut replica, &[PartialErasure { scope, tombstone }.to_write(&title().profile)]);
+    for number in 0..SERIES_ERASURES_MAX {
+        let series = Series::parse(&format!("erased {number}")).expect("a key");
+        write(&mut replica, &[SeriesErasure { series, tombstone }.to_write(&title().profile)]);
     }
     commit(&mut replica);
     let read = |title| replica.store().title(black_box(&title)).expect("memory can be read");
