@@ -2,11 +2,13 @@
 //!
 //! ```text
 //! backup.dir/NAME.ID.erasures         erasures and watermarks, one per line; synced
-//! backup.dir/NAME.ID.erasures.upto    the version vector up to which the log is complete
+//! backup.dir/NAME.ID.erasures.upto    the version vector up to which the log is complete, and its length
 //! ```
 //!
 //! A backup lacks the tombstones written after it, so a task follows the change index and logs each
 //! one, whichever node accepted the erasure. A crash may leave duplicate lines, which are harmless.
+//!
+//! A log that is shorter than it was has lost lines, so the node logs every erasure again.
 //!
 //! A stale copy of a log looks just like a log with no recent erasures, so the node also appends
 //! *watermarks*, which record the time up to which the log is complete.
@@ -41,14 +43,15 @@ use playmark_core::{
     store::{Read, StoreError},
 };
 use playmark_util::{clock::Clock, durable};
+use serde::{Deserialize, Serialize};
 
 use super::log_format::{
     ERASURES_EXTENSION, LogLine, LoggedErasure, Watermark, open_for_appending, visit_lines,
 };
 use crate::identity;
 
-/// Format version of the vector file.
-const PROGRESS_FORMAT: u8 = 1;
+/// Format version of a saved [`Progress`].
+const PROGRESS_FORMAT: u8 = 2;
 
 /// Maximum number of index entries that are read at a time.
 const ENTRIES_MAX: usize = 4_096;
@@ -83,6 +86,14 @@ struct LogFile {
     watermarked_at: Option<Monotonic>,
     /// The size when the file was found, built from scratch or compacted.
     base_bytes: u64,
+}
+
+/// How far a log is complete.
+#[derive(Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct Progress {
+    up_to: VersionVector,
+    /// The log's length at that point.
+    bytes: u64,
 }
 
 /// How the log's upkeep is going.
@@ -198,7 +209,7 @@ impl ErasureLog {
         Some(own.max_by_key(|entry| entry.metadata().and_then(|it| it.modified()).ok())?.path())
     }
 
-    /// Appends the missing erasures and perhaps a watermark, syncs them, and then saves the vector.
+    /// Appends the missing erasures and perhaps a watermark, syncs them, and then saves the progress.
     fn append(
         &self,
         file: &mut LogFile,
@@ -207,7 +218,7 @@ impl ErasureLog {
         watermarking: Watermarking,
     ) -> io::Result<()> {
         let logged = file.load_progress()?;
-        let missing = up_to.missing_in(&logged);
+        let missing = up_to.missing_in(&logged.up_to);
         fs::create_dir_all(&self.directory)?;
         // Open the log first: the scan can be slow, and is wasted if the disk is not writable.
         let mut log = open_for_appending(&file.path)?;
@@ -236,7 +247,9 @@ impl ErasureLog {
         if old_end == 0 {
             file.base_bytes = end;
         }
-        if missing.is_empty() { Ok(()) } else { file.save_progress(up_to) }
+        let progress =
+            Progress { up_to: if missing.is_empty() { &logged.up_to } else { up_to }.clone(), bytes: end };
+        if progress == logged { Ok(()) } else { file.save_progress(&progress) }
     }
 
     fn append_erasures(&self, log: &mut File, store: &Weak<impl Read>, missing: &[Span]) -> io::Result<()> {
@@ -299,7 +312,7 @@ impl ErasureLog {
         compacted.into_inner()?.sync_all()?;
         durable::rename(&unfinished, &file.path)?;
         file.base_bytes = bytes;
-        Ok(())
+        file.save_progress(&Progress { up_to: logged, bytes })
     }
 
     /// Restarts the timeout of the running upkeep, which may be waiting for this call's lock.
@@ -315,23 +328,24 @@ impl LogFile {
         self.watermarked_at.is_none_or(|last| now.since(last) >= WATERMARK_INTERVAL)
     }
 
-    /// Returns the vector up to which the log is complete. In doubt, the log starts from scratch.
-    fn load_progress(&mut self) -> io::Result<VersionVector> {
-        // An operator may have moved the log away.
-        if !self.path.exists() {
-            match fs::remove_file(self.progress_path()) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                Ok(()) | Err(_) => self.watermarked_at = None,
-            }
-        }
+    /// Returns the saved progress, unless the log has lost lines since: an operator may have moved it away,
+    /// emptied it or cut it.
+    fn load_progress(&mut self) -> io::Result<Progress> {
         let saved = fs::read(self.progress_path()).unwrap_or_default();
-        Ok(decode(PROGRESS_FORMAT, &saved).unwrap_or_default())
+        let progress: Progress = decode(PROGRESS_FORMAT, &saved).unwrap_or_default();
+        if progress.bytes <= file_bytes(&self.path) {
+            return Ok(progress);
+        }
+        // The log may grow beyond its old length before it is complete again.
+        fs::remove_file(self.progress_path())?;
+        self.watermarked_at = None;
+        Ok(Progress::default())
     }
 
-    fn save_progress(&self, up_to: &VersionVector) -> io::Result<()> {
+    fn save_progress(&self, progress: &Progress) -> io::Result<()> {
         let target = self.progress_path();
         let unfinished = target.with_extension("new");
-        fs::write(&unfinished, encode(PROGRESS_FORMAT, up_to))?;
+        fs::write(&unfinished, encode(PROGRESS_FORMAT, progress))?;
         fs::rename(unfinished, target)
     }
 
@@ -486,9 +500,10 @@ mod tests {
     #[test]
     fn progress_keeps_its_encoding() {
         let up_to = [(Origin::from_random(1), Version::from_u64(258))].into_iter().collect();
-        let golden = b"\x01\x81\xc4\x10\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\xcd\x01\x02";
-        assert_eq!(encode(PROGRESS_FORMAT, &up_to), golden);
-        assert_eq!(decode::<VersionVector>(PROGRESS_FORMAT, golden), Ok(up_to));
+        let progress = Progress { up_to, bytes: 7 };
+        let golden = b"\x02\x92\x81\xc4\x10\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\xcd\x01\x02\x07";
+        assert_eq!(encode(PROGRESS_FORMAT, &progress), golden);
+        assert_eq!(decode(PROGRESS_FORMAT, golden), Ok(progress));
     }
 
     #[test]
@@ -501,10 +516,45 @@ mod tests {
             logged.maintain();
         }
         assert_eq!(logged.erasures(), erasures);
+    }
 
-        fs::remove_file(logged.path()).unwrap();
+    #[test]
+    fn log_that_has_lost_lines_is_complete_again_before_its_next_watermark() {
+        // The lines alternate between erasures and watermarks. `None` deletes the file.
+        for kept_lines in [None, Some(0..0), Some(0..2), Some(1..6), Some(5..6)] {
+            for is_restarted in [false, true] {
+                let mut logged = Logged::new();
+                let erasures = ["ada", "bob", "cy", "di"].map(|profile| of_profile(profile, 5));
+                for erasure in &erasures[..3] {
+                    logged.commit(erasure);
+                    logged.maintain();
+                }
+                let text = fs::read_to_string(logged.path()).unwrap();
+                let lines: Vec<_> = text.split_inclusive('\n').collect();
+                match kept_lines.clone() {
+                    Some(kept) => fs::write(logged.path(), lines[kept].concat()).unwrap(),
+                    None => fs::remove_file(logged.path()).unwrap(),
+                }
+                if is_restarted {
+                    logged.log.file.lock().take();
+                }
+                logged.commit(&erasures[3]);
+                logged.maintain();
+                assert!(logged.erasures().ends_with(&erasures), "{kept_lines:?}, {is_restarted}");
+            }
+        }
+    }
+
+    #[test]
+    fn compacted_log_has_not_lost_lines() {
+        let mut logged = Logged::new();
+        for time_ms in [5, 6] {
+            logged.commit(&of_profile("ada", time_ms));
+            logged.maintain();
+        }
+        logged.log.compact(&Arc::downgrade(&logged.store)).unwrap();
         logged.maintain();
-        assert_eq!(logged.erasures(), erasures, "a log that was moved away starts again");
+        assert_eq!(logged.erasures(), [of_profile("ada", 6)]);
     }
 
     #[test]
