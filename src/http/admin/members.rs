@@ -335,6 +335,11 @@ fn service_warnings(app: &App, status: &StatusView, health: &HealthView) -> Vec<
                 .push(Alarm::warning("has missed a backup", "Run `playmark backup` there to see the error."));
         }
     }
+    let foreign = app.backups.as_ref().map(|backups| backups.foreign()).unwrap_or_default();
+    // A node that is still joining has yet to adopt its cluster's ID.
+    if !foreign.is_empty() && app.node.health().readiness.is_some_and(Readiness::is_caught_up) {
+        alarms.push(foreign_backups_warning(&foreign));
+    }
     if let Some(error) = app.node.operator().erasure_log_error() {
         let text = format!("cannot write the erasure log needed for restores: {error}");
         let remedy =
@@ -348,6 +353,17 @@ fn service_warnings(app: &App, status: &StatusView, health: &HealthView) -> Vec<
         alarms.push(Alarm::warning(text, "Check the upload log and the bucket."));
     }
     alarms
+}
+
+/// Names the first and the last of a node's backups that have another cluster ID.
+fn foreign_backups_warning(names: &[String]) -> Alarm {
+    let named = match names {
+        [first, _, .., last] => format!("{first} to {last}"),
+        _ => names.join(" and "),
+    };
+    let backups = counted(names.len(), "backup", "backups");
+    let text = format!("keeps {backups} with another cluster ID, which no erasure reaches: {named}");
+    Alarm::warning(&text, "If the node has lost its data, restore the latest. Otherwise delete them.")
 }
 
 /// Warnings about the node's clock, files and disk.

@@ -52,7 +52,7 @@ pub(super) use log_task::log_erasures;
 pub use restore::{
     ErasuresUnknown, MissingErasures, RestoreMode, RestoreOptions, Restored, TargetCluster, restore,
 };
-pub use retention::{BackupOptions, list_backups};
+pub use retention::{BackupOptions, NodeBackups};
 pub use schedule::Backups;
 
 use playmark_core::{
@@ -67,7 +67,6 @@ use playmark_util::durable;
 use self::{
     erasure_log::Watermarking,
     paced_file::{PacedFile, READ_BYTES},
-    retention::{remove_old_backups, remove_partial_backups},
 };
 use crate::lifecycle::{cluster_name, context::NodeContext};
 
@@ -172,11 +171,8 @@ impl Backup {
     pub(super) fn create(&self, reader: &Weak<CachedReader<RocksReader>>, context: &NodeContext) {
         let partial = self.path.with_added_extension("partial");
         // Remove interrupted backups first, because they may have filled the disk.
-        match remove_partial_backups(&self.options.dir, &self.manifest.node, &self.manifest.cluster) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!(%error, "cannot remove interrupted backups");
-            }
-            Ok(()) | Err(_) => {}
+        if let Err(error) = self.list_all().and_then(NodeBackups::remove_partial) {
+            tracing::warn!(%error, "cannot remove interrupted backups");
         }
         let made = self.write(&partial, reader, context);
         remove_checkpoint(&context.checkpoint);
@@ -184,17 +180,17 @@ impl Backup {
             // If this fails, the next backup removes it.
             let _ = fs::remove_dir_all(&partial);
         } else if self.options.interval.is_some()
-            && let Err(error) = remove_old_backups(
-                &self.options.dir,
-                &self.manifest.node,
-                &self.manifest.cluster,
-                self.options.keep,
-                self.manifest.made_at_ms,
-            )
+            && let Err(error) =
+                self.list_all().and_then(|all| all.remove_old(self.options.keep, self.manifest.made_at_ms))
         {
             tracing::warn!(%error, "cannot remove old backups");
         }
         *self.result.lock() = Some(made.map_err(|error| format!("{error:#}")));
+    }
+
+    fn list_all(&self) -> io::Result<NodeBackups> {
+        let Manifest { node, cluster, cluster_id, .. } = &self.manifest;
+        NodeBackups::list(&self.options.dir, node, cluster, *cluster_id)
     }
 
     fn write(

@@ -1,4 +1,7 @@
 //! Finds the backups of a node, and removes old ones.
+//!
+//! A node that starts on an empty disk has a new cluster ID. Its earlier backups may then be the only copy
+//! of the lost data, so it removes only those whose manifest names its current cluster.
 
 use std::{
     collections::BTreeMap,
@@ -7,7 +10,9 @@ use std::{
     time::Duration,
 };
 
-use super::{MANIFEST, Manifest};
+use playmark_core::membership::ClusterId;
+
+use super::{MANIFEST, read_manifest};
 
 /// Where a node keeps its backups, when it makes them, and how many it keeps.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -20,75 +25,60 @@ pub struct BackupOptions {
     pub keep: usize,
 }
 
-/// Returns the complete backups of a node, by the Unix time in milliseconds of each.
-pub fn list_backups(directory: &Path, node: &str, cluster: &str) -> io::Result<BTreeMap<u64, PathBuf>> {
-    let mut backups = BTreeMap::new();
-    for (made_at_ms, path) in list_own(directory, node, cluster)? {
-        if path.extension().is_none() {
-            backups.insert(made_at_ms, path);
-        }
-    }
-    Ok(backups)
+/// The backups that a node has made in a directory.
+#[derive(Clone, Default, Debug)]
+pub struct NodeBackups {
+    /// The complete backups of the node's cluster, by the Unix time in milliseconds of each.
+    pub own: BTreeMap<u64, PathBuf>,
+    /// The names of complete backups with another cluster ID, or with a manifest that this build cannot read.
+    pub foreign: Vec<String>,
+    /// What interrupted backups have left.
+    partial: Vec<PathBuf>,
 }
 
-/// Removes what the interrupted backups of a node have left.
-pub(super) fn remove_partial_backups(directory: &Path, node: &str, cluster: &str) -> io::Result<()> {
-    for (_, path) in list_own(directory, node, cluster)? {
-        if path.extension().is_some() {
-            fs::remove_dir_all(path)?;
-        }
-    }
-    Ok(())
-}
-
-/// Removes all but the latest backups of a node.
-///
-/// `latest_ms` is the time of the backup that was just made. Those with a later time are from a clock that
-/// was ahead, so their age is unknown. They go first: otherwise they would displace all new ones.
-pub(super) fn remove_old_backups(
-    directory: &Path,
-    node: &str,
-    cluster: &str,
-    keep: usize,
-    latest_ms: u64,
-) -> io::Result<()> {
-    let mut kept = list_backups(directory, node, cluster)?;
-    while kept.len() > keep {
-        let from_the_future = kept.range(latest_ms + 1..).next().map(|(&made_at_ms, _)| made_at_ms);
-        let oldest = match from_the_future {
-            Some(made_at_ms) => kept.remove_entry(&made_at_ms),
-            None => kept.pop_first(),
+impl NodeBackups {
+    /// Lists the backups in a directory, which need not exist.
+    pub fn list(directory: &Path, node: &str, cluster: &str, cluster_id: ClusterId) -> io::Result<Self> {
+        let mut backups = Self::default();
+        let entries = match fs::read_dir(directory) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(backups),
+            entries => entries?,
         };
-        let (_, path) = oldest.expect("there are more backups than are kept");
-        fs::remove_dir_all(path)?;
-    }
-    Ok(())
-}
-
-/// Returns the complete and interrupted backups of a node.
-fn list_own(directory: &Path, node: &str, cluster: &str) -> io::Result<Vec<(u64, PathBuf)>> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(directory)? {
-        let path = entry?.path();
-        let name = path.file_stem().unwrap_or_default().to_string_lossy();
-        let is_backup = match path.extension() {
-            Some(extension) => extension == "partial",
-            None => path.join(MANIFEST).exists(),
-        };
-        if let Some((owner, made_at_ms)) = name.rsplit_once('-')
-            && let Ok(made_at_ms) = made_at_ms.parse()
-            && owner == node
-            && is_backup
-            && !is_of_other_cluster(&path, cluster)
-        {
-            found.push((made_at_ms, path));
+        for entry in entries {
+            let path = entry?.path();
+            let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+            let time = name.strip_prefix(node).and_then(|rest| rest.strip_prefix('-'));
+            let Some(made_at_ms) = time.and_then(|time| time.parse().ok()) else { continue };
+            let manifest = read_manifest(&path);
+            // A node of another cell can have the same name and directory.
+            if manifest.as_ref().is_ok_and(|manifest| manifest.cluster != cluster) {
+                continue;
+            }
+            match path.extension() {
+                Some(extension) if extension == "partial" => backups.partial.push(path),
+                None if manifest.is_ok_and(|manifest| manifest.cluster_id == cluster_id) => {
+                    backups.own.insert(made_at_ms, path);
+                }
+                None if path.join(MANIFEST).exists() => backups.foreign.push(name),
+                Some(_) | None => {}
+            }
         }
+        backups.foreign.sort();
+        Ok(backups)
     }
-    Ok(found)
-}
 
-/// A node of another cell can have the same name and directory.
-fn is_of_other_cluster(backup: &Path, cluster: &str) -> bool {
-    let text = fs::read(backup.join(MANIFEST)).unwrap_or_default();
-    serde_json::from_slice::<Manifest>(&text).is_ok_and(|manifest| manifest.cluster != cluster)
+    /// Removes what interrupted backups have left.
+    pub(super) fn remove_partial(self) -> io::Result<()> {
+        self.partial.iter().try_for_each(fs::remove_dir_all)
+    }
+
+    /// Removes all but the latest `keep` backups of the node's cluster.
+    ///
+    /// `latest_ms` is the time of the backup that was just made. Those with a later time are from a clock that
+    /// was ahead, so their age is unknown. They go first: otherwise they would displace all new ones.
+    pub(super) fn remove_old(mut self, keep: usize, latest_ms: u64) -> io::Result<()> {
+        let excess = self.own.len().saturating_sub(keep);
+        let from_the_future = self.own.split_off(&(latest_ms + 1));
+        from_the_future.values().chain(self.own.values()).take(excess).try_for_each(fs::remove_dir_all)
+    }
 }

@@ -9,7 +9,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::{sync::watch, task::spawn_blocking, time::sleep};
 
-use crate::{Backup, BackupOptions, Handle, ReadError, Readiness, list_backups};
+use crate::{Backup, BackupOptions, Handle, NodeBackups, ReadError, Readiness};
 
 /// Interval at which the node looks for the latest backup, and whether the next one is due.
 const SCHEDULE_INTERVAL: Duration = Duration::from_secs(10);
@@ -32,6 +32,7 @@ pub struct Backups {
     pub options: BackupOptions,
     started: Mutex<Option<Arc<Backup>>>,
     made_at_ms: Mutex<Option<u64>>,
+    foreign: Mutex<Vec<String>>,
     uploaded_at: Mutex<Option<SystemTime>>,
 }
 
@@ -43,6 +44,7 @@ impl Backups {
             options,
             started: Mutex::default(),
             made_at_ms: Mutex::default(),
+            foreign: Mutex::default(),
             uploaded_at: Mutex::default(),
         });
         tokio::spawn(Arc::clone(&backups).run_schedule(is_serving));
@@ -57,6 +59,11 @@ impl Backups {
     /// When the latest complete backup was made, as Unix time in milliseconds.
     pub fn made_at_ms(&self) -> Option<u64> {
         *self.made_at_ms.lock()
+    }
+
+    /// See [`NodeBackups::foreign`].
+    pub fn foreign(&self) -> Vec<String> {
+        self.foreign.lock().clone()
     }
 
     /// When the last upload succeeded. `None` if no upload is set up.
@@ -95,17 +102,16 @@ impl Backups {
         }
     }
 
-    /// Updates the times of the last upload and the latest backup.
+    /// Updates the times of the last upload and the latest backup, and the list of foreign backups.
     fn read_directory(&self) -> io::Result<()> {
         let Self { node, options, .. } = self;
         let modified = fs::metadata(options.dir.join(UPLOAD_MARKER)).and_then(|marker| marker.modified());
         *self.uploaded_at.lock() = modified.ok();
-        let backups = match list_backups(&options.dir, node.name().name(), node.name().cluster()) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => [].into(),
-            listed => listed?,
-        };
+        let name = node.name();
+        let backups = NodeBackups::list(&options.dir, name.name(), name.cluster(), node.cluster_id())?;
+        *self.foreign.lock() = backups.foreign;
         // A backup from a clock that was ahead would stop the schedule until its time has come.
-        let latest = backups.range(..=node.now().wall.as_ms()).next_back();
+        let latest = backups.own.range(..=node.now().wall.as_ms()).next_back();
         *self.made_at_ms.lock() = latest.map(|(made_at_ms, _)| *made_at_ms);
         Ok(())
     }

@@ -10,7 +10,7 @@ use playmark_core::{
     crdt::{Stamp, TitleId},
     playback::{Write, slot::TOMBSTONE},
 };
-use playmark_node::{DurabilityLevel, ReadError, WriteError, list_backups};
+use playmark_node::{DurabilityLevel, NodeBackups, ReadError, WriteError};
 use reqwest::StatusCode;
 use tempfile::TempDir;
 
@@ -112,7 +112,9 @@ async fn nodes_with_the_same_name_can_share_a_directory_for_backups() {
     wait_until(async || count(is_backup) == 2).await;
 
     // The new cell has made its first backup when it had the data, and not while it was empty.
-    let listed = list_backups(backups.path(), "eu-1", "b").unwrap();
+    let cluster_id = service.cell("b").status().await["cluster_id"].take();
+    let cluster_id = serde_json::from_value(cluster_id).unwrap();
+    let listed = NodeBackups::list(backups.path(), "eu-1", "b", cluster_id).unwrap().own;
     let home = TempDir::new().unwrap();
     let data = home.path().join("data");
     let backup = listed.values().next().unwrap();

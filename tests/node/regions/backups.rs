@@ -10,6 +10,7 @@ use harness::{
     Authority, CommandOutput, Node, ServeCommand, anonymous_heartbeat, binary, copy_directory, playmark,
     playmark_in, session_heartbeat, wait_for, wait_until, with_timeout,
 };
+use playmark_util::clock::Clock;
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::Command;
@@ -268,17 +269,9 @@ async fn restore_without_space_for_a_file_names_that_file() {
 #[tokio::test]
 async fn node_backs_itself_up_and_removes_old_backups() {
     let [home, backups] = [(); 2].map(|()| TempDir::new().unwrap());
-    for name in [
-        "node-1000000000000/manifest.json",
-        "node-1100000000000/manifest.json",
-        "node-1200000000000.partial/store",
-        // Of another node, whose name begins with this one's.
-        "node-0-1000/manifest.json",
-    ] {
-        let file = backups.path().join(name);
-        fs::create_dir(file.parent().unwrap()).unwrap();
-        fs::write(file, "").unwrap();
-    }
+    // The last one is from another node, whose name begins with this one's.
+    plant_backups(&home, &backups, &["node-1000000000000", "node-1100000000000", "node-0-1000"]).await;
+    fs::create_dir(backups.path().join("node-1200000000000.partial")).unwrap();
     let configuration = format!("backup = {{ dir = {:?}, interval_h = 1, keep = 2 }}", backups.path());
     let node = ServeCommand::with_config(home.path(), &configuration).start().await;
     let names = wait_for(async || {
@@ -288,7 +281,7 @@ async fn node_backs_itself_up_and_removes_old_backups() {
         (!names.contains(&"node-1000000000000".into())).then_some(names)
     })
     .await;
-    let [other, old, new, erasures] = &names[..] else { panic!("{names:?}") };
+    let [other, old, new, erasures, _progress] = &names[..] else { panic!("{names:?}") };
     assert_eq!([other, old], ["node-0-1000", "node-1100000000000"]);
     assert!(erasures.ends_with(".erasures"), "{erasures}");
     let made_at_ms: u64 = new.strip_prefix("node-").unwrap().parse().unwrap();
@@ -336,13 +329,49 @@ fn bucket_is_refused_as_the_directory() {
 async fn backup_from_the_future_neither_stops_the_schedule_nor_displaces_new_backups() {
     let [home, backups] = [(); 2].map(|()| TempDir::new().unwrap());
     let future = backups.path().join("node-7000000000000");
-    fs::create_dir(&future).unwrap();
-    fs::write(future.join("manifest.json"), "").unwrap();
+    plant_backups(&home, &backups, &["node-7000000000000"]).await;
     let configuration = format!("backup = {{ dir = {:?}, interval_h = 1, keep = 1 }}", backups.path());
     let _node = ServeCommand::with_config(home.path(), &configuration).start().await;
     wait_until(async || !future.exists()).await;
     let entries = fs::read_dir(backups.path()).unwrap().flatten();
     assert_eq!(entries.filter(|entry| entry.path().join("manifest.json").exists()).count(), 1);
+}
+
+#[tokio::test]
+async fn node_that_starts_empty_keeps_and_names_the_backups_of_its_lost_data() {
+    let [home, backups] = [(); 2].map(|()| TempDir::new().unwrap());
+    // The recent one must not postpone the first backup of the new cluster.
+    let recent = format!("node-{}", Clock::wall().as_ms());
+    let lost = ["node-1000000000000", &recent];
+    plant_backups(&home, &backups, &lost).await;
+    fs::remove_dir_all(home.path().join("data")).unwrap();
+
+    let configuration = format!("backup = {{ dir = {:?}, interval_h = 1, keep = 1 }}", backups.path());
+    let node = ServeCommand::with_config(home.path(), &configuration).start().await;
+    let count_backups = || {
+        let entries = fs::read_dir(backups.path()).unwrap().flatten();
+        entries.filter(|entry| entry.path().extension().is_none()).count()
+    };
+    wait_until(async || count_backups() == 3).await;
+    // The command returns once its backup has replaced the scheduled one.
+    wait_until(async || node.run_command(&["backup"]).await.code() == Some(0)).await;
+    assert_eq!(count_backups(), 3);
+    let status = node.run_command(&["status"]).await.output().to_owned();
+    for name in lost {
+        assert!(backups.path().join(name).exists(), "{name}");
+        assert!(status.contains("another cluster ID") && status.contains(name), "{status}");
+    }
+}
+
+/// Creates a store in `home`, and leaves a backup of it under each name.
+async fn plant_backups(home: &TempDir, backups: &TempDir, names: &[&str]) {
+    let node = ServeCommand::new(home.path()).with_setting("backup.dir", backups.path()).start().await;
+    let backup = create_backup(&node).await;
+    node.stop().await;
+    for name in names {
+        copy_directory(&backup, &backups.path().join(name)).await;
+    }
+    fs::remove_dir_all(backup).unwrap();
 }
 
 #[tokio::test]
