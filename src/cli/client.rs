@@ -73,8 +73,8 @@ impl fmt::Display for Address {
 pub(super) struct Credentials {
     /// File containing an API key or token, if the node requires one.
     ///
-    /// The key needs the `write` scope for `import`, `read` for `compare`, and `admin` for
-    /// everything else.
+    /// The key needs the `write` scope for `import` and `erase`, `read` for `compare`, both for
+    /// `recover`, and `admin` for everything else.
     #[arg(long, env = "PLAYMARK_KEY_FILE", value_name = "FILE")]
     key_file: Option<PathBuf>,
     /// CA bundle for verifying `https` addresses. Default: the system trust store.
@@ -87,8 +87,8 @@ pub(super) struct Credentials {
 pub(super) struct OneNode {
     /// The node's `admin.listen` address. Default: the local node.
     ///
-    /// Prefix it with `https://` for TLS. `import` and `compare` also accept the `http.listen`
-    /// address. Without this flag, `--key-file` defaults to `operator.key` next to the node's
+    /// Prefix it with `https://` for TLS. Commands that need no `admin` scope also accept the
+    /// `http.listen` address. Without this flag, `--key-file` defaults to `operator.key` next to the node's
     /// `auth.keys_file`.
     #[arg(long, env = "PLAYMARK_ADMIN", value_name = "HOST:PORT")]
     admin: Option<Address>,
@@ -224,8 +224,14 @@ impl Client {
 
     /// Gets a response that is not JSON.
     pub(super) fn get_text(&self, path: &str) -> anyhow::Result<String> {
+        self.get_long_text(path, RESPONSE_BYTES_MAX)
+    }
+
+    /// Like [`Self::get_text`], for a response of up to `bytes_max`.
+    pub(super) fn get_long_text(&self, path: &str, bytes_max: u64) -> anyhow::Result<String> {
         let response = self.authorize(self.agent.get(self.url(path))).call();
-        let body = self.read_body(response).with_context(|| format!("--admin {}", self.address))?;
+        let body =
+            self.read_body(response, bytes_max).with_context(|| format!("--admin {}", self.address))?;
         Ok(String::from_utf8(body)?)
     }
 
@@ -254,7 +260,7 @@ impl Client {
     /// Sends a POST request whose body and response are not JSON.
     pub(super) fn post_bytes(&self, path: &str, media_type: &str, body: &[u8]) -> anyhow::Result<Vec<u8>> {
         let request = self.agent.post(self.url(path)).header(header::CONTENT_TYPE, media_type);
-        self.read_body(self.authorize(request).send(body))
+        self.read_body(self.authorize(request).send(body), RESPONSE_BYTES_MAX)
     }
 
     pub(super) fn address(&self) -> &Address {
@@ -275,7 +281,11 @@ impl Client {
         }
     }
 
-    fn read_body(&self, response: Result<Response<Body>, ureq::Error>) -> anyhow::Result<Vec<u8>> {
+    fn read_body(
+        &self,
+        response: Result<Response<Body>, ureq::Error>,
+        bytes_max: u64,
+    ) -> anyhow::Result<Vec<u8>> {
         let response = response?;
         let status = response.status();
         // The node's own text is for authors of clients, and names a header.
@@ -286,11 +296,13 @@ impl Client {
             );
             bail!(ErrorResponse { status, message, retry_after: None });
         }
-        read_body(response)
+        read_body(response, bytes_max)
     }
 
     fn read<T: DeserializeOwned>(&self, response: Result<Response<Body>, ureq::Error>) -> anyhow::Result<T> {
-        let body = self.read_body(response).with_context(|| format!("--admin {}", self.address))?;
+        let body = self
+            .read_body(response, RESPONSE_BYTES_MAX)
+            .with_context(|| format!("--admin {}", self.address))?;
         let hint = "unrecognised response: use the same playmark version as the node";
         serde_json::from_slice(&body).context(hint).with_context(|| format!("--admin {}", self.address))
     }
@@ -332,8 +344,8 @@ pub(super) fn has_status(error: &anyhow::Error, status: StatusCode) -> bool {
 }
 
 /// Reads a response. Returns the detail of an error document as an error.
-fn read_body(mut response: Response<Body>) -> anyhow::Result<Vec<u8>> {
-    let body = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_vec()?;
+fn read_body(mut response: Response<Body>, bytes_max: u64) -> anyhow::Result<Vec<u8>> {
+    let body = response.body_mut().with_config().limit(bytes_max).read_to_vec()?;
     if !response.status().is_success() {
         let status = response.status();
         let message = match serde_json::from_slice(&body) {

@@ -10,6 +10,7 @@ mod cells;
 mod certs;
 mod check;
 mod client;
+mod erase;
 mod files;
 mod flags;
 mod haproxy;
@@ -23,6 +24,7 @@ mod output;
 mod probe;
 mod progress;
 mod purge;
+mod recover;
 mod reshard;
 mod serve;
 mod status;
@@ -40,17 +42,19 @@ use playmark_http::{
     admin::{InitializedClusterView, RemovedNodeView},
     auth::Scope,
 };
-use playmark_node::{MissingErasures, RestoreMode, RestoreOptions, TargetCluster};
 use playmark_rocks::is_transient;
 use playmark_util::VERSION;
 
+use backup::RestoreFlags;
 use client::{Address, Credentials, OneNode, encode_path};
+use erase::EraseFlags;
 use flags::ServeFlags;
 use haproxy::HaproxyFlags;
 use machines::MachinesFlags;
 use migration::{CompareFlags, ImportFlags};
 use output::{print, print_line, print_note};
 use probe::ProbeCommand;
+use recover::RecoverFlags;
 use reshard::ReshardFlags;
 use status::Format;
 
@@ -102,28 +106,17 @@ enum Command {
     /// Back up a running node into its `backup.dir`.
     Backup(OneNode),
     /// Create a data directory from a backup. The node must be stopped.
-    Restore {
-        /// Backup directory to restore.
-        #[arg(long)]
-        from: PathBuf,
-        /// Data directory to create.
-        #[arg(long)]
-        data_dir: PathBuf,
-        /// Serve the backup's data. Use only if no other node has any data.
-        #[arg(long)]
-        last_copy: bool,
-        /// Merge the backup into a cluster with a different ID, such as one initialised after a
-        /// disaster.
-        ///
-        /// The backup's positions, erasures and closed accounts spread to every node. This cannot
-        /// be undone.
-        #[arg(long)]
-        join_other_cluster: bool,
-        /// Restore even if the erasure logs next to the backup are missing or stale. Erased data
-        /// may reappear.
-        #[arg(long)]
-        force: bool,
-    },
+    Restore(RestoreFlags),
+    /// Recover wrongly erased or imported profiles from a backup.
+    ///
+    /// Keeps what their viewers have done since, except for erasures. Shows what it will do and asks
+    /// first. If interrupted, run it again.
+    Recover(RecoverFlags),
+    /// Repeat erasures from your own records after a restore.
+    ///
+    /// Run this before players return, because erasing a title or a series again also erases what was
+    /// watched since. Nothing is sent unless every line is valid.
+    Erase(EraseFlags),
     /// Remove erased data from a node's files now.
     ///
     /// Nodes also purge automatically once a week.
@@ -313,12 +306,9 @@ fn main() -> ExitCode {
         Command::SupportBundle(node) => support::run(&node),
         Command::Probe(command) => probe::run(command),
         Command::Backup(node) => backup::create(&node),
-        Command::Restore { from, data_dir, last_copy, join_other_cluster, force } => {
-            let mode = if last_copy { RestoreMode::LastCopy } else { RestoreMode::JoinPeers };
-            let missing = if force { MissingErasures::Accept } else { MissingErasures::Refuse };
-            let target = if join_other_cluster { TargetCluster::Any } else { TargetCluster::Own };
-            backup::restore_data_dir(&from, &data_dir, RestoreOptions { mode, target, missing })
-        }
+        Command::Restore(flags) => backup::restore_data_dir(&flags),
+        Command::Recover(flags) => recover::run(&flags),
+        Command::Erase(flags) => erase::run(&flags),
         Command::Purge(node) => purge::run(&node),
         Command::Import(flags) => migration::import(&flags),
         Command::Compare(flags) => migration::compare(&flags),

@@ -43,7 +43,11 @@ impl LocalCluster {
         let data_dir = node.data_dir();
         let data = data_dir.to_str().context("the state directory's path is not UTF-8")?;
         // If the node's clock was set back, its erasure log looks older than the backup. Its peers have all erasures.
-        run_playmark(&self.binary, &["restore", "--force", "--from", &backup, "--data-dir", data]).await?;
+        run_playmark(
+            &self.binary,
+            &["restore", "--allow-missing-logs", "--from", &backup, "--data-dir", data],
+        )
+        .await?;
         fs::remove_dir_all(&backup).context(backup)
     }
 

@@ -27,6 +27,7 @@ mod values;
 
 pub(super) use compare::{CompareFlags, run as compare};
 pub(super) use import::{ImportFlags, run as import};
+pub(super) use times::format_time;
 
 /// Number of requests that are sent at the same time. More do not help a node on two cores.
 const CONCURRENT_REQUESTS: usize = 4;

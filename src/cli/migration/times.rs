@@ -66,7 +66,7 @@ fn parse_date(text: &str, zone: Option<&TimeZone>) -> anyhow::Result<Timestamp> 
 }
 
 /// Formats a time in UTC, to the second.
-pub(super) fn format_time(time: WallTime) -> String {
+pub(crate) fn format_time(time: WallTime) -> String {
     let time = i64::try_from(time.as_ms()).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     format!("{:.0}", time.unwrap_or(Timestamp::MAX))
 }

@@ -15,6 +15,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use crate::crdt::WallTime;
@@ -54,7 +55,17 @@ impl ClusterId {
         Self(uuid::Builder::from_unix_timestamp_millis(now.as_ms(), random).into_uuid())
     }
 
-    /// When the first node of the cluster started, by its own clock.
+    /// The ID that replaces this one in a rollback that started at this time.
+    ///
+    /// Every machine computes the same ID. One that missed an earlier rollback still has the mistake that
+    /// it undid, and computes another.
+    #[must_use]
+    pub fn after_rollback(self, started_at: WallTime) -> Self {
+        let hash = Sha256::digest(self.0.as_bytes());
+        Self::new(started_at, &std::array::from_fn(|index| hash[index]))
+    }
+
+    /// When the first node of the cluster started, by its own clock, or when its last rollback did.
     pub fn created_at(self) -> WallTime {
         // The first 48 bits are the time.
         WallTime::from_ms(self.0.as_u64_pair().0 >> 16)
@@ -132,6 +143,19 @@ mod tests {
                 assert!(one.linked_to(identity(1, newer)).is_some(), "equal IDs always link");
             }
         }
+    }
+
+    #[test]
+    fn rollback_has_its_own_time_and_an_id_that_every_build_agrees_on() {
+        let [old, other] = [1, 2].map(|created_ms| identity(created_ms, Member).id);
+        let time = WallTime::from_ms(0x0123_4567_89ab);
+        let new = old.after_rollback(time);
+        assert_eq!(
+            (new.created_at(), new.to_string().as_str()),
+            (time, "01234567-89ab-78de-84ef-4b4155507755")
+        );
+        assert_ne!(new, old.after_rollback(time.plus_ms(1)));
+        assert_ne!(new, other.after_rollback(time));
     }
 
     #[test]

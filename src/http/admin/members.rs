@@ -357,12 +357,12 @@ fn service_warnings(app: &App, status: &StatusView, health: &HealthView) -> Vec<
 
 /// Names the first and the last of a node's backups that have another cluster ID.
 fn foreign_backups_warning(names: &[String]) -> Alarm {
-    let named = match names {
+    let listed = match names {
         [first, _, .., last] => format!("{first} to {last}"),
         _ => names.join(" and "),
     };
     let backups = counted(names.len(), "backup", "backups");
-    let text = format!("keeps {backups} with another cluster ID, which no erasure reaches: {named}");
+    let text = format!("keeps {backups} with another cluster ID, which no erasure reaches: {listed}");
     Alarm::warning(&text, "If the node has lost its data, restore the latest. Otherwise delete them.")
 }
 

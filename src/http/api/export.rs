@@ -356,6 +356,12 @@ impl ExportedTitle {
     }
 }
 
+/// Returns a register as an export lists it.
+#[expect(clippy::missing_panics_doc, reason = "the view has only string keys")]
+pub fn export_register(slot: Slot, register: &Register) -> serde_json::Value {
+    serde_json::to_value(RegisterView::new(slot, register)).expect("a register can be encoded as JSON")
+}
+
 impl RegisterView {
     fn new(slot: Slot, register: &Register) -> Self {
         let mut name = "unknown";

@@ -193,20 +193,11 @@ impl ErasureLog {
         Ok(MutexGuard::map(file, |file| {
             file.get_or_insert_with(|| {
                 let new_name = format!("{}.{:016x}.{ERASURES_EXTENSION}", self.node, rand::random::<u64>());
-                let path = self.find_file(cluster_id).unwrap_or(self.directory.join(new_name));
+                let found = find_log(&self.directory, &self.node, &self.cluster, cluster_id);
+                let path = found.unwrap_or(self.directory.join(new_name));
                 LogFile { base_bytes: file_bytes(&path), path, cluster_id, watermarked_at: None }
             })
         }))
-    }
-
-    /// Returns the node's most recently written log.
-    fn find_file(&self, cluster_id: ClusterId) -> Option<PathBuf> {
-        let prefix = format!("{}.", self.node);
-        let entries = fs::read_dir(&self.directory).ok()?.flatten();
-        let files = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix));
-        let logs = files.filter(|entry| entry.path().extension().is_some_and(|it| it == ERASURES_EXTENSION));
-        let own = logs.filter(|entry| is_of_cluster(&entry.path(), &self.cluster, cluster_id));
-        Some(own.max_by_key(|entry| entry.metadata().and_then(|it| it.modified()).ok())?.path())
     }
 
     /// Appends the missing erasures and perhaps a watermark, syncs them, and then saves the progress.
@@ -362,6 +353,21 @@ fn read<S, T>(store: &Weak<S>, read: impl FnOnce(&S) -> Result<T, StoreError>) -
 
 fn file_bytes(path: &Path) -> u64 {
     fs::metadata(path).map_or(0, |file| file.len())
+}
+
+/// Returns a node's most recently written log of a cluster.
+pub(super) fn find_log(
+    directory: &Path,
+    node: &str,
+    cluster: &str,
+    cluster_id: ClusterId,
+) -> Option<PathBuf> {
+    let prefix = format!("{node}.");
+    let entries = fs::read_dir(directory).ok()?.flatten();
+    let files = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix));
+    let logs = files.filter(|entry| entry.path().extension().is_some_and(|it| it == ERASURES_EXTENSION));
+    let own = logs.filter(|entry| is_of_cluster(&entry.path(), cluster, cluster_id));
+    Some(own.max_by_key(|entry| entry.metadata().and_then(|it| it.modified()).ok())?.path())
 }
 
 /// Whether a log's watermarks name this cluster. Nodes in two cells can share a name and directory.

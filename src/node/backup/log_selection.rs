@@ -79,7 +79,9 @@ impl LogSelection {
                 own_end = own_end.max(watermarks.iter().map(|watermark| watermark.complete_ms).max());
             }
             if owner != Owner::EarlierNamesake {
-                watermarks.into_iter().for_each(|watermark| lineage.add(watermark));
+                for watermark in watermarks {
+                    lineage.add(watermark);
+                }
             }
             logs.push((path, owner));
         }

@@ -17,7 +17,8 @@
 //!
 //! Erased data stays erased. Each node logs erasures next to its backups, and a restore applies the
 //! logs that it finds there, except what an earlier cluster with the same name has left. It refuses if
-//! they may lack erasures, unless it is forced.
+//! they may lack erasures, unless the operator accepts that. A *rollback* skips the logs on purpose, and
+//! gives the store a new cluster ID.
 
 mod erasure_log;
 mod log_format;
@@ -40,7 +41,7 @@ use std::{
     },
 };
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, ensure};
 use data_encoding::HEXLOWER;
 use parking_lot::Mutex;
 use ring::digest::{Context as Digest, SHA256};
@@ -50,7 +51,8 @@ pub(super) use erasure_log::ErasureLog;
 pub use log_selection::MissingLog;
 pub(super) use log_task::log_erasures;
 pub use restore::{
-    ErasuresUnknown, MissingErasures, RestoreMode, RestoreOptions, Restored, TargetCluster, restore,
+    LogTolerance, RecoveryOptions, ReplayedLogs, RestoreKind, RestoreMode, RestoreRefusal, Restored,
+    TargetCluster, open_copy, restore,
 };
 pub use retention::{BackupOptions, NodeBackups};
 pub use schedule::Backups;
@@ -68,7 +70,10 @@ use self::{
     erasure_log::Watermarking,
     paced_file::{PacedFile, READ_BYTES},
 };
-use crate::lifecycle::{cluster_name, context::NodeContext};
+use crate::{
+    identity,
+    lifecycle::{cluster_name, context::NodeContext},
+};
 
 /// Format version of the manifest.
 const FORMAT: u32 = 3;
@@ -201,7 +206,13 @@ impl Backup {
     ) -> anyhow::Result<()> {
         fs::create_dir_all(partial).map_err(file_error(partial))?;
         let open = reader.upgrade().context("the store was closed")?;
+        let cluster_id = identity::read_cluster(&*open)?.id;
         open.tables().checkpoint(&context.checkpoint)?;
+        // A restore refuses a manifest that contradicts its store.
+        ensure!(
+            identity::read_cluster(&*open)?.id == cluster_id,
+            "the node has just joined a cluster: try again"
+        );
         let vector = open.vector()?;
         drop(open);
         cluster_name::name_copy(&context.checkpoint, &self.manifest.cluster)?;
@@ -223,7 +234,7 @@ impl Backup {
             *sha256 = PacedFile::open(&path).and_then(hash_file).map_err(file_error(&path))?;
             self.done.fetch_add(*bytes, Relaxed);
         }
-        let manifest = Manifest { files, ..self.manifest.clone() };
+        let manifest = Manifest { cluster_id, files, ..self.manifest.clone() };
         let path = partial.join(MANIFEST);
         let text = serde_json::to_vec_pretty(&manifest).expect("a manifest can be encoded as JSON");
         durable::replace(&path, &text).map_err(file_error(&path))?;
@@ -273,7 +284,11 @@ fn list_directory(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-fn read_manifest(from: &Path) -> anyhow::Result<Manifest> {
+/// Reads the manifest of a backup.
+///
+/// # Errors
+/// The manifest is missing or invalid, or has another format.
+pub fn read_manifest(from: &Path) -> anyhow::Result<Manifest> {
     let path = from.join(MANIFEST);
     let text = fs::read(&path).map_err(file_error(&path))?;
     let document: serde_json::Value = serde_json::from_slice(&text).map_err(file_error(&path))?;

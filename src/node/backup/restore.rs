@@ -8,31 +8,49 @@ use std::{
 
 use playmark_core::{
     crdt::WallTime,
-    membership::{ClusterIdentity, Standing},
+    membership::{ClusterId, ClusterIdentity, Standing},
 };
 use playmark_rocks::{RocksOptions, RocksStore};
 use playmark_util::{clock::Clock, durable};
 
 use super::{
-    Manifest, STORE, copy_synced, file_error, hash_file, list_directory,
-    log_selection::{BackupOrigin, LogSelection, MissingLog, SelectedLog},
+    Manifest, STORE, copy_synced,
+    erasure_log::find_log,
+    file_error, hash_file, list_directory,
+    log_selection::{BackupOrigin, LogSelection, MissingLog},
     read_manifest,
     replay::replay,
 };
-use crate::identity;
+use crate::{identity, lifecycle::cluster_name};
 
 /// Age up to which a log counts as current. A running node appends a watermark every minute.
 const CURRENT_LOG_AGE_MAX: Duration = Duration::from_mins(5);
 
-/// What the operator has said about a restore.
+/// How far the start of a rollback may be ahead of this machine's clock. It comes from another machine.
+const ROLLBACK_AHEAD_MS_MAX: u64 = 60_000;
+
+/// What the operator wants of a restore.
 #[derive(Clone, Copy, Debug)]
-pub struct RestoreOptions {
+pub enum RestoreKind {
+    /// Brings a node back, without what the logs say was erased since the backup.
+    Recovery(RecoveryOptions),
+    /// Starts a new cluster with everything that is in the backup. All nodes that get the same time, and
+    /// backups of the same cluster, form that cluster.
+    Rollback {
+        /// When the operator started the rollback.
+        started_at: WallTime,
+    },
+}
+
+/// What the operator has said about a recovery.
+#[derive(Clone, Copy, Debug)]
+pub struct RecoveryOptions {
     /// Whether the node must catch up with a peer.
     pub mode: RestoreMode,
     /// Which peers the node accepts.
     pub target: TargetCluster,
-    /// Whether erased data may return.
-    pub missing: MissingErasures,
+    /// Which erasures may be undone.
+    pub tolerance: LogTolerance,
 }
 
 /// The cluster that a restored node may join.
@@ -53,13 +71,15 @@ pub enum RestoreMode {
     LastCopy,
 }
 
-/// What a restore does if its logs may lack erasures.
+/// The worst erasure logs that a restore accepts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum MissingErasures {
-    /// The restore fails with [`ErasuresUnknown`].
-    Refuse,
-    /// The restore continues, although erased data may return.
-    Accept,
+pub enum LogTolerance {
+    /// Logs that lack no erasure.
+    Complete,
+    /// Logs that cover the backup, but ended some time ago.
+    Stale,
+    /// Any logs, or none.
+    Missing,
 }
 
 /// The result of a restore.
@@ -67,19 +87,28 @@ pub enum MissingErasures {
 pub struct Restored {
     /// The backup.
     pub manifest: Manifest,
-    /// Number of erasure logs that were applied.
+    /// The ID of the restored store.
+    pub cluster_id: ClusterId,
+    /// `None` after a rollback.
+    pub replayed: Option<ReplayedLogs>,
+}
+
+/// The erasure logs that a restore has applied.
+#[derive(Clone, Debug)]
+pub struct ReplayedLogs {
+    /// Number of logs.
     pub logs: usize,
     /// Number of their erasures that the backup lacked.
     pub erasures: usize,
     /// The logs of other clusters with the same name, which began before the backup.
-    pub ignored_logs: Vec<PathBuf>,
+    pub ignored: Vec<PathBuf>,
     /// The time up to which the logs are complete.
     pub complete_up_to: Result<WallTime, MissingLog>,
 }
 
-/// A restore could bring erased data back. It has changed nothing.
+/// Why a restore would be unsafe. It has changed nothing.
 #[derive(Clone, Debug, thiserror::Error)]
-pub enum ErasuresUnknown {
+pub enum RestoreRefusal {
     /// No log of the backup's cluster, or of a cell that has replaced it, is next to the backup.
     #[error("{} contains no erasure log for cluster {}, so data erased there since the backup would reappear", .0.display(), .1)]
     NoLog(PathBuf, String),
@@ -89,28 +118,138 @@ pub enum ErasuresUnknown {
     /// No peer can add later erasures, and the logs ended some time ago.
     #[error("the erasure logs in {} ended {} min ago by this machine's clock, so data erased since then would reappear", .0.display(), .1)]
     NotCurrent(PathBuf, i64),
+    /// The start of a rollback cannot be right.
+    #[error("the rollback cannot have started before the backup was made, or in the future")]
+    RollbackTime,
+    /// The node has already served under the ID that this rollback would give it.
+    #[error("{} shows that an earlier rollback has used this time", .0.display())]
+    RollbackRepeated(PathBuf),
 }
 
 /// Creates a data directory from a backup. `on_progress` receives the total and the finished number
 /// of bytes.
 ///
 /// # Errors
-/// [`ErasuresUnknown`], a file cannot be used, or the store cannot be opened. The data directory is not created then.
+/// [`RestoreRefusal`], a file cannot be used, or the store cannot be opened. The data directory is not created then.
 pub fn restore(
     from: &Path,
     data: &Path,
-    options: RestoreOptions,
-    mut on_progress: impl FnMut(u64, u64),
+    kind: RestoreKind,
+    on_progress: impl FnMut(u64, u64),
 ) -> anyhow::Result<Restored> {
     let manifest = read_manifest(from)?;
     let backup = fs::canonicalize(from).map_err(file_error(from))?;
     let directory = backup.parent().unwrap_or(&backup);
+    let (cluster, mode, logs) = match kind {
+        RestoreKind::Recovery(options) => {
+            let logs = select_logs(directory, &manifest, options)?;
+            let standing = if options.target == TargetCluster::Own { Standing::Copy } else { Standing::New };
+            (ClusterIdentity { id: manifest.cluster_id, standing }, options.mode, Some(logs))
+        }
+        RestoreKind::Rollback { started_at } => {
+            let id = rollback_id(directory, &manifest, started_at)?;
+            (ClusterIdentity { id, standing: Standing::Copy }, RestoreMode::LastCopy, None)
+        }
+    };
+    let erasures = create_store(data, |copy| {
+        let mut store = open_copy(from, &manifest, copy, on_progress)?;
+        identity::save_cluster(&mut store, cluster)?;
+        identity::replace_replica_id(&mut store, mode == RestoreMode::LastCopy)?;
+        replay(store, logs.as_ref().map_or(&[], |logs| &logs.selected))
+    })?;
+    let replayed = logs.map(|LogSelection { selected, ignored, complete_up_to }| ReplayedLogs {
+        logs: selected.len(),
+        erasures,
+        ignored,
+        complete_up_to,
+    });
+    Ok(Restored { manifest, cluster_id: cluster.id, replayed })
+}
+
+/// Copies a backup's store into the new directory `copy`, verifies it and opens it. The store includes
+/// everything that was erased since. `on_progress` is as for [`restore`].
+///
+/// # Errors
+/// A file cannot be used or is damaged, or the manifest contradicts the store.
+pub fn open_copy(
+    from: &Path,
+    manifest: &Manifest,
+    copy: &Path,
+    mut on_progress: impl FnMut(u64, u64),
+) -> anyhow::Result<RocksStore> {
+    fs::create_dir(copy).map_err(file_error(copy))?;
+    let bytes = manifest.files.iter().map(|entry| entry.bytes).sum();
+    let mut done = 0;
+    for entry in &manifest.files {
+        let source = from.join(STORE).join(&entry.name);
+        let target = copy.join(&entry.name);
+        copy_synced(File::open(&source).map_err(file_error(&source))?, &target)?;
+        if File::open(&target).and_then(hash_file).map_err(file_error(&target))? != entry.sha256 {
+            return Err(file_error(&source)("checksum mismatch: the backup is damaged"));
+        }
+        done += entry.bytes;
+        on_progress(bytes, done);
+    }
+    let store = RocksStore::open(copy, RocksOptions::default())?;
+    // The manifest decides which logs apply, so a wrong one could undo erasures or apply another cluster's.
+    let id = identity::read_cluster(&store)?.id;
+    let name = cluster_name::read(copy)?.unwrap_or_else(|| manifest.cluster.clone());
+    if id != manifest.cluster_id || name != manifest.cluster {
+        return Err(file_error(from)(format!(
+            "the manifest contradicts the store, which is from cluster {name} with ID {id}: use an unedited backup"
+        )));
+    }
+    Ok(store)
+}
+
+/// Finds the logs in `directory`, and checks that they are as complete as the operator requires.
+fn select_logs(
+    directory: &Path,
+    manifest: &Manifest,
+    options: RecoveryOptions,
+) -> anyhow::Result<LogSelection> {
     let made_at = WallTime::from_ms(manifest.made_at_ms);
     let origin = BackupOrigin { cluster: &manifest.cluster, cluster_id: manifest.cluster_id, made_at };
     let logs = LogSelection::find(directory, origin)?;
-    if options.missing == MissingErasures::Refuse {
-        check_complete(&logs, directory, made_at, options.mode)?;
+    if options.tolerance == LogTolerance::Missing {
+        return Ok(logs);
     }
+    let directory = directory.to_owned();
+    let end = match &logs.complete_up_to {
+        Ok(end) if *end >= made_at => *end,
+        Ok(_) => return Err(RestoreRefusal::OlderThanBackup(directory).into()),
+        Err(missing) => return Err(RestoreRefusal::NoLog(directory, missing.cluster.clone()).into()),
+    };
+    // Negative if the node's clock was ahead. The true age is unknown then.
+    let age_ms = Clock::wall().as_ms().cast_signed().saturating_sub(end.as_ms().cast_signed());
+    let is_stale = Duration::from_millis(age_ms.unsigned_abs()) > CURRENT_LOG_AGE_MAX;
+    if is_stale && options.mode == RestoreMode::LastCopy && options.tolerance == LogTolerance::Complete {
+        return Err(RestoreRefusal::NotCurrent(directory, age_ms / 60_000).into());
+    }
+    Ok(logs)
+}
+
+/// Returns the cluster ID after a rollback, unless its start is implausible or was used before.
+fn rollback_id(
+    directory: &Path,
+    manifest: &Manifest,
+    started_at: WallTime,
+) -> Result<ClusterId, RestoreRefusal> {
+    let plausible = WallTime::from_ms(manifest.made_at_ms)..=Clock::wall().plus_ms(ROLLBACK_AHEAD_MS_MAX);
+    if !plausible.contains(&started_at) {
+        return Err(RestoreRefusal::RollbackTime);
+    }
+    let id = manifest.cluster_id.after_rollback(started_at);
+    // Other nodes' logs may have the ID, because this node may have missed the rollback until now.
+    match find_log(directory, &manifest.node, &manifest.cluster, id) {
+        Some(log) => Err(RestoreRefusal::RollbackRepeated(log)),
+        None => Ok(id),
+    }
+}
+
+/// Calls `build` with a path for a new store, and moves that store into an empty data directory once it is
+/// complete. Leaves nothing behind if it fails.
+fn create_store<T>(data: &Path, build: impl FnOnce(&Path) -> anyhow::Result<T>) -> anyhow::Result<T> {
     let is_new = !data.exists();
     fs::create_dir_all(data).map_err(file_error(data))?;
     // Inside the data directory, which may be a disk of its own.
@@ -124,78 +263,18 @@ pub fn restore(
     if list_directory(data)?.iter().any(|path| !path.ends_with("lost+found")) {
         return Err(file_error(data)("not an empty directory; choose a new or empty one"));
     }
-    let restored = restore_into(data, from, &partial, &manifest, &logs.selected, options, &mut on_progress);
+    // Fails if another restore has just begun.
+    fs::create_dir(&partial).map_err(file_error(&partial))?;
+    let copy = partial.join(STORE);
+    let store = data.join(STORE);
+    let result = build(&copy).and_then(|value| {
+        durable::rename(&copy, &store).map_err(file_error(&store))?;
+        Ok(value)
+    });
     // If this fails, the next attempt reports the leftovers.
     let _ = fs::remove_dir_all(&partial);
-    if restored.is_err() && is_new {
+    if result.is_err() && is_new {
         let _ = fs::remove_dir(data);
     }
-    Ok(Restored {
-        manifest,
-        logs: logs.selected.len(),
-        erasures: restored?,
-        ignored_logs: logs.ignored,
-        complete_up_to: logs.complete_up_to,
-    })
-}
-
-/// Checks that the logs in `directory` leave out no erasure since a backup was made.
-fn check_complete(
-    logs: &LogSelection,
-    directory: &Path,
-    made_at: WallTime,
-    mode: RestoreMode,
-) -> Result<(), ErasuresUnknown> {
-    let directory = directory.to_owned();
-    let end = match &logs.complete_up_to {
-        Ok(end) if *end >= made_at => *end,
-        Ok(_) => return Err(ErasuresUnknown::OlderThanBackup(directory)),
-        Err(missing) => return Err(ErasuresUnknown::NoLog(directory, missing.cluster.clone())),
-    };
-    // Negative if the node's clock was ahead. The true age is unknown then.
-    let age_ms = Clock::wall().as_ms().cast_signed().saturating_sub(end.as_ms().cast_signed());
-    if mode == RestoreMode::LastCopy && Duration::from_millis(age_ms.unsigned_abs()) > CURRENT_LOG_AGE_MAX {
-        return Err(ErasuresUnknown::NotCurrent(directory, age_ms / 60_000));
-    }
-    Ok(())
-}
-
-/// Returns the number of erasures that the backup lacked.
-fn restore_into(
-    data: &Path,
-    from: &Path,
-    partial: &Path,
-    manifest: &Manifest,
-    logs: &[SelectedLog],
-    options: RestoreOptions,
-    on_progress: &mut dyn FnMut(u64, u64),
-) -> anyhow::Result<usize> {
-    let copy = partial.join(STORE);
-    // Fails if another restore has just begun.
-    fs::create_dir(partial).map_err(file_error(partial))?;
-    fs::create_dir(&copy).map_err(file_error(&copy))?;
-    let bytes = manifest.files.iter().map(|entry| entry.bytes).sum();
-    let mut done = 0;
-    for entry in &manifest.files {
-        let source = from.join(STORE).join(&entry.name);
-        let target = copy.join(&entry.name);
-        copy_synced(File::open(&source).map_err(file_error(&source))?, &target)?;
-        if File::open(&target).and_then(hash_file).map_err(file_error(&target))? != entry.sha256 {
-            return Err(file_error(&source)("checksum mismatch: the backup is damaged"));
-        }
-        done += entry.bytes;
-        on_progress(bytes, done);
-    }
-    let mut store = RocksStore::open(&copy, RocksOptions::default())?;
-    let standing = match options.target {
-        TargetCluster::Own => Standing::Copy,
-        TargetCluster::Any => Standing::New,
-    };
-    // The manifest's ID counts, not the store's: a rollback edits it to start a new cluster.
-    identity::save_cluster(&mut store, ClusterIdentity { id: manifest.cluster_id, standing })?;
-    identity::replace_replica_id(&mut store, options.mode == RestoreMode::LastCopy)?;
-    let erasures = replay(store, logs)?;
-    let store = data.join(STORE);
-    durable::rename(&copy, &store).map_err(file_error(&store))?;
-    Ok(erasures)
+    result
 }

@@ -60,7 +60,8 @@ pub(crate) fn name_copy(store: &Path, cluster: &str) -> Result<(), StoreError> {
     if cluster == DEFAULT_CLUSTER { Ok(()) } else { write(store, cluster) }
 }
 
-fn read(store: &Path) -> Result<Option<String>, StoreError> {
+/// Returns the name of a store, if it has one.
+pub(crate) fn read(store: &Path) -> Result<Option<String>, StoreError> {
     use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
     let path = store.join(FILE);
     match fs::read(&path) {

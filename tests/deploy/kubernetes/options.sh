@@ -88,8 +88,8 @@ END
   kubectl delete persistentvolumeclaim data-playmark-0 --wait=false >/dev/null
   kubectl delete pod playmark-0 playmark-1 --timeout $LIMIT >/dev/null
   wait_until has 'node is empty' logs playmark-0
-  # Forced, because a slow machine may need more than 5 minutes from the upload to here.
-  BACKUP=$backup expect paste_block 'playmark restore' --last-copy '--last-copy --force'
+  # With the flag, because a slow machine may need more than 5 minutes from the upload to here.
+  BACKUP=$backup expect paste_block 'playmark restore' --last-copy '--last-copy --allow-stale-logs'
   wait_until is "playmark-0 playmark-1" ready_pods
   wait_until has '"position_ms":2467000' resume "$(address_of playmark-1):7080" ada
   wait_until has /problems/erased resume "$(address_of playmark-1):7080" bob

@@ -480,7 +480,7 @@ async fn upload_of_a_new_cluster_does_not_replace_the_erasure_log_of_a_lost_one(
 }
 
 #[tokio::test]
-async fn restore_that_could_bring_erased_data_back_says_so_and_needs_force() {
+async fn restore_that_could_bring_erased_data_back_says_so_and_needs_a_flag() {
     let [home, backups, elsewhere] = [(); 3].map(|()| TempDir::new().unwrap());
     // The log of this node ends an hour ago.
     let configuration = format!("backup.dir = {:?}\ntesting.clock_offset_ms = -3600000", backups.path());
@@ -493,22 +493,24 @@ async fn restore_that_could_bring_erased_data_back_says_so_and_needs_force() {
     let current_log = fs::read(erasure_log(backups.path())).unwrap();
 
     let data = elsewhere.path().join("data");
-    for (log, flags, reason) in [
-        (None, &[][..], "no erasure log"),
-        (None, &["--last-copy"], "no erasure log"),
-        (Some(Vec::new()), &["--last-copy"], "no erasure log"),
-        (Some(earlier_log), &[], "older than the backup"),
-        (Some(current_log), &["--last-copy"], "min ago"),
+    let stale = ["--last-copy", "--allow-stale-logs"];
+    for (log, flags, reason, remedy) in [
+        (None, &[][..], "no erasure log", "--allow-missing-logs"),
+        (None, &stale, "no erasure log", "--allow-missing-logs"),
+        (Some(Vec::new()), &stale, "no erasure log", "--allow-missing-logs"),
+        (Some(earlier_log), &stale, "older than the backup", "--allow-missing-logs"),
+        (Some(current_log), &["--last-copy"], "min ago", "--allow-stale-logs"),
     ] {
         if let Some(log) = log {
             fs::write(elsewhere.path().join("node.erasures"), log).unwrap();
         }
         let output = restore(&backup, &data, flags).await.expect_failure(2);
-        assert!(output.contains(reason) && output.contains("--force"), "{output}");
+        assert!(output.contains(reason) && output.contains(remedy), "{output}");
         assert!(!data.exists());
     }
+    restore(&backup, &elsewhere.path().join("stale"), &stale).await.expect_success();
     fs::remove_file(elsewhere.path().join("node.erasures")).unwrap();
-    let output = restore(&backup, &data, &["--last-copy", "--force"]).await.expect_success();
+    let output = restore(&backup, &data, &["--last-copy", "--allow-missing-logs"]).await.expect_success();
     assert!(output.contains("data erased there has reappeared"), "{output}");
     assert_eq!(Node::start_in(elsewhere.path()).await.position("film").await, Some(61_000));
 }

@@ -92,7 +92,7 @@ async fn backup_of_another_cluster_is_refused_before_any_data_is_exchanged() {
     wipe(&machines.eu);
     let eu = machines.eu.start().await;
     eu.store_position("film", 61_000).await;
-    for flags in [&[][..], &["--last-copy", "--force"]] {
+    for flags in [&[][..], &["--last-copy", "--allow-missing-logs"]] {
         let us = machines.seed_us(&staging, flags).await;
         expect_refusal(&us).await;
         let [status, _] = us.run_command(&["status"]).await.expect_code(1);

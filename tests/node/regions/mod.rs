@@ -13,6 +13,7 @@ mod erasures;
 mod health;
 mod invalid_frames;
 mod long_outage;
+mod operator_commands;
 mod origins;
 mod purges;
 mod rejected_peers;

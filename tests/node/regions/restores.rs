@@ -218,7 +218,7 @@ async fn later_activity_survives_a_wrong_clock_and_repeated_restores() {
     for (backup, titles) in [(&after, &["later"][..]), (&before, &[]), (&after, &["later"])] {
         fs::remove_dir_all(&data).unwrap();
         // The wrong clock has left a watermark in the future.
-        restore(backup, &data, &["--last-copy", "--force"]).await.expect_success();
+        restore(backup, &data, &["--last-copy", "--allow-stale-logs"]).await.expect_success();
         let node = serve.start().await;
         assert_eq!(node.history_titles().await, titles);
         create_backup(&node).await;

@@ -1,0 +1,201 @@
+//! `playmark erase`: repeats the erasures in an operator's records after a restore.
+
+use std::{fs, path::PathBuf};
+
+use anyhow::{Context, anyhow, bail, ensure};
+use clap::Args;
+use percent_encoding::percent_decode_str;
+use playmark_core::crdt::{ContentId, ProfileId, Series, WallTime};
+use playmark_util::{clock::Clock, plural::counted};
+use serde::de::IgnoredAny;
+
+use super::{
+    Failure,
+    client::{OneNode, encode_path, is_gone, retry},
+    migration::format_time,
+    output::{print_line, print_note},
+    progress::progress_bar,
+};
+
+/// The first time with 13 digits, in 2001. An earlier one is probably in seconds.
+const TIME_MS_MIN: u64 = 1_000_000_000_000;
+
+const FORMS: &str =
+    "expected PROFILE/account, PROFILE/titles/ID, PROFILE/series/KEY or PROFILE/history?to_ms=TIME";
+
+/// Flags of `playmark erase`.
+#[derive(Args, Debug)]
+pub(super) struct EraseFlags {
+    /// A file with one erasure per line: `PROFILE/account`, `PROFILE/titles/ID`, `PROFILE/series/KEY`
+    /// or `PROFILE/history?to_ms=TIME`. Percent-encode the ids.
+    file: PathBuf,
+    /// Check the file and list its erasures without sending them. No node is needed.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    node: OneNode,
+}
+
+/// A line of the file.
+#[derive(PartialEq, Eq, Debug)]
+struct Erasure {
+    profile: ProfileId,
+    target: Target,
+}
+
+#[derive(PartialEq, Eq, Debug)]
+enum Target {
+    Account,
+    Title(ContentId),
+    Series(Series),
+    UpTo(WallTime),
+}
+
+/// Checks all lines of a file, and then sends them in order.
+pub(super) fn run(flags: &EraseFlags) -> Result<(), Failure> {
+    let file = flags.file.display();
+    let text = fs::read_to_string(&flags.file).with_context(|| file.to_string()).map_err(Failure::Usage)?;
+    let mut erasures = Vec::new();
+    let mut invalid = 0;
+    for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines().map(str::trim)) {
+        match Erasure::parse(line, Clock::wall()) {
+            Ok(erasure) => erasures.push((number, erasure)),
+            Err(_) if line.is_empty() => {}
+            Err(error) => {
+                print_note(format_args!("{file}:{number}: {line}: {error:#}"));
+                invalid += 1;
+            }
+        }
+    }
+    if invalid > 0 {
+        let lines = counted(invalid, "invalid line", "invalid lines");
+        return Err(Failure::Usage(anyhow!("nothing was erased because of {lines}")));
+    }
+    if erasures.iter().any(|(_, erasure)| matches!(erasure.target, Target::Title(_) | Target::Series(_))) {
+        print_note(
+            "erasing a title or a series also erases what was watched since, so do it before players return",
+        );
+    }
+    let total = counted(erasures.len(), "erasure", "erasures");
+    if flags.dry_run {
+        for (_, erasure) in &erasures {
+            print_line(erasure.describe())?;
+        }
+        return Ok(print_line(format_args!("{file}: {total}; nothing was sent"))?);
+    }
+
+    let node = flags.node.connect()?;
+    let bar = progress_bar(erasures.len() as u64, "erasures");
+    for (number, erasure) in bar.wrap_iter(erasures.iter()) {
+        match retry(|| node.delete::<IgnoredAny>(&erasure.path())) {
+            // A closed profile has nothing left to erase.
+            Err(error) if !is_gone(&error) => {
+                let stopped = format!("stopped at line {number} of {file}, so run the command again");
+                return Err(error.context(stopped).into());
+            }
+            Ok(_) | Err(_) => {}
+        }
+    }
+    drop(bar);
+    Ok(print_line(format_args!("{file}: {total} done"))?)
+}
+
+impl Erasure {
+    fn parse(line: &str, now: WallTime) -> anyhow::Result<Self> {
+        let parts: Vec<_> = line.split('/').collect();
+        let target = match parts[1..] {
+            ["account"] => Target::Account,
+            ["titles", id] => Target::Title(ContentId::parse_normalized(&decode(id)?)?),
+            ["series", key] => Target::Series(Series::parse_normalized(&decode(key)?)?),
+            [] | ["" | "history"] => bail!(
+                "erasing a whole profile now would also erase what was watched since: use \
+                 PROFILE/history?to_ms=TIME, with the time of the original request"
+            ),
+            [rest] => {
+                let time_ms = rest.strip_prefix("history?to_ms=").and_then(|time| time.parse().ok());
+                let time_ms = time_ms.context(FORMS)?;
+                ensure!(
+                    (TIME_MS_MIN..=now.as_ms()).contains(&time_ms),
+                    "expected a past time in milliseconds since 1970"
+                );
+                Target::UpTo(WallTime::from_ms(time_ms))
+            }
+            _ => bail!(FORMS),
+        };
+        Ok(Self { profile: ProfileId::parse_normalized(&decode(parts[0])?)?, target })
+    }
+
+    fn path(&self) -> String {
+        let rest = match &self.target {
+            Target::Account => "account".to_owned(),
+            Target::Title(content) => format!("titles/{}", encode_path(content.as_str())),
+            Target::Series(series) => format!("series/{}", encode_path(series.as_str())),
+            Target::UpTo(time) => format!("history?to_ms={}", time.as_ms()),
+        };
+        format!("/v1/profiles/{}/{rest}", encode_path(self.profile.as_str()))
+    }
+
+    fn describe(&self) -> String {
+        let action = match &self.target {
+            Target::Account => "close the profile for good".to_owned(),
+            Target::Title(content) => format!("erase the title {:?}", content.as_str()),
+            Target::Series(series) => format!("erase the series {:?}", series.as_str()),
+            Target::UpTo(time) => format!("erase everything up to {}", format_time(*time)),
+        };
+        format!("{:?}: {action}", self.profile.as_str())
+    }
+}
+
+/// Decodes an id. A line with an unencoded one may be ambiguous, and erasing the wrong id would go unnoticed.
+fn decode(id: &str) -> anyhow::Result<String> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~%".contains(&byte);
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    ensure!(
+        id.bytes().all(is_plain) && id.split('%').skip(1).all(is_escape),
+        "percent-encode all characters of an id except letters, digits and -._~"
+    );
+    Ok(percent_decode_str(id).decode_utf8()?.into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: WallTime = WallTime::from_ms(1_800_000_000_000);
+
+    #[test]
+    fn line_names_exactly_one_request() {
+        for (line, path) in [
+            ("ada/account", "ada/account"),
+            ("a%2Fb/titles/dark%2fs1.e1", "a%2Fb/titles/dark%2Fs1%2Ee1"),
+            ("ada/titles/..", "ada/titles/%2E%2E"),
+            ("ada/series/silent%20films", "ada/series/silent%20films"),
+            ("ada/history?to_ms=1800000000000", "ada/history?to_ms=1800000000000"),
+        ] {
+            assert_eq!(Erasure::parse(line, NOW).unwrap().path(), format!("/v1/profiles/{path}"));
+        }
+    }
+
+    #[test]
+    fn line_that_could_erase_more_or_something_else_is_refused() {
+        for (line, hint) in [
+            ("ada", "whole profile"),
+            ("ada/", "whole profile"),
+            ("ada/history", "whole profile"),
+            ("ada/history?to_ms=1800000000001", "past time"),
+            ("ada/history?to_ms=1700000000", "milliseconds"),
+            ("ada/history?from_ms=1700000000000&to_ms=1700000000001", "expected PROFILE"),
+            ("ada/titles/../../bob", "expected PROFILE"),
+            ("ada/titles", "expected PROFILE"),
+            ("ada#2/titles/faust", "percent-encode"),
+            ("p[1-2]/account", "percent-encode"),
+            ("ada/titles/100%", "percent-encode"),
+            ("ada/titles/%FF", "utf-8"),
+            ("ada/titles/", "content"),
+            ("/account", "profile"),
+        ] {
+            let error = format!("{:#}", Erasure::parse(line, NOW).unwrap_err());
+            assert!(error.contains(hint), "{line}: {error}");
+        }
+    }
+}
