@@ -64,7 +64,7 @@ const NOT_RUN: &[&str] = &[
     "psql ",
     "redis-cli ",
     // Needs a backup from before a mistake. `tests/run migration` runs the page.
-    "$PROFILE",
+    "playmark recover ",
     // Needs old history and a list of profiles. `tests/run migration` runs these blocks.
     "erase_old_history.py",
     // Needs an S3 server. `tests/interop/s3/run` runs these blocks with one.

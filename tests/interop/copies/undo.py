@@ -73,35 +73,32 @@ for profile in "ada", "bo", "di":
     before[profile].insert(0, history(profile)[0])
 assert all(history(profile) != before[profile] for profile in ("ada", "bo", "di"))
 
-for profile, expected in before.items():
-    backup = backups[profile]
+[command] = blocks("operations/undo.md")
+
+
+def recover(backup, profiles):
     replacements = {
         "/backups/eu-1-1795623248758": str(backup),
-        "PROFILE=ada": f"PROFILE={profile}",
-        "127.0.0.1:7080": node.address,
+        "--profile ada bob --new-id cy cy-2": profiles,
         "127.0.0.1:7081": node.admin_address,
-        "127.0.0.1:7280": f"127.0.0.1:{free_port()}",
-        # `kill` must reach the node, not the shell of a function. The port after the free one may be in use.
-        "playmark serve": 'PLAYMARK_ADMIN__LISTEN=127.0.0.1:0 "$PLAYMARK_BIN" serve',
     }
-    # A closed profile returns only under a new id, so the last way is not for it.
-    is_closed = profile == "cy"
-    commands = blocks("operations/undo.md")[: -1 if is_closed else None]
-    paste("".join(commands), replacements)
-    assert history(f"{profile}-2") == expected, [profile, history(f"{profile}-2"), expected]
-    if is_closed:
-        continue
-    assert without_times(history(profile)) == without_times(expected), [profile, history(profile), expected]
-    watch(profile, "metropolis", 3_000_000)
-    assert history(profile)[0]["position_ms"] == 3_000_000
+    paste(f"echo y | {command}", replacements)
+    assert not (folder / "playmark-recover").exists()
 
-# After a slip, the last block must erase nothing, even in a terminal, which carries on after errors.
-export, merge, _, replace = blocks("operations/undo.md")
-intact = {profile: history(profile) for profile in ("bo", "di")}
-for slip in "rm right.jsonl", "echo {} >now.jsonl", "PROFILE=bo":
-    output = paste(f"{export}{merge}set +eu\n{slip}\n{replace}true", replacements)
-    assert "is not a complete export" in output, output
-    assert {profile: history(profile) for profile in intact} == intact, slip
+
+for backup in set(backups.values()):
+    profiles = [profile for profile in before if backups[profile] == backup]
+    recover(backup, " ".join(f"--new-id {profile} {profile}-2" for profile in profiles))
+    # A closed profile returns only under a new id.
+    if reopened := [profile for profile in profiles if profile != "cy"]:
+        recover(backup, "--profile " + " ".join(reopened))
+
+for profile, expected in before.items():
+    assert history(f"{profile}-2") == expected, [profile, history(f"{profile}-2"), expected]
+    if profile != "cy":
+        assert without_times(history(profile)) == without_times(expected), [profile, history(profile), expected]
+        watch(profile, "metropolis", 3_000_000)
+        assert history(profile)[0]["position_ms"] == 3_000_000
 
 for profile in "ada", "ada-2":
     assert node.get(f"/v1/profiles/{profile}/settings")["completed_percent"] == 90
