@@ -39,8 +39,10 @@ pub(super) struct Export {
     pub(super) history: History,
     /// The node's clock.
     pub(super) now_ms: u64,
-    /// The latest event time of an erasure.
-    pub(super) erased_until_ms: u64,
+    /// The latest event time of an erasure, if there is one.
+    pub(super) erased_until_ms: Option<u64>,
+    /// The dots of the erasures.
+    pub(super) erasures: Vec<Value>,
     /// The latest event time of any register.
     pub(super) latest_ms: u64,
 }
@@ -64,7 +66,8 @@ impl Export {
                 let time_ms = register["stamp"]["time_ms"].as_u64().context("invalid export")?;
                 export.latest_ms = export.latest_ms.max(time_ms);
                 if register["slot"] == SlotKind::Tombstone.as_str() {
-                    export.erased_until_ms = export.erased_until_ms.max(time_ms);
+                    export.erased_until_ms = export.erased_until_ms.max(Some(time_ms));
+                    export.erasures.push(register["dot"].clone());
                 } else {
                     let content = line["content"].as_str().map(str::to_owned);
                     export.history.0.push(Entry { content, time_ms, register: register.clone() });
@@ -141,7 +144,9 @@ impl History {
     }
 
     /// Imports all registers. Repeating it changes nothing.
-    pub(super) fn import(&self, node: &Client, profile: &ProfileId) -> anyhow::Result<()> {
+    ///
+    /// Returns a note if the node will never take some, because the profile is full or was erased again.
+    pub(super) fn import(&self, node: &Client, profile: &ProfileId) -> anyhow::Result<Option<String>> {
         let mut rejected = Vec::new();
         let mut rows = self.rows(profile).peekable();
         while rows.peek().is_some() {
@@ -152,14 +157,13 @@ impl History {
             let result: ImportResult = node.post_idempotent("/v1/import", "application/x-ndjson", &body)?;
             rejected.extend(result.rejected);
         }
-        let reason = rejected.first().and_then(|row| row.problem.get("detail")?.as_str()).unwrap_or_default();
-        ensure!(
-            rejected.is_empty(),
-            "the node rejected {} of {} rows: {reason}",
-            rejected.len(),
-            self.0.len()
-        );
-        Ok(())
+        let temporary =
+            rejected.iter().find(|row| row.problem.get("status").is_none_or(|status| status != 410));
+        let Some(example) = temporary.or(rejected.first()) else { return Ok(None) };
+        let reason = example.problem.get("detail").and_then(Value::as_str).unwrap_or_default();
+        let note = format!("the node rejected {} of {} rows: {reason}", rejected.len(), self.0.len());
+        ensure!(temporary.is_none(), note);
+        Ok(Some(note))
     }
 
     fn rows(&self, profile: &ProfileId) -> impl Iterator<Item = String> {

@@ -25,24 +25,29 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, bail, ensure};
 use clap::{ArgGroup, Args};
-use playmark_core::crdt::ProfileId;
+use playmark_core::crdt::{ProfileId, WallTime};
 use playmark_node::{Manifest, open_copy, read_manifest};
 use playmark_util::{durable, plural::counted};
-use serde::de::IgnoredAny;
+use serde_json::Value;
 
 use self::history::{Export, History};
 use super::{
     Failure,
     backup::progress_of_copy,
-    client::{Client, OneNode, encode_path, retry},
+    client::{Client, OneNode, encode_path, is_gone, retry},
+    migration::format_time,
     output::{print, print_line, print_note},
     progress::sleep,
 };
 
 /// How far an event time may be ahead of the node's clock. New times must follow it, and the command waits for them.
 const AHEAD_MS_MAX: u64 = 5 * 60_000;
+
+/// How often, and at what interval, the command looks for its erasure in an export.
+const POLLS_MAX: usize = 60;
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Flags of `playmark recover`.
 #[derive(Args, Debug)]
@@ -147,11 +152,14 @@ impl Recovery<'_> {
 
     fn run(&self) -> anyhow::Result<()> {
         self.read_backup()?;
+        let made_at = format_time(WallTime::from_ms(self.manifest.made_at_ms));
+        print_line(format_args!("the backup is from {made_at}, which must be before the mistake"))?;
         for job in &self.jobs {
             print_line(self.describe(job).with_context(|| job.name())?)?;
         }
         print_line(
-            "whatever these viewers have erased since the backup will return: erase it again afterwards",
+            "whatever these viewers have erased since the backup will return: erase it again afterwards, by title if \
+             the profile keeps its id",
         )?;
         if !self.flags.yes {
             print("continue? [y/N] ")?;
@@ -195,16 +203,21 @@ impl Recovery<'_> {
 
     /// Checks that a profile can be recovered, and says what will happen to it.
     fn describe(&self, job: &Job) -> anyhow::Result<String> {
-        if job.has("rows") {
-            return Ok(format!("{}: finish the import", job.name()));
+        if job.has("merged") {
+            return Ok(format!("{}: finish the interrupted recovery", job.name()));
         }
         let backup = job.load("backup")?.titles();
         let recent = self.recent_history(&job.old_id)?.titles();
         let history =
             format!("{} from the backup and {recent} used since", counted(backup, "title", "titles"));
-        let target = self.export(&job.new_id)?;
+        let target = Export::fetch(&self.node, &job.new_id)?;
+        let target = target.context("the id is closed for good: choose another with --new-id")?;
         let present = counted(target.history.titles(), "title", "titles");
         if job.old_id != job.new_id {
+            ensure!(
+                target.erasures.is_empty(),
+                "the new id has erasures that may cover the history: choose an unused one"
+            );
             return Ok(format!("{}: import {history}; the new id already has {present}", job.name()));
         }
         ensure!(
@@ -221,22 +234,42 @@ impl Recovery<'_> {
         history.add(self.recent_history(&job.old_id)?);
         history.check(&job.new_id)?;
         job.save("merged", &history)?;
-        if job.old_id == job.new_id {
-            retry(|| {
-                self.node.delete::<IgnoredAny>(&format!("/v1/profiles/{}", encode_path(job.old_id.as_str())))
-            })?;
-            history.restamp_after(self.export(&job.old_id)?.erased_until_ms);
+        if job.old_id == job.new_id
+            && let Some(erased_until_ms) = self.erase(&job.old_id)?
+        {
+            history.restamp_after(erased_until_ms);
         }
         job.save("rows", &history)
+    }
+
+    /// Erases a profile, and returns the latest event time that is erased in it, or `None` if it is closed.
+    fn erase(&self, profile: &ProfileId) -> anyhow::Result<Option<u64>> {
+        let path = format!("/v1/profiles/{}", encode_path(profile.as_str()));
+        let response: Value = match retry(|| self.node.delete(&path)) {
+            Err(error) if is_gone(&error) => return Ok(None),
+            response => response?,
+        };
+        // Behind a load balancer or another cell, the export can come from a node that lacks the erasure. Times
+        // that follow only what that node knows would be erased.
+        for _ in 0..POLLS_MAX {
+            let Some(export) = Export::fetch(&self.node, profile)? else { return Ok(None) };
+            if export.erasures.contains(&response["erasure"]) {
+                return Ok(export.erased_until_ms);
+            }
+            sleep(POLL_INTERVAL);
+        }
+        bail!("the export does not show the erasure yet: check that the nodes replicate")
     }
 
     fn import(&self, job: &Job) -> anyhow::Result<()> {
         let history = job.load("rows")?;
         // Nodes reject times in the future.
-        let wait_ms = history.latest_ms().saturating_sub(self.export(&job.new_id)?.now_ms);
-        sleep(Duration::from_millis(wait_ms.min(AHEAD_MS_MAX)));
-        history.import(&self.node, &job.new_id)?;
-        // A rerun must not fail because the viewer has erased some of these rows by then.
+        if let Some(Export { now_ms, .. }) = Export::fetch(&self.node, &job.new_id)? {
+            sleep(Duration::from_millis(history.latest_ms().saturating_sub(now_ms).min(AHEAD_MS_MAX)));
+        }
+        if let Some(note) = history.import(&self.node, &job.new_id)? {
+            print_line(format_args!("{}: {note}", job.name()))?;
+        }
         job.save("rows", &History::default())
     }
 
@@ -244,11 +277,6 @@ impl Recovery<'_> {
     fn recent_history(&self, profile: &ProfileId) -> anyhow::Result<History> {
         let export = Export::fetch(&self.node, profile)?;
         Ok(export.map(|export| export.history.after(self.manifest.made_at_ms)).unwrap_or_default())
-    }
-
-    fn export(&self, profile: &ProfileId) -> anyhow::Result<Export> {
-        let closed = || anyhow!("{:?} is closed for good: choose another id with --new-id", profile.as_str());
-        Export::fetch(&self.node, profile)?.ok_or_else(closed)
     }
 }
 

@@ -2,15 +2,24 @@
 //!
 //! `tests/run migration` runs the pages that use them, through several disasters in a row.
 
-use std::{fs, path::Path, process::Stdio};
+use std::{
+    fs,
+    path::Path,
+    process::Stdio,
+    sync::{Arc, Mutex},
+};
 
+use axum::{
+    body::Bytes,
+    http::{HeaderMap, Method, Uri},
+};
 use harness::{
     Authority, CommandOutput, Node, ServeCommand, binary, copy_directory, playmark_in, wait_until,
 };
 use playmark_util::clock::Clock;
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tokio::process::Command;
+use tokio::{net::TcpListener, process::Command};
 
 use super::backups::{create_backup, restore};
 
@@ -111,12 +120,15 @@ async fn recover_changes_nothing_unless_every_profile_can_be_recovered_and_the_o
     let node = with_backups(ServeCommand::new(home.path())).start().await;
     import(&node, ["ada", "bob"].map(|profile| (profile, "film".to_owned(), DAY_MS))).await;
     let backup = create_backup(&node).await;
-    node.delete("/v1/profiles/bob/account").await.error_for_status().unwrap();
+    for path in ["bob/account", "eve"] {
+        node.delete(&format!("/v1/profiles/{path}")).await.error_for_status().unwrap();
+    }
     let digest = node.status_view().await.digest;
 
     for (flags, code, reason) in [
         (&["--profile", "ada"][..], 1, "will return"),
         (&["--yes", "--profile", "ada", "bob"], 1, "closed for good"),
+        (&["--yes", "--new-id", "ada", "eve"], 1, "has erasures"),
         (&["--yes", "--profile", "ada", "nobody"], 1, "no titles"),
         (&["--yes", "--profile", "ada", "--new-id", "bob", "ada"], 2, "named twice"),
         (&["--yes", "--profile", "ada", "--work-dir", "backups"], 2, "already exists"),
@@ -167,12 +179,50 @@ async fn recover_that_is_killed_after_its_erasure_finishes_from_its_work_files()
     let declined = recover(authority.dir(), &node, &backup, &["--profile", "ada"]).await;
     assert!(declined.expect_failure(1).contains("keep playmark-recover"));
 
-    recover(authority.dir(), &node, &backup, &["--yes", "--profile", "ada"]).await.expect_success();
-    assert!(!work_dir.exists());
+    // A row that the node will never take must not keep the command from finishing.
+    node.delete("/v1/profiles/ada/titles/film%200").await.error_for_status().unwrap();
+    expected.pop();
+    let output =
+        recover(authority.dir(), &node, &backup, &["--yes", "--profile", "ada"]).await.expect_success();
+    assert!(output.contains("rejected 1 of") && !work_dir.exists(), "{output}");
     assert_eq!(all_titles(&node).await, expected);
     wait_until(async || all_titles(&peer).await == expected).await;
-    node.store_position("film 0", 900_000).await;
-    assert_eq!(all_titles(&node).await[0], "film 0");
+    node.store_position("film 1", 900_000).await;
+    assert_eq!(all_titles(&node).await[0], "film 1");
+}
+
+/// Behind a load balancer, an export can come from a node that has yet to receive the erasure.
+#[tokio::test]
+async fn recover_dates_the_history_after_its_erasure_although_an_export_lags() {
+    let home = TempDir::new().unwrap();
+    let node = with_backups(ServeCommand::new(home.path())).start().await;
+    import(&node, [("ada", "film".to_owned(), DAY_MS)]).await;
+    let backup = create_backup(&node).await;
+    node.delete(&format!("/v1/profiles/ada/history?to_ms={DAY_MS}")).await.error_for_status().unwrap();
+
+    // The first export after the erasure is the one from before it.
+    let stale = Arc::new(Mutex::new(None));
+    let upstream = format!("http://{}", node.admin_address);
+    let forward = move |method: Method, uri: Uri, headers: HeaderMap, body: Bytes| async move {
+        let client = reqwest::Client::builder().no_proxy().build().unwrap();
+        let send = |method, path: &str| client.request(method, format!("{upstream}{path}"));
+        if method == Method::DELETE {
+            let export =
+                send(Method::GET, "/v1/profiles/ada/export").send().await.unwrap().text().await.unwrap();
+            *stale.lock().unwrap() = Some(export);
+        } else if let Some(export) = stale.lock().unwrap().take() {
+            return export;
+        }
+        send(method, uri.path()).headers(headers).body(body).send().await.unwrap().text().await.unwrap()
+    };
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(forward)).into_future());
+
+    let args =
+        ["recover", "--admin", &address, "--from", backup.to_str().unwrap(), "--yes", "--profile", "ada"];
+    playmark_in(home.path(), args).await.expect_success();
+    assert_eq!(all_titles(&node).await, ["film"]);
 }
 
 fn with_backups(serve: ServeCommand) -> ServeCommand {
