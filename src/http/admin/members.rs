@@ -362,8 +362,13 @@ fn foreign_backups_warning(names: &[String]) -> Alarm {
         _ => names.join(" and "),
     };
     let backups = counted(names.len(), "backup", "backups");
-    let text = format!("keeps {backups} with another cluster ID, which no erasure reaches: {listed}");
-    Alarm::warning(&text, "If the node has lost its data, restore the latest. Otherwise delete them.")
+    let text = format!(
+        "keeps {backups} with another cluster ID or an unreadable manifest, which no erasure reaches: {listed}"
+    );
+    Alarm::warning(
+        &text,
+        "After data loss, restore them. Otherwise delete them, but finish any rollback first.",
+    )
 }
 
 /// Warnings about the node's clock, files and disk.

@@ -130,6 +130,15 @@ def upload(machine):
     paste(f"rclone --config rclone.conf copy {machine}/backups s3:playmark-backups/{machine} --local-no-check-updated {filters}", {})
 
 
+def clean_up(*machines):
+    """Runs step 8, which must wait for an upload."""
+    expect_stop("caught-up", "not been uploaded")
+    for machine in machines:
+        upload(machine)
+        (folder / machine / "backups/uploaded").touch()
+    page("caught-up")
+
+
 def restore(erasures=()):
     """Runs steps 1 to 3, and returns the cluster IDs that the machines print."""
     (folder / "erasures.txt").write_text("\n".join(erasures))
@@ -182,11 +191,18 @@ page("echo rollback", at=mistake_at)
 expect_stop("mv -T", "step 1 first")
 expect_stop("playmark restore", "step 2 first")
 [first_id, same_id] = restore(["leaver/account"])
+chosen = page("cp -al")
+rolled_back_at = next_second()
 assert first_id == same_id
 expect_stop("caught-up", "not serving")
 finish("eu-1", "us-1")
 page("cp -al", "mv -T")
 assert page("playmark restore").count("already has data") == 2, "repeating a finished plan changes nothing"
+assert page("playmark backup").count("is done") == 2
+
+print("a time just before the end of that rollback leads to the last backups without its mistake")
+page("echo rollback", at=rolled_back_at)
+assert page("cp -al") == chosen
 
 print("a second rollback before the next backup, for which ap-1 is back with the first mistake")
 on("ap-1", "systemctl enable")
@@ -215,7 +231,7 @@ next_second()
 page("echo recovery")
 assert restore(["last/account"]) == [second_id] * 3
 finish(*MACHINES)
-page("caught-up")
+clean_up(*MACHINES)
 survivors = dict(ada=WATCHED, bo=WATCHED, cy=WATCHED, eve=WATCHED, leaver=CLOSED, quitter=CLOSED, last=CLOSED)
 expect(**survivors)
 
@@ -228,7 +244,7 @@ list_machines("eu-1", "us-1")
 page("echo rollback", at=mistake_at)
 [third_id, _] = restore(["di/titles/faust"])
 finish("eu-1", "us-1")
-page("caught-up")
+clean_up("eu-1", "us-1")
 wait_for("a refusal", lambda: "the cluster IDs differ" in on("ap-1", "playmark status; true"))
 list_machines("ap-1")
 assert restore() == [third_id]
@@ -236,8 +252,7 @@ page("turn enable playmark'")
 expect(**survivors, di=ERASED)
 list_machines("ap-1")
 repeat("playmark backup")
-upload("ap-1")
-page("caught-up")
+clean_up("ap-1")
 left = set(re.findall(r'"cluster_id": ?"(.*?)"', paste("grep -rhI cluster_id s3 *-1/backups *-1/recovery-*", {})))
 assert left == {third_id}, left
 print("no mistake has returned, and no closed account has reopened")
