@@ -145,7 +145,7 @@ impl History {
 
     /// Imports all registers. Repeating it changes nothing.
     ///
-    /// Returns a note if the node will never take some, because the profile is full or was erased again.
+    /// Returns a summary if the node will never take some, because the profile is full or was erased again.
     pub(super) fn import(&self, node: &Client, profile: &ProfileId) -> anyhow::Result<Option<String>> {
         let mut rejected = Vec::new();
         let mut rows = self.rows(profile).peekable();
@@ -161,9 +161,9 @@ impl History {
             rejected.iter().find(|row| row.problem.get("status").is_none_or(|status| status != 410));
         let Some(example) = temporary.or(rejected.first()) else { return Ok(None) };
         let reason = example.problem.get("detail").and_then(Value::as_str).unwrap_or_default();
-        let note = format!("the node rejected {} of {} rows: {reason}", rejected.len(), self.0.len());
-        ensure!(temporary.is_none(), note);
-        Ok(Some(note))
+        let summary = format!("the node rejected {} of {} rows: {reason}", rejected.len(), self.0.len());
+        ensure!(temporary.is_none(), summary);
+        Ok(Some(summary))
     }
 
     fn rows(&self, profile: &ProfileId) -> impl Iterator<Item = String> {

@@ -267,8 +267,8 @@ impl Recovery<'_> {
         if let Some(Export { now_ms, .. }) = Export::fetch(&self.node, &job.new_id)? {
             sleep(Duration::from_millis(history.latest_ms().saturating_sub(now_ms).min(AHEAD_MS_MAX)));
         }
-        if let Some(note) = history.import(&self.node, &job.new_id)? {
-            print_line(format_args!("{}: {note}", job.name()))?;
+        if let Some(rejections) = history.import(&self.node, &job.new_id)? {
+            print_line(format_args!("{}: {rejections}", job.name()))?;
         }
         job.save("rows", &History::default())
     }
