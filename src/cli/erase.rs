@@ -20,8 +20,8 @@ use super::{
 /// The first time with 13 digits, in 2001. An earlier one is probably in seconds.
 const TIME_MS_MIN: u64 = 1_000_000_000_000;
 
-const FORMS: &str =
-    "expected PROFILE/account, PROFILE/titles/ID, PROFILE/series/KEY or PROFILE/history?to_ms=TIME";
+const FORMS: &str = "expected PROFILE/account, PROFILE/titles/ID, PROFILE/series/KEY or \
+                     PROFILE/history?to_ms=TIME, with %2F for any slash in an id";
 
 /// Flags of `playmark erase`.
 #[derive(Args, Debug)]
@@ -103,6 +103,7 @@ pub(super) fn run(flags: &EraseFlags) -> Result<(), Failure> {
 impl Erasure {
     fn parse(line: &str, now: WallTime) -> anyhow::Result<Self> {
         let parts: Vec<_> = line.split('/').collect();
+        let profile = ProfileId::parse_normalized(&decode(parts[0])?)?;
         let target = match parts[1..] {
             ["account"] => Target::Account,
             ["titles", id] => Target::Title(ContentId::parse_normalized(&decode(id)?)?),
@@ -122,7 +123,7 @@ impl Erasure {
             }
             _ => bail!(FORMS),
         };
-        Ok(Self { profile: ProfileId::parse_normalized(&decode(parts[0])?)?, target })
+        Ok(Self { profile, target })
     }
 
     fn path(&self) -> String {
@@ -186,6 +187,8 @@ mod tests {
             ("ada/history?to_ms=1700000000", "milliseconds"),
             ("ada/history?from_ms=1700000000000&to_ms=1700000000001", "expected PROFILE"),
             ("ada/titles/../../bob", "expected PROFILE"),
+            ("ada/titles/dark/s1e1", "%2F"),
+            ("# a comment", "percent-encode"),
             ("ada/titles", "expected PROFILE"),
             ("ada#2/titles/faust", "percent-encode"),
             ("p[1-2]/account", "percent-encode"),

@@ -106,7 +106,10 @@ pub(super) fn run(flags: &RecoverFlags) -> Result<(), Failure> {
     fs::remove_dir_all(&flags.work_dir)
         .with_context(|| format!("cannot delete the erased data in {directory}"))?;
     result.context("nothing was changed")?;
-    Ok(print_line(format_args!("recovered {}", counted(recovery.jobs.len(), "profile", "profiles")))?)
+    Ok(print_line(format_args!(
+        "recovered {}; back up every node now, because restoring an earlier backup would lose this history again",
+        counted(recovery.jobs.len(), "profile", "profiles")
+    ))?)
 }
 
 fn list_jobs(flags: &RecoverFlags) -> anyhow::Result<Vec<Job>> {
@@ -161,6 +164,12 @@ impl Recovery<'_> {
             "whatever these viewers have erased since the backup will return: erase it again afterwards, by title if \
              the profile keeps its id",
         )?;
+        if !self.flags.profile.is_empty() {
+            print_line(
+                "a profile that keeps its id will reject imports of earlier rows: to import corrected ones, use \
+                 --new-id",
+            )?;
+        }
         if !self.flags.yes {
             print("continue? [y/N] ")?;
             let answer = io::stdin().lines().next().transpose()?.unwrap_or_default();
@@ -193,7 +202,8 @@ impl Recovery<'_> {
         let store = open_copy(&self.flags.from, &self.manifest, &copy, progress_of_copy())?;
         for job in &self.jobs {
             let history = History::read(&store, &job.old_id)?;
-            let hint = "check the id, and use an earlier backup of the profile's cell";
+            let hint = "check the id, and use an earlier backup of the profile's cell; if the profile is newer \
+                        than the backup, leave it out";
             ensure!(history.titles() > 0, "the backup holds no titles of {:?}: {hint}", job.old_id.as_str());
             job.save("backup", &history)?;
         }

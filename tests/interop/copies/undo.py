@@ -82,7 +82,7 @@ def recover(backup, profiles):
         "--profile ada bob --new-id cy cy-2": profiles,
         "127.0.0.1:7081": node.admin_address,
     }
-    paste(f"echo y | {command}", replacements)
+    assert "back up every node" in paste(f"echo y | {command}", replacements)
     assert not (folder / "playmark-recover").exists()
 
 
@@ -102,4 +102,9 @@ for profile, expected in before.items():
 
 for profile in "ada", "ada-2":
     assert node.get(f"/v1/profiles/{profile}/settings")["completed_percent"] == 90
+
+# Only a new id takes the corrected rows of a wrong import.
+(folder / "right.csv").write_text("profile,content,time,watched\ndi-2,greed,1700000000,yes\n")
+paste(f"playmark import right.csv --admin {node.admin_address} --key-file service.key", {})
+assert history("di-2")[-1]["content"] == "greed"
 print("four profiles are as before their mistakes, with what their viewers have watched since")
