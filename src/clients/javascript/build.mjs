@@ -9,6 +9,7 @@ import { copyFileSync, mkdirSync, readdirSync, readFileSync, writeFileSync } fro
 import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
 import { build } from "esbuild";
+import { minify } from "terser";
 import typescript from "typescript";
 
 /** Maximum size of each bundle after gzip. A page loads the SDK before its film can resume. */
@@ -85,14 +86,20 @@ async function bundle(name, options) {
     plugins: [prepareModules],
     ...options,
   });
-  const code = outputFiles.find(({ path }) => path.endsWith(".js")).text;
-  const map = outputFiles.find(({ path }) => path.endsWith(".map")).text;
+  const output = (extension) => outputFiles.find(({ path }) => path.endsWith(extension)).text;
+  // Terser saves another 4 % after gzip.
+  const minified = await minify(output(".js"), {
+    ecma: 2015,
+    module: options.format === "esm",
+    sourceMap: { content: output(".map"), includeSources: true },
+  });
+  const code = `${minified.code}\n`;
   const size = gzipSync(code).length;
   if (size > COMPRESSED_BYTES_MAX) {
     throw new Error(`${name} has ${size} compressed bytes, but the maximum is ${COMPRESSED_BYTES_MAX}`);
   }
   writeFileSync(`dist/${name}`, `${code}//# sourceMappingURL=${name}.map\n`);
-  writeFileSync(`dist/${name}.map`, map);
+  writeFileSync(`dist/${name}.map`, minified.map);
   return code;
 }
 
