@@ -27,7 +27,13 @@ PARTS = {
     "core": ("asking-for-the-resume-point", "samples", "sending", "tokens", "sleep", "retries"),
     "offline": ("offline-use",),
     "regions": ("other-regions",),
-    "marks": ("continue-watching", "episodes-and-short-titles", "audio-and-subtitles", "marks-and-dismissals"),
+    "marks": (
+        "continue-watching",
+        "episodes-and-short-titles",
+        "audio-and-subtitles",
+        "downloads",
+        "marks-and-dismissals",
+    ),
     "live": ("live-streams",),
     "traffic": ("less-traffic",),
     "cells": ("cells",),
@@ -197,15 +203,22 @@ class Stage:
                 versions[file] = file.stat().st_mtime_ns
         return versions
 
-    def phone_stops_at(self, position_s, content=FILM, event="stopped"):
+    def phone_stops_at(self, position_s, content=FILM, event="stopped", **fields):
         """Another device of the viewer plays the title, and both nodes learn of it."""
         self.log(f"the phone plays {content} to {position_s} s")
         title = {"profile": self._profile, "content": content, "device": "phone"}
         opened = self._ask("POST", "/v1/sessions", title)
         sample = {"seq": 1, "elapsed_ms": 0, "event": event, "position_ms": position_s * 1_000}
-        sample |= {"token": opened["token"], "duration_ms": FILM_MS, "played_ms": 60_000}
+        sample |= {"token": opened["token"], "duration_ms": FILM_MS, "played_ms": 60_000} | fields
         self._ask("POST", "/v1/heartbeats", [sample])
         self.expect_arrival("The phone's position is lost.", position_s * 1_000, content)
+
+    def import_rows(self, rows):
+        """Gives the profile a history, dated now, and waits until both nodes have it."""
+        self.log(f"the service imports {len(rows)} titles")
+        common = {"profile": self._profile, "time_ms": round(time.time() * 1_000)}
+        self._ask("POST", "/v1/import", "\n".join(json.dumps(common | row) for row in rows))
+        self.expect_field("The imported history is lost.", "time_ms", common["time_ms"], rows[-1]["content"])
 
     def phone_erases(self):
         self.log("the viewer erases the title on the phone")
@@ -258,8 +271,10 @@ class Stage:
 
     def _ask(self, method, path, body=None, node=None):
         credential = self._cluster.credential(self._profile, "play read write", profiles=["*"])
-        headers = {"Authorization": f"Bearer {credential}", "Content-Type": "application/json"}
-        data = json.dumps(body) if body else None
+        is_lines = isinstance(body, str)
+        content_type = "application/x-ndjson" if is_lines else "application/json"
+        headers = {"Authorization": f"Bearer {credential}", "Content-Type": content_type}
+        data = body if is_lines else body and json.dumps(body)
         while True:
             status, _, answer = exchange(node or self._cluster.addresses[0], method, path, headers, data)
             if status < 300:

@@ -12,6 +12,7 @@ import time
 from dataclasses import replace
 from itertools import pairwise
 
+import download_tests
 import fallback_tests
 import network
 from nodes import TOKEN_LIFETIME_S
@@ -910,7 +911,7 @@ def next_episode(stage, tv):
 
 @test("audio-and-subtitles")
 def choose_the_audio(stage, tv):
-    """The viewer picks an audio track offline and the app restarts. Later sessions keep, then clear, the choice."""
+    """The viewer picks an audio track offline and the app restarts. She changes it on the phone, then clears it."""
     continue_film(stage, tv)
     stage.go_offline()
     tv.send("state", "audio=de")
@@ -922,10 +923,10 @@ def choose_the_audio(stage, tv):
     tv.send("online")
     stage.expect_field("The viewer's choice of audio is lost.", "state", "audio=de")
 
-    stage.phone_stops_at(2_000)
+    stage.phone_stops_at(2_000, state="audio=fr")
     tv.load()
     tv.expect_at("The film does not start where the viewer stopped on the phone.", 2_000_000)
-    tv.expect_list("The film starts with the default audio.", ["audio=de"], ("stored-state",))
+    tv.expect_list("The film starts without the audio that the viewer chose.", ["audio=fr"], ("stored-state",))
     tv.send("state")
     tv.play(WHILE_S)
     stage.expect_field("The viewer cannot return to the default audio.", "state", None)
@@ -1442,4 +1443,4 @@ def clock_is_set(stage, tv):
     stage.expect_position("What the viewer watched after the change is lost.", tv.position_ms)
 
 
-TESTS |= fallback_tests.TESTS
+TESTS |= download_tests.TESTS | fallback_tests.TESTS

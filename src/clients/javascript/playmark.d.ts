@@ -39,7 +39,7 @@ export interface Title {
   dismissed: boolean;
   /** Approximate number of completed viewings. Absent if `local`. */
   plays?: number;
-  /** The viewer's latest activity, in milliseconds since 1970. Absent if `local`. */
+  /** The viewer's latest activity, in milliseconds since 1970. Do not rely on it if `local`. */
   time_ms?: number;
   series?: string;
   /** The title that follows. */
@@ -257,6 +257,7 @@ export class Playmark extends EventTarget {
 }
 
 export interface SessionEvents {
+  /** Fires when `state` is known: a node has answered, or the title starts from its local position. */
   opened: CustomEvent<{ session: string; resume: ResumePoint | null; unreachable?: UnreachableRegion[] }>;
   /** Fires before the player seeks to the resume point. Call `preventDefault()` to cancel. */
   resume: CustomEvent<ResumePoint & { cause: Cause }>;

@@ -56,7 +56,7 @@ private const val COUNTS_FROM_MS = 90_000 // an earlier position replaces anothe
 private const val TIMELINES_MAX = 64 // in the queue. One request can get tokens for all
 private const val SAMPLES_MAX = 16 // of a timeline. One request can carry all
 private const val COMMANDS_MAX = 64 // of a timeline, and of a request
-private const val POSITIONS_MAX = 100 // titles that resume without a network
+private const val POSITIONS_MAX = 100 // local positions of opened titles, and as many of titles that were only listed
 private val FINAL_STATUSES = setOf(410, 413, 422) // of a node. A retry would fail too
 
 private val log = Logger.getLogger("playmark")
@@ -174,10 +174,11 @@ class Playmark(
         private val creditsMs: Long?,
     ) {
         // Until a node opens the session, it is an offline one.
-        private var timeline = newTimeline(content, UUID.randomUUID().toString(), null, monotonicMs())
+        private var timeline = newTimeline(content, UUID.randomUUID().toString(), monotonicMs())
+        private val local = synchronized(lock) { store.position(content) }
         private var seq = 0
         private var lastEvent = Event.PLAYING
-        private var lastPositionMs = synchronized(lock) { store.positions[content] ?: 0 } // without an answer
+        private var lastPositionMs = local.positionMs // without an answer, the film starts here
         private var elapsedMs = 0L // when the position last changed
         private var playedMs = 0L
         private var deliberate = false
@@ -190,7 +191,7 @@ class Playmark(
         private var moveMs: Long? = null // where the player must seek, until the app has been told
         private var isRewound = false // whether the player has seeked to 0, and has not played from there
         private var ownState: String? = null // the app's text
-        private var storedState: String? = null // the title's text in the latest answer
+        private var storedState = local.state // the title's text in the latest answer
         private var awakeMs = monotonicMs() // when the player was last known to be awake
         private var awakeWallMs = wallMs()
 
@@ -203,7 +204,11 @@ class Playmark(
             get() = synchronized(lock) { ownState ?: storedState }
             set(text) = synchronized(lock) { ownState = text }
 
-        /** Returns the position at which to start. Blocks for up to 2 s, and also works without a network. */
+        /**
+         * Returns the position at which to start. Blocks for up to 2 s, and also works without a network.
+         *
+         * Call it for a download too, without playing, so that the device knows its position.
+         */
         fun open(): Long {
             val startMs = lastPositionMs
             return ask(homeMs = 0) ?: startMs
@@ -255,7 +260,8 @@ class Playmark(
 
         private fun openQuestion(homeMs: Long): Question {
             if (question?.isWaiting == false) question?.close()
-            val current = question?.takeIf { it.isOpen } ?: Question(seq, playedMs, homeMs, lastPositionMs)
+            val current = question?.takeIf { it.isOpen }
+                ?: Question(seq, playedMs, store.position(content).timeMs, homeMs, lastPositionMs)
             question = current
             asking[current] = this
             if (asking.size > QUESTIONS_MAX) asking -= asking.keys.first().apply { close() }
@@ -282,7 +288,7 @@ class Playmark(
             val latest = timeline.successor ?: timeline
             val missedMs = wallMs() - latest.wallStartMs - checkNotNull(latest.elapsedMs(monotonicMs()))
             if (missedMs <= SLEEP_MIN_MS) return latest
-            return newTimeline(content, latest.session, null, monotonicMs()).also { timeline.successor = it }
+            return newTimeline(content, latest.session, monotonicMs()).also { timeline.successor = it }
         }
 
         /** Requests a session, for its resume point and its token. See "Asking for the resume point". */
@@ -291,6 +297,10 @@ class Playmark(
             title.put("series", series)
             val reply = nodes.request("/v1/sessions", "token") { title }
             synchronized(lock) {
+                if (reply.status == 410) { // the account is closed
+                    store.forget(content)
+                    store.saveChanges()
+                }
                 if (reply.isRefused) return asked.close()
                 nodes.intervalMs = reply.body.getLong("heartbeat_interval_ms")
                 store.serverTimeMs = reply.body.getLong("anchor_ms")
@@ -323,19 +333,28 @@ class Playmark(
         private fun handleAnswer(asked: Question, reply: Reply) {
             val point = reply.body.optJSONObject("resume") ?: JSONObject()
             val isOwn = point.text("session") == timeline.session // our own position would rewind
-            val isNews = reply.version > version && asked.isOpen && !isOwn
-            if (reply.version > version) {
+            // A region that is cut off may know less than this device, or nothing. Its version is then all zeros.
+            val timeMs = if (reply.version.all { it == '0' }) 0 else point.optLong("time_ms", asked.knownMs)
+            val isOutdated = !reply.isCurrent && timeMs < asked.knownMs
+            val isLater = reply.version > version && !isOutdated
+            val isNews = isLater && asked.isOpen && !isOwn
+            if (isLater) {
                 version = reply.version
                 storedState = point.text("state")
+                // Also if the viewer has chosen another position.
+                if (ownState == null && storedState != null) store.remember(content, state = storedState)
             }
-            val offered = newTimeline(content, reply.body.getString("session"), reply.body.text("token"), reply.sentMs)
+            val offered = newTimeline(content, reply.body.getString("session"), reply.sentMs, reply.body)
             // Only this answer's token is certainly timestamped after its position.
             if (isNews || (timeline.successor ?: timeline).token == null) timeline.successor = offered
             val targetMs = if (point.isNull("position_ms")) asked.homeMs else point.getLong("resume_position_ms")
-            if (!isNews || targetMs == asked.placeMs) return
+            if (!isNews) return
+            asked.knownMs = 0
+            if (targetMs != asked.placeMs) store.removeHeld(asked)
+            // If another region's answer is later than the first and has no position, the viewer has erased the title.
+            store.learn(content, point, reply.isCurrent || asked.isAnswered, isOpened = true)
+            if (targetMs == asked.placeMs) return
 
-            store.removeHeld(asked)
-            store.remember(content, targetMs)
             asked.placeMs = targetMs
             moveMs = targetMs
             isRewound = false
@@ -344,7 +363,10 @@ class Playmark(
             timeline = offered
             elapsedMs = monotonicMs() - reply.sentMs
             // Samples do not wait for another region. After a pause or a stop, none would follow the wrong ones.
-            if (asked.isAnswered && seq > asked.seq) takeSample(lastEvent, targetMs)
+            if (asked.isAnswered && seq > asked.seq) {
+                store.remember(content, targetMs, state)
+                takeSample(lastEvent, targetMs)
+            }
         }
 
         private fun takeMove(): Long? = moveMs.also { moveMs = null }
@@ -433,7 +455,7 @@ class Playmark(
     private fun addCommand(content: String, command: JSONObject): Unit = synchronized(lock) {
         // Under one token, an undo is certainly timestamped after its command.
         val timeline = store.timelines.find { it.content == content && it.commands.isNotEmpty() && !it.isRestored }
-            ?: newTimeline(content, UUID.randomUUID().toString(), null, monotonicMs())
+            ?: newTimeline(content, UUID.randomUUID().toString(), monotonicMs())
         enqueueCommand(timeline, (timeline.commands.lastOrNull()?.getInt("seq") ?: 0) + 1, command)
     }
 
@@ -443,15 +465,25 @@ class Playmark(
     }
 
     /** Gets a list of titles, after a node has got the queue. Without that, it would be out of date. */
-    private fun read(resource: String): JSONObject? =
-        try {
-            if (flush()) nodes.request("$profilePath/$resource", "titles").takeUnless { it.isRefused }?.body else null
+    private fun read(resource: String): JSONObject? {
+        if (!flush()) return null
+        val reply = try {
+            nodes.request("$profilePath/$resource", "titles")
         } catch (_: Unavailable) {
-            null
+            return null
         }
+        if (reply.isRefused) return null
+        synchronized(lock) {
+            for (title in reply.body.objects("titles")) store.learn(title.getString("content"), title, reply.isCurrent)
+            store.saveChanges()
+        }
+        return reply.body
+    }
 
-    private fun newTimeline(content: String, session: String, token: String?, startMs: Long) =
-        Timeline(content, session, token, wallMs() - (monotonicMs() - startMs), store.serverTimeMs, startMs)
+    /** Starts a timeline. [grant] is the response or result with its token, if it has one. */
+    private fun newTimeline(content: String, session: String, startMs: Long, grant: JSONObject? = null) =
+        Timeline(content, session, null, wallMs() - (monotonicMs() - startMs), store.serverTimeMs, startMs)
+            .apply { takeToken(grant) }
 
     private fun schedule(delayMs: Long) {
         cancelTimer()
@@ -517,7 +549,8 @@ class Playmark(
         }
         synchronized(lock) {
             val done = mutableListOf<Sample>()
-            for ((sample, result) in samples.zip(reply.results("results", samples.size))) {
+            val outcomes = samples.zip(reply.results("results", samples.size))
+            for ((sample, result) in outcomes) {
                 val problem = result.optJSONObject("problem")
                 (problem ?: result.optJSONObject("ignored"))?.let { log.warning("sample rejected or ignored: $it") }
                 val status = problem?.optInt("status")
@@ -527,13 +560,18 @@ class Playmark(
                     done += sample
                 }
                 // The node has renewed the token, or the viewer has erased the playback so far.
-                val token = result.text("token")
-                if (token != null || status == 410) {
-                    timeline.successor = newTimeline(timeline.content, timeline.session, token, reply.sentMs)
+                if (result.text("token") != null || status == 410) {
+                    timeline.successor = newTimeline(timeline.content, timeline.session, reply.sentMs, result)
                 }
+                if (sample.counts) store.settle(timeline, sample.elapsedMs, status)
             }
             if (samples.last() in done) timeline.sentState = state
             store.remove(timeline, done)
+            // Another session has won. Unless our sample counts, the time in its resume point may be ours.
+            for ((sample, result) in outcomes) {
+                val point = result.optJSONObject("resume")
+                if (point != null && sample.counts) store.learn(timeline.content, point, isCurrent = false)
+            }
         }
     }
 
@@ -557,8 +595,10 @@ class Playmark(
                 val (timeline, command) = entry
                 val problem = result.optJSONObject("problem")
                 if (problem != null) log.warning("command rejected: $problem")
+                val status = problem?.optInt("status")
+                if (command.optBoolean("watched")) store.settle(timeline, command.getLong("elapsed_ms"), status)
                 // After 401, the command waits for another token.
-                if (problem?.optInt("status") == 401) timeline.token = null else store.removeCommand(timeline, command)
+                if (status == 401) timeline.token = null else store.removeCommand(timeline, command)
             }
             store.save()
         }
@@ -574,11 +614,11 @@ class Playmark(
             val sessions = synchronized(lock) { timelines.map(::describe) }
             JSONObject().put("profile", profile).put("sessions", JSONArray(sessions))
         }.takeUnless { it.isRefused }
-        val tokens = reply?.body?.objects("sessions").orEmpty().map { it.text("token") }
+        val grants = reply?.body?.objects("sessions").orEmpty()
         synchronized(lock) {
             if (reply != null) store.serverTimeMs = reply.body.getLong("now_ms")
             for ((index, timeline) in timelines.withIndex()) {
-                timeline.token = tokens.getOrNull(index)
+                timeline.takeToken(grants.getOrNull(index))
                 if (timeline.token == null) { // no node will ever accept these samples and commands
                     timeline.commands.clear()
                     store.remove(timeline, timeline.samples.toList())
@@ -618,6 +658,7 @@ private fun toTitle(json: JSONObject) = Title(
 internal class Question(
     val seq: Int, // later samples wait for the first answer. At a node, they would replace it
     val playedMs: Long, // of the session, when it asked
+    var knownMs: Long, // the event time of the local position, until an answer has taken over
     val homeMs: Long, // where an answer without a position puts the film
     var placeMs: Long, // where the film has started, or where the latest answer has put it
 ) {
@@ -647,6 +688,9 @@ private data class Sample(
     val creditsMs: Long?,
 ) {
     val isViewing get() = deliberate || playedMs >= PLAYED_MIN_MS
+
+    /** Whether this sample replaces the resume point at a node. */
+    val counts get() = event == Event.ENDED || (isViewing && (deliberate || positionMs >= COUNTS_FROM_MS))
 
     /** Whether this sample makes the [previous] one of its timeline needless. */
     fun continues(previous: Sample): Boolean {
@@ -689,7 +733,7 @@ private class Timeline(
     val session: String,
     var token: String?,
     val wallStartMs: Long,
-    val serverTimeMs: Long?, // the latest time of a node that the device knew at the start
+    var serverTimeMs: Long?, // the token's anchor, or else the latest time of a node that the device knew
     private val startMs: Long?, // by the monotonic clock, which means nothing to a later run
 ) {
     val samples = mutableListOf<Sample>()
@@ -717,6 +761,11 @@ private class Timeline(
         state = json.text("state")
     }
 
+    fun takeToken(grant: JSONObject?) {
+        token = grant?.text("token") ?: return
+        serverTimeMs = grant.getLong("anchor_ms")
+    }
+
     fun holds(sample: Sample): Boolean = question?.let { it.isWaiting && sample.seq > it.seq } ?: false
 
     fun elapsedMs(nowMs: Long): Long? = startMs?.let { nowMs - it }
@@ -733,10 +782,33 @@ private class Timeline(
         .put("state", state)
 }
 
+/** Where a title starts if no node answers. See "Offline use". */
+private data class Position(
+    val positionMs: Long = 0,
+    val state: String? = null,
+    val timeMs: Long = 0, // the latest event time that a node has confirmed. Unsent progress is later
+    val isOpened: Boolean = false, // whether the app has opened or marked the title, and not only listed it
+) {
+    constructor(json: JSONObject) :
+        this(json.getLong("position_ms"), json.text("state"), json.getLong("time_ms"), json.getBoolean("is_opened"))
+
+    fun toJson(): JSONObject = JSONObject()
+        .put("position_ms", positionMs)
+        .put("state", state)
+        .put("time_ms", timeMs)
+        .put("is_opened", isOpened)
+}
+
+/** Whether `time_ms` is that of a position or mark, and not of a dismissal, another episode or a false start. */
+private fun isDatedByProgress(title: JSONObject): Boolean {
+    val hasProgress = title.getBoolean("completed") || title.optLong("position_ms") >= COUNTS_FROM_MS
+    return hasProgress && !title.getBoolean("dismissed") && !title.has("follows")
+}
+
 /** What survives the app: the queue, the latest positions, and the latest time of a node. */
 private class Store(private val file: File, private val monotonicMs: () -> Long) {
     val timelines = mutableListOf<Timeline>()
-    val positions = LinkedHashMap<String, Long>() // the oldest first
+    private val positions = LinkedHashMap<String, Position>() // the least recent first
     @Volatile var serverTimeMs: Long? = null
     private var savedMs = monotonicMs()
     private var hasChanges = false // whether any changes are not in the file yet
@@ -746,7 +818,7 @@ private class Store(private val file: File, private val monotonicMs: () -> Long)
         runCatching {
             val saved = JSONObject(file.readText())
             saved.objects("timelines").mapTo(timelines, ::Timeline)
-            for (each in saved.objects("positions")) remember(each.getString("content"), each.getLong("position_ms"))
+            for (each in saved.objects("positions")) positions[each.getString("content")] = Position(each)
             serverTimeMs = saved.long("server_time_ms")
         }.onFailure { if (file.exists()) log.warning("cannot read the queue: $it") }
     }
@@ -762,10 +834,12 @@ private class Store(private val file: File, private val monotonicMs: () -> Long)
         samples += sample
         insert(timeline)
 
-        val counts = sample.isViewing && (sample.deliberate || sample.positionMs >= COUNTS_FROM_MS)
+        val content = timeline.content
+        val state = timeline.state
         when {
-            sample.event == Event.ENDED -> remember(timeline.content, 0)
-            isActivity && counts -> remember(timeline.content, sample.positionMs) // STOPPED after an end is no activity
+            sample.event == Event.ENDED -> remember(content, 0, state)
+            isActivity && sample.counts -> remember(content, sample.positionMs, state) // not a STOPPED after an end
+            sample.isViewing && state != timeline.sentState -> remember(content, state = state)
         }
         hasChanges = true
         if (monotonicMs() - savedMs >= SAVE_INTERVAL_MS) save()
@@ -798,10 +872,38 @@ private class Store(private val file: File, private val monotonicMs: () -> Long)
         if (timeline.isRestored || samples.any { it.event != Event.PLAYING }) save()
     }
 
-    fun remember(content: String, positionMs: Long) {
-        positions -= content
-        positions[content] = positionMs
-        if (positions.size > POSITIONS_MAX) positions -= positions.keys.first()
+    fun position(content: String): Position = positions[content] ?: Position()
+
+    /** Stores this device's progress. As at the nodes, null keeps the state, and "" clears it. */
+    fun remember(content: String, positionMs: Long = position(content).positionMs, state: String? = null) {
+        val known = position(content)
+        put(content, Position(positionMs, (state ?: known.state)?.ifEmpty { null }, known.timeMs, isOpened = true))
+    }
+
+    /** Stores what a node says of a title, unless the device knows something later. */
+    fun learn(content: String, title: JSONObject, isCurrent: Boolean, isOpened: Boolean = false) {
+        val known = position(content)
+        if (withProgress(content).isNotEmpty()) return // the node lacks what is still unsent
+        if (title.isNull("position_ms") && !title.optBoolean("completed")) {
+            if (isCurrent) forget(content) // a region that is cut off may just not have heard of it
+            return
+        }
+        val timeMs = if (isCurrent || isDatedByProgress(title)) title.getLong("time_ms") else 0
+        val positionMs = title.getLong("resume_position_ms")
+        val learned = Position(positionMs, title.text("state"), timeMs, isOpened || known.isOpened)
+        if (timeMs >= known.timeMs && (isOpened || learned != known)) put(content, learned)
+    }
+
+    /** Gives the local position the event time of a sample or mark, or drops it if the viewer has erased that. */
+    fun settle(timeline: Timeline, elapsedMs: Long, errorStatus: Int?) {
+        val timeMs = (timeline.serverTimeMs ?: 0) + elapsedMs
+        val known = positions[timeline.content]?.takeIf { timeMs >= it.timeMs } ?: return
+        if (errorStatus == null) positions[timeline.content] = known.copy(timeMs = timeMs)
+        if (errorStatus == 410 && withProgress(timeline.content).all { it === timeline }) forget(timeline.content)
+    }
+
+    fun forget(content: String) {
+        if (positions.remove(content) != null) hasChanges = true
     }
 
     fun saveChanges() {
@@ -811,7 +913,7 @@ private class Store(private val file: File, private val monotonicMs: () -> Long)
     fun save() {
         savedMs = monotonicMs()
         hasChanges = false
-        val titles = positions.map { JSONObject().put("content", it.key).put("position_ms", it.value) }
+        val titles = positions.map { (content, position) -> position.toJson().put("content", content) }
         val saved = JSONObject()
             .put("timelines", JSONArray(timelines.map(Timeline::toJson)))
             .put("positions", JSONArray(titles))
@@ -824,6 +926,19 @@ private class Store(private val file: File, private val monotonicMs: () -> Long)
     fun awaitWrites() {
         writer.submit(Runnable {}).get()
     }
+
+    private fun put(content: String, position: Position) {
+        positions -= content
+        positions[content] = position
+        hasChanges = true
+        // However long a list is, it evicts no title that the viewer has played or downloaded.
+        val alike = positions.toList().filter { it.second.isOpened == position.isOpened }.toMutableList()
+        if (!position.isOpened) alike.sortWith(compareBy({ it.second.positionMs > 0 }, { it.second.timeMs }))
+        if (alike.size > POSITIONS_MAX) positions -= alike[0].first
+    }
+
+    /** Returns the title's timelines that have unsent progress or commands. */
+    private fun withProgress(content: String) = timelines.filter { it.content == content && it.isWorthKeeping }
 
     private fun insert(timeline: Timeline) {
         if (timeline !in timelines) timelines += timeline
@@ -864,10 +979,13 @@ private data class Reply(
     val isRefused get() = body.optString("type").startsWith("/problems/")
     val version: String get() = body.optString("version")
 
+    /** Whether the node knows of no reason why it could lack recent writes. */
+    val isCurrent get() = !body.optBoolean("stale") && !body.has("unreachable")
+
     /** The results of a request with [count] items. The error of the request is that of each item. */
     fun results(field: String, count: Int): List<JSONObject> =
         when {
-            isRefused -> List(count) { JSONObject().put("problem", body).put("token", body.text("token")) }
+            isRefused -> List(count) { JSONObject(body.toString()).put("problem", body) } // which may have a token
             else -> body.objects(field)
         }
 }

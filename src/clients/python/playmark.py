@@ -51,7 +51,7 @@ COUNTS_FROM_MS = 90_000  # an earlier position replaces no other unless the view
 TIMELINES_MAX = 64  # in the queue. One request can get tokens for all
 SAMPLES_MAX = 16  # of a timeline. One request can carry all
 COMMANDS_MAX = 64  # of a timeline, and of a request
-POSITIONS_MAX = 100  # titles that resume without a network
+POSITIONS_MAX = 100  # local positions of opened titles, and as many of titles that were only listed
 FINAL_STATUSES = (410, 413, 422)  # of a node. A retry would fail too
 
 log = logging.getLogger("playmark")
@@ -176,9 +176,14 @@ class Playmark:
         if not self.flush():
             return None
         try:
-            return self._nodes.request(f"/v1/profiles/{quote(self._profile, safe='')}/{resource}", "titles").body
+            reply = self._nodes.request(f"/v1/profiles/{quote(self._profile, safe='')}/{resource}", "titles")
         except (_Unavailable, _Refused):
             return None
+        with self._lock:
+            for title in reply.body["titles"]:
+                self._store.learn(title["content"], title, reply.is_current)
+            self._store.save_changes()
+        return reply.body
 
     def _add_question(self, question: "_Question") -> None:
         self._questions.append(question)
@@ -192,7 +197,11 @@ class Playmark:
         title["series"] = session._details["series"]
         try:
             reply = self._nodes.request("/v1/sessions", "token", lambda: title)
-        except _Refused:
+        except _Refused as refusal:
+            with self._lock:
+                if refusal.reply.status == 410:  # the account is closed
+                    self._store.forget(session._content)
+                    self._store.save_changes()
             question.close()
             return
         with self._lock:
@@ -236,9 +245,12 @@ class Playmark:
         self._store.add_command(timeline, command | {"seq": seq, "elapsed_ms": timeline.elapsed_ms})
         self._send_soon()
 
-    def _new_timeline(self, content: str, session: str, start_ms: int, token: str | None = None) -> "_Timeline":
+    def _new_timeline(self, content: str, session: str, start_ms: int, grant: dict | None = None) -> "_Timeline":
+        """Starts a timeline. `grant` is the response or result with its token, if it has one."""
         wall_start_ms = self._wall_ms() - (monotonic_ms() - start_ms)
-        return _Timeline(content, session, token, wall_start_ms, self._store.server_time_ms, start_ms=start_ms)
+        timeline = _Timeline(content, session, None, wall_start_ms, self._store.server_time_ms, start_ms=start_ms)
+        timeline.take_token(grant or {})
+        return timeline
 
     def _wall_ms(self) -> int:
         return round(self._wall_clock() * 1_000)
@@ -304,7 +316,7 @@ class Playmark:
             # Without a credential, 401 and 403 are about the token of a heartbeat.
             reply = self._nodes.request("/v1/heartbeats", "results", heartbeats, (401, 403), needs_credential=False)
         except _Refused as refusal:  # the error of the request is that of each sample
-            result = {"problem": refusal.reply.body, "token": refusal.reply.body.get("token")}
+            result = refusal.reply.body | {"problem": refusal.reply.body}  # which may have a token
             reply = _Reply({"results": [result] * len(samples)}, refusal.reply.sent_ms)
 
         with self._lock:
@@ -319,12 +331,16 @@ class Playmark:
                     done.append(sample)
                 # The node has renewed the token, or the viewer has erased the playback so far.
                 if result.get("token") or status == 410:
-                    timeline.successor = self._new_timeline(
-                        timeline.content, timeline.session, reply.sent_ms, result.get("token")
-                    )
+                    timeline.successor = self._new_timeline(timeline.content, timeline.session, reply.sent_ms, result)
+                if _counts(sample):
+                    self._store.settle(timeline, sample, status)
             if samples[-1] in done:
                 timeline.sent_state = state
             self._store.remove(timeline, done)
+            # Another session has won. Unless our sample counts, the time in its resume point may be ours.
+            for sample, result in zip(samples, reply.body["results"]):
+                if result.get("resume") and _counts(sample):
+                    self._store.learn(timeline.content, result["resume"], is_current=False)
 
     def _send_commands(self) -> None:
         """Sends the commands that have a token. See "Marks and shows"."""
@@ -344,6 +360,8 @@ class Playmark:
             for (timeline, command), result in zip(batch, results):
                 if problem := result.get("problem"):
                     log.warning("command rejected for %s: %s", timeline.content, problem)
+                if command.get("watched"):
+                    self._store.settle(timeline, command, problem and problem["status"])
                 if problem and problem["status"] == 401:  # the command waits for another token
                     timeline.token = None
                 else:
@@ -374,14 +392,14 @@ class Playmark:
 
         try:
             reply = self._nodes.request("/v1/sync", "sessions", body)
-            tokens = [session.get("token") for session in reply.body["sessions"]]
+            grants = reply.body["sessions"]
             self._store.server_time_ms = reply.body["now_ms"]
         except _Refused:
-            tokens = [None] * len(timelines)
+            grants = [{}] * len(timelines)
         with self._lock:
-            for timeline, token in zip(timelines, tokens):
-                timeline.token = token
-                if not token:  # no node will ever accept these samples and commands
+            for timeline, grant in zip(timelines, grants):
+                timeline.take_token(grant)
+                if not timeline.token:  # no node will ever accept these samples and commands
                     timeline.commands = []
                     self._store.remove(timeline, timeline.samples)
             self._store.save()
@@ -396,11 +414,12 @@ class Session:
         self._playmark = playmark
         self._content = content
         self._details = details
+        local = playmark._store.position(content)
         # Until a node opens the session, it is an offline one.
         self._timeline = playmark._new_timeline(content, str(uuid.uuid4()), monotonic_ms())
         self._seq = 0
         self._event: Event = "playing"  # of the latest sample
-        self._position_ms = playmark._store.positions.get(content, 0)  # without an answer, the film starts here
+        self._position_ms = local.position_ms  # without an answer, the film starts here
         self._elapsed_ms = 0  # when the position last changed
         self._played_ms = 0
         self._deliberate = False
@@ -413,7 +432,7 @@ class Session:
         self._move_ms: int | None = None  # where the player must seek, until the app has been told
         self._is_rewound = False  # whether the player has seeked to 0, and has not played from there
         self._state: str | None = None  # the app's text
-        self._stored_state: str | None = None  # the title's text in the latest answer
+        self._stored_state = local.state  # the title's text in the latest answer
         self._note_awake()
 
     @property
@@ -429,7 +448,10 @@ class Session:
         self._state = text
 
     def open(self) -> int:
-        """Returns the position at which to start. Waits up to 2 s for a node, and also works without one."""
+        """Returns the position at which to start. Waits up to 2 s for a node, and also works without one.
+
+        Call it for a download too, without playing, so that the device knows its position.
+        """
         start_ms = self._position_ms
         move_ms = self._ask(home_ms=0)
         return start_ms if move_ms is None else move_ms
@@ -486,7 +508,8 @@ class Session:
         if not (self._question and self._question.is_waiting):
             if self._question:
                 self._question.close()
-            self._question = _Question(self, self._seq, self._played_ms, home_ms, self._position_ms)
+            known_ms = self._playmark._store.position(self._content).time_ms
+            self._question = _Question(self, self._seq, self._played_ms, known_ms, home_ms, self._position_ms)
             self._playmark._add_question(self._question)
         self._note_awake()
         self._playmark._send_soon()
@@ -517,20 +540,31 @@ class Session:
         answer = reply.body
         point = answer.get("resume") or {}
         is_own = point.get("session") == self._timeline.session  # our own position would rewind
-        is_news = answer["version"] > self._version and question.is_open and not is_own
-        if answer["version"] > self._version:
+        # A region that is cut off may know less than this device, or nothing. Its version is then all zeros.
+        time_ms = point.get("time_ms", question.known_ms) if answer["version"].strip("0") else 0
+        is_outdated = not reply.is_current and time_ms < question.known_ms
+        is_later = answer["version"] > self._version and not is_outdated
+        is_news = is_later and question.is_open and not is_own
+        if is_later:
             self._version = answer["version"]
             self._stored_state = point.get("state")
-        timeline = self._playmark._new_timeline(self._content, answer["session"], reply.sent_ms, answer["token"])
+            if self._state is None and self._stored_state:  # also if the viewer has chosen another position
+                self._playmark._store.remember(self._content, state=self._stored_state)
+        timeline = self._playmark._new_timeline(self._content, answer["session"], reply.sent_ms, answer)
         # Only this answer's token is certainly timestamped after its position.
         if is_news or not (self._timeline.successor or self._timeline).token:
             self._timeline.successor = timeline
         target_ms = question.home_ms if point.get("position_ms") is None else point["resume_position_ms"]
-        if not is_news or target_ms == question.place_ms:
+        if not is_news:
+            return
+        question.known_ms = 0
+        if target_ms != question.place_ms:
+            self._playmark._store.remove_held(question)
+        # If another region's answer is later than the first and has no position, the viewer has erased the title.
+        self._playmark._store.learn(self._content, point, reply.is_current or question.is_answered, is_opened=True)
+        if target_ms == question.place_ms:
             return
 
-        self._playmark._store.remove_held(question)
-        self._playmark._store.remember(self._content, target_ms)
         question.place_ms = target_ms
         self._move_ms = target_ms
         self._is_rewound = False
@@ -540,6 +574,7 @@ class Session:
         self._elapsed_ms = timeline.elapsed_ms
         # Samples do not wait for another region. After a pause or a stop, none would follow the wrong ones.
         if question.is_answered and self._seq > question.seq:
+            self._playmark._store.remember(self._content, target_ms, self.state)
             self._take_sample(self._event, target_ms)
 
     def _take_move(self) -> int | None:
@@ -619,6 +654,7 @@ class _Question:
     session: Session
     seq: int  # later samples wait for the first answer. At a node, they would replace it
     played_ms: int  # of the session, when it asked
+    known_ms: int  # the event time of the local position, until an answer has taken over
     home_ms: int  # where an answer without a position puts the film
     place_ms: int  # where the film has started, or where the latest answer has put it
     is_answered: bool = False
@@ -642,6 +678,18 @@ def _is_viewing(sample: dict) -> bool:
     return sample["deliberate"] or sample["played_ms"] >= PLAYED_MIN_MS
 
 
+def _counts(sample: dict) -> bool:
+    """Whether a sample replaces the resume point at a node."""
+    is_far_enough = sample["deliberate"] or sample["position_ms"] >= COUNTS_FROM_MS
+    return sample["event"] == "ended" or (_is_viewing(sample) and is_far_enough)
+
+
+def _is_dated_by_progress(title: dict) -> bool:
+    """Whether `time_ms` is that of a position or mark, and not of a dismissal, another episode or a false start."""
+    has_progress = title["completed"] or title["position_ms"] >= COUNTS_FROM_MS
+    return has_progress and not title["dismissed"] and "follows" not in title
+
+
 def _continues(sample: dict, previous: dict) -> bool:
     """Whether a sample makes the previous one of its timeline needless."""
     is_playing = previous["event"] == sample["event"] == "playing"
@@ -657,7 +705,7 @@ class _Timeline:
     session: str
     token: str | None
     wall_start_ms: int
-    server_time_ms: int | None  # the latest time of a node that the device knew at the start
+    server_time_ms: int | None  # the token's anchor, or else the latest time of a node that the device knew
     samples: list[dict] = field(default_factory=list)
     commands: list[dict] = field(default_factory=list)
     state: str | None = None  # the app's text at the latest sample
@@ -675,12 +723,27 @@ class _Timeline:
         """The samples that wait for no answer."""
         return [each for each in self.samples if not self.holds(each)]
 
+    def take_token(self, grant: dict) -> None:
+        if grant.get("token"):
+            self.token = grant["token"]
+            self.server_time_ms = grant["anchor_ms"]
+
     def holds(self, sample: dict) -> bool:
         return self.question is not None and self.question.is_waiting and sample["seq"] > self.question.seq
 
     @property
     def is_worth_keeping(self) -> bool:
         return bool(self.commands) or any(map(_is_viewing, self.samples))
+
+
+@dataclass
+class _Position:
+    """Where a title starts if no node answers. See "Offline use"."""
+
+    position_ms: int = 0
+    state: str | None = None
+    time_ms: int = 0  # the latest event time that a node has confirmed. Unsent progress is later
+    is_opened: bool = False  # whether the app has opened or marked the title, and not only listed it
 
 
 class _Store:
@@ -693,7 +756,7 @@ class _Store:
         except (OSError, ValueError):
             saved = {}
         self.timelines = [_Timeline(**timeline) for timeline in saved.get("timelines", [])]
-        self.positions: dict[str, int] = saved.get("positions", {})
+        self._positions = {content: _Position(**each) for content, each in saved.get("positions", {}).items()}
         self.server_time_ms: int | None = saved.get("server_time_ms")
         self._saved_ms = monotonic_ms()
         self._has_changes = False  # whether any changes are not in the file yet
@@ -709,11 +772,12 @@ class _Store:
             samples.remove(next((each for each in samples[:-1] if each["event"] != "ended"), samples[0]))
         self._insert(timeline)
 
-        counts = _is_viewing(sample) and (sample["deliberate"] or sample["position_ms"] >= COUNTS_FROM_MS)
         if sample["event"] == "ended":
-            self.remember(timeline.content, 0)
-        elif is_activity and counts:  # the `stopped` after an end is no activity
-            self.remember(timeline.content, sample["position_ms"])
+            self.remember(timeline.content, 0, timeline.state)
+        elif is_activity and _counts(sample):  # the `stopped` after an end is no activity
+            self.remember(timeline.content, sample["position_ms"], timeline.state)
+        elif _is_viewing(sample) and timeline.state != timeline.sent_state:
+            self.remember(timeline.content, state=timeline.state)
         self._has_changes = True
         if monotonic_ms() - self._saved_ms >= SAVE_INTERVAL_MS:
             self.save()
@@ -744,11 +808,44 @@ class _Store:
         if timeline.start_ms is None or any(each["event"] != "playing" for each in samples):
             self.save()
 
-    def remember(self, content: str, position_ms: int) -> None:
-        self.positions.pop(content, None)  # reinsert, to keep the oldest title first
-        self.positions[content] = position_ms
-        if len(self.positions) > POSITIONS_MAX:
-            del self.positions[next(iter(self.positions))]
+    def position(self, content: str) -> _Position:
+        return self._positions.get(content, _Position())
+
+    def remember(self, content: str, position_ms: int | None = None, state: str | None = None) -> None:
+        """Stores this device's progress. As at the nodes, `None` keeps a value, and "" clears the state."""
+        known = self.position(content)
+        position_ms = known.position_ms if position_ms is None else position_ms
+        state = known.state if state is None else state or None
+        self._put(content, _Position(position_ms, state, known.time_ms, is_opened=True))
+
+    def learn(self, content: str, title: dict, is_current: bool, is_opened: bool = False) -> None:
+        """Stores what a node says of a title, unless the device knows something later."""
+        known = self.position(content)
+        if self._with_progress(content):
+            return  # the node lacks what is still unsent
+        if title.get("position_ms") is None and not title.get("completed"):
+            if is_current:  # a region that is cut off may just not have heard of it
+                self.forget(content)
+            return
+        time_ms = title["time_ms"] if is_current or _is_dated_by_progress(title) else 0
+        learned = _Position(title["resume_position_ms"], title.get("state"), time_ms, is_opened or known.is_opened)
+        if time_ms >= known.time_ms and (is_opened or learned != known):
+            self._put(content, learned)
+
+    def settle(self, timeline: _Timeline, item: dict, error_status: int | None) -> None:
+        """Gives the local position the event time of a sample or mark, or drops it if the viewer has erased that."""
+        known = self._positions.get(timeline.content)
+        time_ms = timeline.server_time_ms + item["elapsed_ms"]
+        if not known or time_ms < known.time_ms:
+            return
+        if error_status is None:
+            known.time_ms = time_ms
+        elif error_status == 410 and set(self._with_progress(timeline.content)) <= {timeline}:
+            self.forget(timeline.content)
+
+    def forget(self, content: str) -> None:
+        if self._positions.pop(content, None):
+            self._has_changes = True
 
     def save_changes(self) -> None:
         if self._has_changes:
@@ -760,7 +857,8 @@ class _Store:
         in_memory = {"start_ms": None, "successor": None, "question": None}
         # Without the samples that wait for an answer. The next run could not tell if they are from a wrong place.
         timelines = [vars(each) | in_memory | {"samples": each.sendable} for each in self.timelines]
-        saved = {"timelines": timelines, "positions": self.positions, "server_time_ms": self.server_time_ms}
+        positions = {content: vars(each) for content, each in self._positions.items()}
+        saved = {"timelines": timelines, "positions": positions, "server_time_ms": self.server_time_ms}
         try:
             # By a sync and a rename, so that neither a kill nor a power cut leaves half a file.
             draft = self._file.with_name(f"{self._file.name}.new")
@@ -771,6 +869,22 @@ class _Store:
             draft.replace(self._file)
         except OSError as error:
             log.warning("cannot save the queue; keeping it in memory: %s", error)
+
+    def _put(self, content: str, position: _Position) -> None:
+        positions = self._positions
+        positions.pop(content, None)  # reinsert, to keep the least recent title first
+        positions[content] = position
+        self._has_changes = True
+        # However long a list is, it evicts no title that the viewer has played or downloaded.
+        alike = [each for each in positions if positions[each].is_opened == position.is_opened]
+        if not position.is_opened:
+            alike.sort(key=lambda each: (positions[each].position_ms > 0, positions[each].time_ms))
+        if len(alike) > POSITIONS_MAX:
+            del positions[alike[0]]
+
+    def _with_progress(self, content: str) -> list[_Timeline]:
+        """Returns the title's timelines that have unsent progress or commands."""
+        return [each for each in self.timelines if each.content == content and each.is_worth_keeping]
 
     def _insert(self, timeline: _Timeline) -> None:
         if timeline not in self.timelines:
@@ -803,6 +917,11 @@ class _Reply:
     bearer: str | None = None  # of the request
     retry_after_ms: int = 0
     interval_ms: int | None = None
+
+    @property
+    def is_current(self) -> bool:
+        """Whether the node knows of no reason why it could lack recent writes."""
+        return not (self.body.get("stale") or self.body.get("unreachable"))
 
     @property
     def is_problem(self) -> bool:

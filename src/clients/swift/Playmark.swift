@@ -31,7 +31,7 @@ public final class Playmark {
     }
 
     /// The viewer's progress in a title: a card of the row "continue watching", or an episode on a show's page.
-    public struct Title: Decodable, Sendable {
+    public struct Title: Sendable {
         public let content: String
         public let resumePositionMs: Int64
         public let durationMs: Int64?
@@ -39,10 +39,20 @@ public final class Playmark {
         public let series: String?
         public let next: String?
         public let state: String?
+
+        fileprivate init(_ title: TitleBody) {
+            content = title.content
+            resumePositionMs = title.resumePositionMs
+            durationMs = title.durationMs
+            watched = title.watched
+            series = title.series
+            next = title.next
+            state = title.state
+        }
     }
 
     /// What a show's page needs: where to go on, and the episodes that the viewer has played or marked.
-    public struct SeriesProgress: Decodable, Sendable {
+    public struct SeriesProgress: Sendable {
         public let upNext: Title?
         public let titles: [Title]
     }
@@ -85,19 +95,20 @@ public final class Playmark {
         _ content: String, series: String? = nil, next: String? = nil, creditsMs: Int64? = nil
     ) -> Session {
         nodes.endFailover()
-        let localMs = store.positionMs(of: content) ?? 0
-        let sample = Sample(positionMs: localMs, series: series, next: next, creditsMs: creditsMs)
-        return Session(playmark: self, content: content, sample: sample)
+        let local = store.position(of: content)
+        let sample = Sample(positionMs: local.positionMs, series: series, next: next, creditsMs: creditsMs)
+        return Session(playmark: self, content: content, sample: sample, state: local.state)
     }
 
     /// Returns the titles for the home screen, the latest first, or `nil` if no node answers.
     public func continueWatching() async -> [Title]? {
-        await read(TitleList.self, "continue-watching")?.titles
+        await read("continue-watching")?.titles.map(Title.init)
     }
 
     /// Returns the progress in a series, or `nil` if no node answers.
     public func series(_ series: String) async -> SeriesProgress? {
-        await read(SeriesProgress.self, "series/\(encoded(series))")
+        guard let list = await read("series/\(encoded(series))") else { return nil }
+        return SeriesProgress(upNext: list.upNext.map(Title.init), titles: list.titles.map(Title.init))
     }
 
     /// Sets or removes the check mark of a title. Works offline.
@@ -185,14 +196,17 @@ public final class Playmark {
             set { ownState = newValue }
         }
 
-        fileprivate init(playmark: Playmark, content: String, sample: Sample) {
+        fileprivate init(playmark: Playmark, content: String, sample: Sample, state: String?) {
             self.playmark = playmark
             self.content = content
             self.sample = sample
+            storedState = state
             timeline = playmark.offlineTimeline(content)  // until a node opens the session
         }
 
         /// Returns the position at which to start, in milliseconds. Waits up to 2 s, and also works without a network.
+        ///
+        /// Call it for a download too, without playing, so that the device knows its position.
         public func open() async -> Int64 {
             let startMs = sample.positionMs
             return await ask(homeMs: 0) ?? startMs
@@ -244,7 +258,8 @@ public final class Playmark {
         private func openQuestion(homeMs: Int64) {
             if question?.isWaiting != true {
                 question?.close()
-                let asked = Question(after: sample, homeMs: homeMs)
+                let knownMs = playmark.store.position(of: content).timeMs
+                let asked = Question(after: sample, knownMs: knownMs, homeMs: homeMs)
                 question = asked
                 playmark.asking.append((self, asked))
                 if playmark.asking.count > Limit.questions { playmark.asking.removeFirst().question.close() }
@@ -268,7 +283,11 @@ public final class Playmark {
             let reply: Reply<OpenedSession>
             do {
                 reply = try await playmark.nodes.request(OpenedSession.self, "/v1/sessions") { title }
-            } catch is Nodes.Refused {
+            } catch let refusal as Nodes.Refused {
+                if refusal.problem.status == 410 {  // the account is closed
+                    playmark.store.forget(content)
+                    playmark.store.saveChanges()
+                }
                 return asked.close()
             }
             playmark.nodes.interval = .milliseconds(reply.body.heartbeatIntervalMs)
@@ -306,20 +325,31 @@ public final class Playmark {
         private func handleAnswer(_ reply: Reply<OpenedSession>, to asked: Question) {
             let answer = reply.body
             let isOwn = answer.resume?.session == timeline.session  // our own position would rewind
-            let isNews = answer.version > version && asked.isOpen && !isOwn
-            if answer.version > version {
+            // A region that is cut off may know less than this device, or nothing. Its version is then all zeros.
+            let timeMs = answer.version.allSatisfy { $0 == "0" } ? 0 : answer.resume?.timeMs ?? asked.knownMs
+            let isOutdated = !answer.isCurrent && timeMs < asked.knownMs
+            let isLater = answer.version > version && !isOutdated
+            let isNews = isLater && asked.isOpen && !isOwn
+            if isLater {
                 version = answer.version
                 storedState = answer.resume?.state
+                // Also if the viewer has chosen another position.
+                if ownState == nil, let storedState { playmark.store.remember(content, state: storedState) }
             }
-            let offered = playmark.newTimeline(content, session: answer.session, token: answer.token, start: reply.sent)
+            let offered = playmark.newTimeline(content, session: answer.session, start: reply.sent)
+            offered.take(token: answer.token, anchorMs: answer.anchorMs)
             // Only this answer's token is certainly timestamped after its position.
             if isNews || (timeline.successor ?? timeline).token == nil { timeline.successor = offered }
             var targetMs = asked.homeMs
             if let point = answer.resume, point.positionMs != nil { targetMs = point.resumePositionMs }
-            guard isNews, targetMs != asked.placeMs else { return }
+            guard isNews else { return }
+            asked.knownMs = 0
+            if targetMs != asked.placeMs { playmark.store.removeHeld(by: asked) }
+            // If another region's answer is later than the first and has no position, the viewer has erased the title.
+            let isCurrent = answer.isCurrent || asked.isAnswered
+            playmark.store.learn(content, from: answer.resume, isCurrent: isCurrent, isOpened: true)
+            guard targetMs != asked.placeMs else { return }
 
-            playmark.store.removeHeld(by: asked)
-            playmark.store.remember(content, positionMs: targetMs)
             asked.placeMs = targetMs
             moveMs = targetMs
             isRewound = false
@@ -328,7 +358,10 @@ public final class Playmark {
             sample.deliberate = false
             sample.elapsedMs = reply.sent.millisecondsAgo
             // Samples do not wait for another region. After a pause or a stop, none would follow the wrong ones.
-            if asked.isAnswered, sample.seq > asked.seq { takeSample(sample.event, positionMs: targetMs) }
+            if asked.isAnswered, sample.seq > asked.seq {
+                playmark.store.remember(content, positionMs: targetMs, state: state)
+                takeSample(sample.event, positionMs: targetMs)
+            }
         }
 
         private func takeMove() -> Int64? {
@@ -401,9 +434,14 @@ public final class Playmark {
     private var wallMs: Int64 { Int64(wallClock().timeIntervalSince1970 * 1_000) }
 
     /// Gets a list of titles, after a node has got the queue. Without that, it would be out of date.
-    private func read<Body: Decodable & Sendable>(_ type: Body.Type, _ resource: String) async -> Body? {
-        guard await flush() else { return nil }
-        return try? await nodes.request(type, "/v1/profiles/\(encoded(profile))/\(resource)", body: nil).body
+    private func read(_ resource: String) async -> TitleList? {
+        let path = "/v1/profiles/\(encoded(profile))/\(resource)"
+        guard await flush(), let list = try? await nodes.request(TitleList.self, path, body: nil).body else {
+            return nil
+        }
+        for title in list.titles { store.learn(title.content, from: title, isCurrent: list.isCurrent) }
+        store.saveChanges()
+        return list
     }
 
     private func add(_ command: Command, for content: String) {
@@ -422,14 +460,12 @@ public final class Playmark {
 
     private func offlineTimeline(_ content: String) -> Timeline {
         // Nodes write ids in lower case.
-        newTimeline(content, session: UUID().uuidString.lowercased(), token: nil, start: .now)
+        newTimeline(content, session: UUID().uuidString.lowercased(), start: .now)
     }
 
-    private func newTimeline(
-        _ content: String, session: String, token: String?, start: ContinuousClock.Instant
-    ) -> Timeline {
+    private func newTimeline(_ content: String, session: String, start: ContinuousClock.Instant) -> Timeline {
         Timeline(
-            content: content, session: session, token: token, start: start,
+            content: content, session: session, token: nil, start: start,
             wallStartMs: wallMs - start.millisecondsAgo, serverTimeMs: store.serverTimeMs)
     }
 
@@ -499,12 +535,17 @@ public final class Playmark {
             }
             // The node has renewed the token, or the viewer has erased the playback so far.
             if result.token != nil || result.problem?.status == 410 {
-                timeline.successor = newTimeline(
-                    timeline.content, session: timeline.session, token: result.token, start: reply.sent)
+                timeline.successor = newTimeline(timeline.content, session: timeline.session, start: reply.sent)
+                timeline.successor?.take(token: result.token, anchorMs: result.anchorMs)
             }
+            if sample.counts { store.settle(timeline, elapsedMs: sample.elapsedMs, problem: result.problem) }
         }
         if done.last == samples.last { timeline.sentState = state }
         store.remove(done, from: timeline)
+        // Another session has won. Unless our sample counts, the time in its resume point may be ours.
+        for (sample, result) in zip(samples, reply.body.results) where sample.counts && result.resume != nil {
+            store.learn(timeline.content, from: result.resume, isCurrent: false)
+        }
     }
 
     /// Sends the commands that have a token. See "Marks and shows".
@@ -531,6 +572,7 @@ public final class Playmark {
         }
         for ((timeline, command), result) in zip(batch, results) {
             if let detail = result.problem?.detail { log("command rejected: \(detail)") }
+            if command.watched == true { store.settle(timeline, elapsedMs: command.elapsedMs, problem: result.problem) }
             if result.problem?.status == 401 {  // the command waits for another token
                 timeline.token = nil
             } else {
@@ -554,7 +596,7 @@ public final class Playmark {
         }
         store.serverTimeMs = reply?.body.nowMs ?? store.serverTimeMs
         for (timeline, session) in zip(timelines, reply?.body.sessions ?? []) {
-            timeline.token = session.token
+            timeline.take(token: session.token, anchorMs: session.anchorMs)
         }
         for timeline in timelines where timeline.token == nil {
             // No node will ever accept these samples and commands.
@@ -594,22 +636,24 @@ private enum Limit {
     static let timelines = 64  // in the queue. One request can get tokens for all
     static let samples = 16  // of a timeline. One request can carry all
     static let commands = 64  // of a timeline, and of a request
-    static let positions = 100  // titles that resume without a network
+    static let positions = 100  // local positions of opened titles, and as many of titles that were only listed
 }
 
 /// A request for the resume point. It stays open for late answers, until the viewer chooses a position.
 private final class Question {
     let seq: Int  // later samples wait for the first answer. At a node, they would replace it
     let playedMs: Int64  // of the session, when it asked
+    var knownMs: Int64  // the event time of the local position, until an answer has taken over
     let homeMs: Int64  // where an answer without a position puts the film
     var placeMs: Int64  // where the film has started, or where the latest answer has put it
     var isAnswered = false
     let mayPlay: Signal  // fires after an answer or a failure
     private(set) var isOpen = true
 
-    @MainActor init(after sample: Sample, homeMs: Int64) {
+    @MainActor init(after sample: Sample, knownMs: Int64, homeMs: Int64) {
         seq = sample.seq
         playedMs = sample.playedMs
+        self.knownMs = knownMs
         self.homeMs = homeMs
         placeMs = sample.positionMs
         mayPlay = Signal()
@@ -643,6 +687,9 @@ private struct Sample: Codable, Equatable {
     var state: String?
 
     var isViewing: Bool { deliberate || playedMs >= Limit.playedMs }
+
+    /// Whether this sample replaces the resume point at a node.
+    var counts: Bool { event == .ended || (isViewing && (deliberate || positionMs >= Limit.countsFromMs)) }
 
     /// Whether this sample makes the previous one of its timeline needless.
     func continues(_ previous: Sample) -> Bool {
@@ -684,7 +731,7 @@ private final class Timeline: Codable {
     let session: String
     var token: String?
     let wallStartMs: Int64
-    let serverTimeMs: Int64?  // the latest time of a node that the device knew at the start
+    var serverTimeMs: Int64?  // the token's anchor, or else the latest time of a node that the device knew
     var samples: [Sample] = []
     var commands: [Command] = []
     var state: String?  // the app's text at the latest sample
@@ -720,6 +767,12 @@ private final class Timeline: Codable {
     /// The samples that wait for no answer.
     var sendable: [Sample] { samples.filter { !holds($0) } }
 
+    func take(token: String?, anchorMs: Int64?) {
+        guard let token else { return }
+        self.token = token
+        serverTimeMs = anchorMs
+    }
+
     func holds(_ sample: Sample) -> Bool {
         guard let question else { return false }
         return question.isWaiting && sample.seq > question.seq
@@ -737,14 +790,18 @@ private final class Timeline: Codable {
     }
 }
 
+/// Where a title starts if no node answers. See "Offline use".
+private struct Position: Codable, Equatable {
+    let content: String
+    var positionMs: Int64 = 0
+    var state: String?
+    var timeMs: Int64 = 0  // the latest event time that a node has confirmed. Unsent progress is later
+    var isOpened = false  // whether the app has opened or marked the title, and not only listed it
+}
+
 /// What survives the app: the queue, the latest positions, and the latest time of a node.
 @MainActor
 private final class Store {
-    private struct Position: Codable {
-        let content: String
-        let positionMs: Int64
-    }
-
     private struct Saved: Codable {
         let timelines: [Timeline]
         let positions: [Position]
@@ -753,7 +810,7 @@ private final class Store {
 
     var serverTimeMs: Int64?
     private(set) var timelines: [Timeline]
-    private var positions: [Position]  // the oldest first
+    private var positions: [Position]  // the least recent first
     private var lastSave = ContinuousClock.now
     private var hasChanges = false  // whether any changes are not in the file yet
     private let file: URL
@@ -779,11 +836,12 @@ private final class Store {
         timeline.samples.append(sample)
         insert(timeline)
 
-        let counts = sample.isViewing && (sample.deliberate || sample.positionMs >= Limit.countsFromMs)
         if sample.event == .ended {
-            remember(timeline.content, positionMs: 0)
-        } else if isActivity, counts {  // the `stopped` after an end is no activity
-            remember(timeline.content, positionMs: sample.positionMs)
+            remember(timeline.content, positionMs: 0, state: timeline.state)
+        } else if isActivity, sample.counts {  // the `stopped` after an end is no activity
+            remember(timeline.content, positionMs: sample.positionMs, state: timeline.state)
+        } else if sample.isViewing, timeline.state != timeline.sentState {
+            remember(timeline.content, state: timeline.state)
         }
         hasChanges = true
         if lastSave.duration(to: .now) >= Limit.saveInterval { save() }
@@ -817,13 +875,51 @@ private final class Store {
         if timeline.isRestored || samples.contains(where: { $0.event != .playing }) { save() }
     }
 
-    func positionMs(of content: String) -> Int64? {
-        positions.last { $0.content == content }?.positionMs
+    func position(of content: String) -> Position {
+        positions.last { $0.content == content } ?? Position(content: content)
     }
 
-    func remember(_ content: String, positionMs: Int64) {
-        let others = positions.filter { $0.content != content }
-        positions = (others + [Position(content: content, positionMs: positionMs)]).suffix(Limit.positions)
+    /// Stores this device's progress. As at the nodes, `nil` keeps the state, and "" clears it.
+    func remember(_ content: String, positionMs: Int64? = nil, state: String? = nil) {
+        var local = position(of: content)
+        if let positionMs { local.positionMs = positionMs }
+        if let state { local.state = state.isEmpty ? nil : state }
+        local.isOpened = true
+        put(local)
+    }
+
+    /// Stores what a node says of a title, unless the device knows something later.
+    func learn(_ content: String, from title: TitleBody?, isCurrent: Bool, isOpened: Bool = false) {
+        guard withProgress(content).isEmpty else { return }  // the node lacks what is still unsent
+        guard let title, title.positionMs != nil || title.completed else {
+            if isCurrent { forget(content) }  // a region that is cut off may just not have heard of it
+            return
+        }
+        let known = position(of: content)
+        let timeMs = isCurrent || title.isDatedByProgress ? title.timeMs ?? 0 : 0
+        let learned = Position(
+            content: content, positionMs: title.resumePositionMs, state: title.state, timeMs: timeMs,
+            isOpened: isOpened || known.isOpened)
+        if timeMs >= known.timeMs, isOpened || learned != known { put(learned) }
+    }
+
+    /// Gives the local position the event time of a sample or mark, or drops it if the viewer has erased that.
+    func settle(_ timeline: Timeline, elapsedMs: Int64, problem: Problem?) {
+        let timeMs = (timeline.serverTimeMs ?? 0) + elapsedMs
+        guard let index = positions.firstIndex(where: { $0.content == timeline.content }),
+            timeMs >= positions[index].timeMs
+        else { return }
+        if problem == nil {
+            positions[index].timeMs = timeMs
+        } else if problem?.status == 410, withProgress(timeline.content).allSatisfy({ $0 === timeline }) {
+            forget(timeline.content)
+        }
+    }
+
+    func forget(_ content: String) {
+        guard let index = positions.firstIndex(where: { $0.content == content }) else { return }
+        positions.remove(at: index)
+        hasChanges = true
     }
 
     func saveChanges() {
@@ -847,6 +943,22 @@ private final class Store {
     /// Returns when the file has all that was saved.
     func awaitWrites() async {
         await withCheckedContinuation { continuation in writer.async { continuation.resume() } }
+    }
+
+    private func put(_ position: Position) {
+        positions = positions.filter { $0.content != position.content } + [position]
+        hasChanges = true
+        // However long a list is, it evicts no title that the viewer has played or downloaded.
+        var alike = positions.filter { $0.isOpened == position.isOpened }
+        if !position.isOpened {
+            alike.sort { ($0.positionMs.signum(), $0.timeMs) < ($1.positionMs.signum(), $1.timeMs) }
+        }
+        if alike.count > Limit.positions { forget(alike[0].content) }
+    }
+
+    /// Returns the title's timelines that have unsent progress or commands.
+    private func withProgress(_ content: String) -> [Timeline] {
+        timelines.filter { $0.content == content && $0.isWorthKeeping }
     }
 
     private func insert(_ timeline: Timeline) {
@@ -919,7 +1031,8 @@ private final class Nodes {
 
         /// The error of the request is that of each of its items.
         func results(count: Int) -> [ItemResult] {
-            Array(repeating: ItemResult(token: problem.token, problem: problem, ignored: nil), count: count)
+            let result = ItemResult(token: problem.token, anchorMs: problem.anchorMs, problem: problem)
+            return Array(repeating: result, count: count)
         }
     }
 
@@ -1071,36 +1184,67 @@ private func exchange(_ address: String, bearer: String? = nil, body: (any Encod
 
 // MARK: - Messages
 
-private struct OpenedSession: Decodable {
-    struct Unreachable: Decodable {
-        let region: String
-    }
+private struct Unreachable: Decodable {
+    let region: String
+}
 
+/// A response that says why it could lack recent writes.
+private protocol Warnings {
+    var stale: Bool? { get }
+    var unreachable: [Unreachable]? { get }
+}
+
+extension Warnings {
+    fileprivate var isCurrent: Bool { stale != true && unreachable == nil }
+}
+
+private struct OpenedSession: Decodable, Warnings {
     let session: String
     let token: String
     let anchorMs: Int64
     let heartbeatIntervalMs: Int64
-    let resume: ResumePoint?
+    let resume: TitleBody?
     let version: String
+    let stale: Bool?
     let unreachable: [Unreachable]?
 }
 
-private struct ResumePoint: Decodable {
+/// A resume point, or a title in a list.
+private struct TitleBody: Decodable {
+    let content: String
     let session: String?
     let positionMs: Int64?
     let resumePositionMs: Int64
+    let durationMs: Int64?
+    let watched: Bool
+    let completed: Bool
+    let dismissed: Bool
+    let timeMs: Int64?
+    let series: String?
+    let next: String?
+    let follows: String?
     let state: String?
+
+    /// Whether `timeMs` is that of a position or mark, and not of a dismissal, another episode or a false start.
+    var isDatedByProgress: Bool {
+        (completed || positionMs ?? 0 >= Limit.countsFromMs) && !dismissed && follows == nil
+    }
 }
 
-private struct TitleList: Decodable {
-    let titles: [Playmark.Title]
+private struct TitleList: Decodable, Warnings {
+    let titles: [TitleBody]
+    let upNext: TitleBody?  // of a series
+    let stale: Bool?
+    let unreachable: [Unreachable]?
 }
 
 /// The result of a heartbeat or a command.
 private struct ItemResult: Decodable {
     let token: String?
+    let anchorMs: Int64?
     let problem: Problem?
-    let ignored: [String: String]?
+    var ignored: [String: String]?
+    var resume: TitleBody?  // if another session has won
 }
 
 private struct HeartbeatResults: Decodable {
@@ -1133,6 +1277,7 @@ private struct SyncRequest: Encodable {
 private struct SyncResult: Decodable {
     struct Session: Decodable {
         let token: String?
+        let anchorMs: Int64?
     }
 
     let nowMs: Int64
@@ -1144,6 +1289,7 @@ private struct Problem: Decodable {
     let status: Int
     let detail: String?
     let token: String?  // a renewed one, in the error of a single heartbeat
+    let anchorMs: Int64?
 }
 
 // MARK: - Helpers

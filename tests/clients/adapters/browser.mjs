@@ -43,7 +43,7 @@ export function installBrowser(folder) {
 
 /** As much of IndexedDB as the SDK needs, in a file. */
 function fileDatabase(file) {
-  const stores = existsSync(file) ? JSON.parse(readFileSync(file, "utf8")) : { samples: {}, device: {} };
+  const stores = existsSync(file) ? JSON.parse(readFileSync(file, "utf8")) : { samples: {}, positions: {}, device: {} };
   const save = () => {
     writeFileSync(`${file}.new`, JSON.stringify(stores));
     renameSync(`${file}.new`, file);

@@ -155,7 +155,8 @@ impl Browser {
         let script = format!(
             "const [done] = arguments;
              indexedDB.open('playmark').onsuccess = ({{ target: {{ result: database }} }}) => {{
-               const request = database.transaction('{store}').objectStore('{store}').{method}();
+               const transaction = database.transaction([...database.objectStoreNames]);
+               const request = transaction.objectStore('{store}').{method}();
                request.onsuccess = () => done(request.result);
                database.close();
              }};"

@@ -27,7 +27,8 @@ async fn title_without_a_position_has_a_resume_point_with_an_etag() {
     let fields = point.as_object_mut().unwrap();
     let token = fields.remove("token");
     let anchor_ms = fields.remove("anchor_ms");
-    assert!(fields.remove("version").is_some_and(|version| version.is_string()));
+    // Clients tell by the zeros that the node knows nothing of the title.
+    assert_eq!(fields.remove("version"), Some(json!("0".repeat(44))));
     assert!(token.is_some_and(|token| token.is_string()) && anchor_ms.is_some_and(|ms| ms.is_u64()));
     let expected = json!({
         "profile": "ada", "content": "metropolis", "position_ms": null, "resume_position_ms": 0,

@@ -3,35 +3,38 @@ import { sampleKey } from "./sample.js";
 /** Time between two writes while a title plays, because televisions have the database in flash memory. */
 export const SAVE_INTERVAL_MS = 5_000;
 /** Increase it if the fields of samples change. An upgrade discards all stored data. */
-const SCHEMA_VERSION = 3;
+const SCHEMA_VERSION = 4;
 
-/** Stores samples and device data in IndexedDB, if the browser has it. */
+const STORES = ["samples", "positions", "device"];
+
+/** Stores samples, local positions and device data in IndexedDB, if the browser has it. */
 export class Database {
   #connection = null;
 
-  /** Opens the database. Returns all stored `samples`, and the `values` of these keys by key. */
+  /** Opens the database. Returns all stored `samples` and `positions`, and the `values` of these keys by key. */
   async open(name, keys) {
     const opening = indexedDB.open(name, SCHEMA_VERSION);
     opening.onupgradeneeded = () => {
       const database = opening.result;
       for (const store of Array.from(database.objectStoreNames)) database.deleteObjectStore(store);
-      for (const store of ["samples", "device"]) database.createObjectStore(store);
+      for (const store of STORES) database.createObjectStore(store);
     };
     const connection = await resultOf(opening);
     // An open connection would block the upgrade by a newer SDK in another tab.
     connection.onversionchange = () => connection.close();
     this.#connection = connection;
 
-    const transaction = connection.transaction(["samples", "device"]);
+    const transaction = connection.transaction(STORES);
     // All requests start before the first `await`, during which the transaction may end.
-    const samplesRequest = transaction.objectStore("samples").getAll();
+    const readAll = (store) => resultOf(transaction.objectStore(store).getAll());
+    const reads = [readAll("samples"), readAll("positions")];
     const values = new Map();
     const valueReads = keys.map(async (key) => {
       values.set(key, await resultOf(transaction.objectStore("device").get(key)));
     });
     commit(transaction);
-    const [samples] = await Promise.all([resultOf(samplesRequest), ...valueReads]);
-    return { samples, values };
+    const [samples, positions] = await Promise.all([...reads, ...valueReads]);
+    return { samples, positions, values };
   }
 
   /** Closes the database, once the writes so far are done. */
@@ -46,6 +49,16 @@ export class Database {
       for (const sample of changed) {
         if (queued.includes(sample)) store.put(sample, sampleKey(sample));
         else store.delete(sampleKey(sample));
+      }
+    });
+  }
+
+  /** Stores the entry of each changed key, or deletes it if there is none, in one transaction. */
+  updatePositions(keys, entries) {
+    this.#write("positions", (store) => {
+      for (const key of keys) {
+        if (entries.has(key)) store.put(entries.get(key), key);
+        else store.delete(key);
       }
     });
   }

@@ -177,6 +177,7 @@ async function fetchJson(url, request, timeout_ms) {
       status,
       body: text ? JSON.parse(text) : {},
       isWrite: headers.has("playmark-durability"),
+      isCutOff: headers.has("playmark-unreachable"),
       cell: headers.get("playmark-cell"),
       interval_ms: header("playmark-heartbeat-interval-ms"),
       retry_after_ms: Math.min(RETRY_AFTER_MAX_MS, header("retry-after") * 1_000),

@@ -2,11 +2,13 @@ import { monotonicNow, readClocks, wallNow, withTimeout } from "./clock.js";
 import { Database } from "./database.js";
 import { Loop } from "./loop.js";
 import { Nodes, isTransient } from "./nodes.js";
-import { LocalPositions, POSITIONS_KEY } from "./positions.js";
+import { LocalPositions } from "./positions.js";
 import { Queue } from "./queue.js";
 import {
   SAMPLE_INTERVAL_MS,
   UNPLAYED,
+  isEngaged,
+  isProgress,
   isRestored,
   toCommand,
   toHeartbeat,
@@ -54,7 +56,7 @@ export class Outbox {
   #sent_ms = 0; // start of the current interval, by the monotonic clock
   #seeked_ms = -Infinity; // time of the latest seek, by the same clock
 
-  /** `context` has a `profile`, a `credential`, the page's `sessions`, and `emit` for events. */
+  /** `context` has a `profile`, a `credential`, the page's `sessions` and `questions`, and `emit` for events. */
   constructor(context, urls) {
     this.#context = context;
     this.nodes = new Nodes(urls);
@@ -82,13 +84,13 @@ export class Outbox {
   }
 
   async #load(databaseName) {
-    const keys = [SERVER_TIME_KEY, POSITIONS_KEY, this.#cursorKey];
-    const { samples, values } = await this.#database.open(databaseName, keys);
+    const keys = [SERVER_TIME_KEY, this.#cursorKey];
+    const { samples, positions, values } = await this.#database.open(databaseName, keys);
     // If loading was slow, a response may already have brought newer values.
     const stored_time_ms = values.get(SERVER_TIME_KEY);
     if (stored_time_ms > this.#last_server_time_ms) this.#last_server_time_ms = stored_time_ms;
     this.#cursor ??= values.get(this.#cursorKey) ?? null;
-    this.#positions.restore(values.get(POSITIONS_KEY) ?? []);
+    this.#positions.restore(positions);
     this.#queue.restore(samples);
   }
 
@@ -113,19 +115,34 @@ export class Outbox {
 
   /** Where this device has last seen a title, also if nodes know that. Otherwise `undefined`. */
   localPosition(content) {
-    const point = this.#positions.find(this.#context.profile, content);
-    // The unsent samples have further fields, such as `state`.
+    const point = this.#positions.find({ profile: this.#context.profile, content });
+    // The unsent samples have further fields, such as `duration_ms`.
     return point && { ...this.position(content), ...point };
   }
 
-  /** Makes a node's resume point the local position of the title in `request`. */
-  rememberPosition(request, point) {
-    this.#positions.addResumePoint(request, point);
+  /** Updates the local positions of these titles from a response, whose `body` may warn that it is out of date. */
+  learn(titles, { stale, unreachable }, isOpened) {
+    const { profile } = this.#context;
+    for (const title of titles.map((each) => ({ ...each, profile }))) {
+      if (!this.#hasUnsentProgress(title)) this.#positions.learn(title, !stale && !unreachable, isOpened);
+    }
+    this.#positions.save();
   }
 
-  /** Updates the local position of a sample's title. */
-  rememberSample(sample) {
-    this.#positions.addSample(sample);
+  #hasUnsentProgress({ profile, content }) {
+    const held = [...this.#context.questions].map((question) => question.heldSamples(content));
+    const unsent = this.#queue.ofTitle(profile, content).concat(...held);
+    return unsent.some((sample) => sample.command || isEngaged(sample));
+  }
+
+  /** Updates the local position of a sample's title. `state` is the page's text, if it may have changed. */
+  rememberSample(sample, state, isRepeated) {
+    this.#positions.addSample(sample, state, isRepeated);
+  }
+
+  /** Updates only the `state` in the local position of a title. */
+  rememberState(title, state) {
+    this.#positions.remember(title, undefined, state);
   }
 
   /** Creates a timeline that starts now, without a token. */
@@ -150,7 +167,7 @@ export class Outbox {
   }
 
   /** Reads the resume points of titles, in order: `null` if there is none, `undefined` if that is unknown. */
-  async readPositions(contents) {
+  async readPositions(contents, isOpened) {
     await this.#ready;
     const isPending = (content) => this.#queue.ofTitle(this.#context.profile, content).length;
     if (contents.some(isPending)) await this.send();
@@ -162,6 +179,7 @@ export class Outbox {
       if (!body) continue;
       for (const content of request.contents) points.set(content, null);
       for (const point of body.resume_points) points.set(point.content, withWarning(point, body));
+      this.learn(request.contents.map((content) => points.get(content) ?? { content, ...UNPLAYED }), body, isOpened);
     }
     return contents.map((content) => this.position(content) ?? points.get(content));
   }
@@ -194,7 +212,9 @@ export class Outbox {
   async #readTitles(resource) {
     await this.#ready;
     if (this.pending) await this.send();
-    return this.#bodyOf(await this.#requestAuthorized(`${this.#profilePath}/${resource}`, undefined, "titles"));
+    const body = this.#bodyOf(await this.#requestAuthorized(`${this.#profilePath}/${resource}`, undefined, "titles"));
+    if (body) this.learn(body.titles, body);
+    return body;
   }
 
   /** Returns the body of a response. After an error, emits a `problem` and returns `undefined`. */
@@ -219,7 +239,7 @@ export class Outbox {
   /** Queues a sample or a command. Sends it immediately, unless the title plays or the viewer drags. */
   add(sample) {
     this.#queue.add(sample);
-    if (sample.command?.watched) this.#positions.addResumePoint(sample, UNPLAYED);
+    if (sample.command?.watched) this.#positions.remember(sample, 0);
     const now_ms = monotonicNow();
     const loop = sample.token ? this.#heartbeats : this.#commands;
     if (sample.event === "playing") {
@@ -266,9 +286,13 @@ export class Outbox {
     if (!this.#context.changes || this.#isFetchingChanges) return;
     this.#isFetchingChanges = true;
     await this.#ready;
-    const body = this.#bodyOf(await this.#sync(() => ({ cursor: this.#cursor ?? "now" }), "cursor"));
+    const response = await this.#sync(() => ({ cursor: this.#cursor ?? "now" }), "cursor");
+    const body = this.#bodyOf(response);
     if (body) {
-      for (const title of body.changes ?? []) this.#context.emit("changed", title);
+      const { changes = [], stale } = body;
+      // Without `whole_profile`. Only a header of this response names the unreachable regions.
+      this.learn(changes.filter((change) => change.content), { stale, unreachable: response.isCutOff });
+      for (const title of changes) this.#context.emit("changed", title);
       this.#cursor = body.cursor;
       this.#database.putValue(this.#cursorKey, this.#cursor);
     }
@@ -314,11 +338,11 @@ export class Outbox {
   }
 
   /** Handles the result of a request for the token of a timeline. */
-  #handleToken(samples, { token, problem }) {
+  #handleToken(samples, { token, anchor_ms, problem }) {
     if (token) {
-      for (const sample of samples) sample.hasDerivedToken = true;
+      for (const sample of samples) Object.assign(sample, { hasDerivedToken: true, last_server_time_ms: anchor_ms });
       this.#queue.setToken(samples, token);
-      for (const session of this.#context.sessions) session.handleDerivedToken(samples[0], token);
+      for (const session of this.#context.sessions) session.handleDerivedToken(samples[0]);
       return;
     }
     this.#emitProblem(problem);
@@ -390,6 +414,16 @@ export class Outbox {
       this.#commands.schedule(0);
     }
     this.#queue.remove(sent);
+    samples.forEach((sample, index) => {
+      if (sample.incognito) return;
+      const { problem, resume } = results[index] ?? {};
+      const isErased = problem?.status === 410 && !this.#hasUnsentProgress(sample);
+      if (!problem || isErased) this.#positions.settle(sample, isErased);
+      // Another session has won. Unless our sample counts, the time in its resume point may be ours.
+      if (resume && isProgress(sample) && !this.#hasUnsentProgress(resume)) this.#positions.learn(resume, false);
+    });
+    // While a title plays, its next sample saves the positions.
+    if (sent.some((sample) => sample.event !== "playing" || isRestored(sample))) this.#positions.save();
     if (sent.length) this.#context.emit("sent", { count: sent.length, samples: sent.map(toSentSample) });
     return sent.length + withRejectedToken.length === samples.length;
   }

@@ -115,7 +115,7 @@ export class Playmark extends Emitter {
 
   /** The resume point of a title: `null` if there is none, `undefined` if that is unknown. */
   async position(content) {
-    const [point] = await this.positions([content]);
+    const [point] = await this.#outbox.readPositions([content], true); // as if opened, for downloads
     return point;
   }
 

@@ -1,16 +1,20 @@
 import { monotonicNow } from "./clock.js";
 import { SAVE_INTERVAL_MS } from "./database.js";
-import { UNPLAYED, counts, isEnd, isEngaged, mayBeLastScene } from "./sample.js";
+import { COUNTS_FROM_MS, UNPLAYED, counts, isEnd, isEngaged, isProgress, mayBeLastScene } from "./sample.js";
 
-/** Key of the local positions in the database. */
-export const POSITIONS_KEY = "positions";
-/** Number of titles that resume without a node. The device forgets the oldest. */
+/** Number of opened titles that resume without a node. The device keeps as many that it has only seen in lists. */
 const POSITIONS_MAX = 100;
 
-/** The latest position of each recent title. A title starts there if no node answers. */
+/**
+ * The latest position of each recent title. A title starts there if no node answers. An entry has these fields:
+ *
+ *   profile, content, position_ms, state
+ *   time_ms   the latest event time that a node has confirmed. Unsent progress is later
+ *   opened    greater for a title that the page has opened or marked more recently, and 0 if it never has
+ */
 export class LocalPositions {
-  #titles = []; // the oldest first
-  #hasChanges = false; // whether any changes are not in the database yet
+  #entries = new Map();
+  #unsaved = new Set(); // keys. Only these are written, because other tabs may know more about the rest
   #saved_ms = -Infinity; // by the monotonic clock
   #database;
 
@@ -18,48 +22,93 @@ export class LocalPositions {
     this.#database = database;
   }
 
-  /** The resume point of a title, or `undefined` if it starts at its beginning. */
-  find(profile, content) {
-    const title = this.#titles.find((each) => isSameTitle(each, { profile, content }));
-    if (!title?.position_ms) return undefined;
-    return { ...UNPLAYED, ...title, resume_position_ms: title.position_ms, local: true };
+  /** The resume point of a title, if the device knows one. */
+  find(title) {
+    const entry = this.#entries.get(keyOf(title));
+    if (!entry) return undefined;
+    const { position_ms, state, time_ms } = entry;
+    return { ...UNPLAYED, ...title, position_ms, resume_position_ms: position_ms, state, time_ms, local: true };
   }
 
-  /** Stores where a resume point starts the title. */
-  addResumePoint(title, point) {
-    this.#set(title, point.resume_position_ms);
-    this.save();
+  /** Stores this device's progress. As at the nodes, `undefined` keeps the state, and "" clears it. */
+  remember(title, position_ms, state) {
+    const known = this.#get(title);
+    const changes = { position_ms: position_ms ?? known.position_ms, state: (state ?? known.state) || undefined };
+    this.#set(title, changes, true);
   }
 
-  /** Stores the position of a sample, if it would replace the resume point at a node. */
-  addSample(sample) {
-    if (!isEngaged(sample) || !counts(sample)) return;
-    this.#set(sample, isEnd(sample) && !mayBeLastScene(sample) ? 0 : sample.position_ms);
+  /** Stores what a node would store of a sample. A repeated one brings no new position. */
+  addSample(sample, state, isRepeated) {
+    if (!isEngaged(sample)) return;
+    const startsOver = isEnd(sample) && !mayBeLastScene(sample);
+    if (counts(sample) && !isRepeated) this.remember(sample, startsOver ? 0 : sample.position_ms, state);
+    else if (state !== undefined) this.remember(sample, undefined, state);
     const isOneOfMany = sample.event === "playing" || sample.event === "seeked";
     if (!isOneOfMany || monotonicNow() - this.#saved_ms >= SAVE_INTERVAL_MS) this.save();
   }
 
-  /** Adds the positions of earlier pages. */
-  restore(stored) {
-    const older = stored.filter((title) => !this.#titles.some((each) => isSameTitle(each, title)));
-    this.#titles = [...older, ...this.#titles].slice(-POSITIONS_MAX);
+  /** Stores what a node says of a title, unless the device knows something later. */
+  learn(title, isCurrent, isOpened) {
+    const { position_ms, resume_position_ms, completed, state } = title;
+    if (position_ms === null && !completed) {
+      if (isCurrent) this.#delete(keyOf(title)); // a region that is cut off may just not have heard of it
+      return;
+    }
+    // A dismissal, the previous episode or a false start can make an old position look recent.
+    const isDatedByProgress = (completed || position_ms >= COUNTS_FROM_MS) && !title.dismissed && !title.follows;
+    const time_ms = isCurrent || isDatedByProgress ? title.time_ms : 0;
+    if (time_ms < this.#get(title).time_ms) return;
+    this.#set(title, { position_ms: resume_position_ms, state, time_ms }, isOpened);
   }
 
-  /** Writes all changes to the database. */
+  /** Gives the local position the event time of a sent sample or mark, or drops it if the viewer has erased that. */
+  settle(sample, isErased) {
+    const time_ms = sample.last_server_time_ms + sample.elapsed_ms;
+    const isLatest = time_ms >= this.#entries.get(keyOf(sample))?.time_ms;
+    if (!isLatest || !isProgress(sample)) return;
+    if (isErased) this.#delete(keyOf(sample));
+    else this.#set(sample, { time_ms });
+  }
+
+  /** Adds the positions of earlier pages. If loading was slow, this page may already know more. */
+  restore(stored) {
+    for (const entry of stored) {
+      const known = this.#get(entry);
+      if (!known.opened && entry.time_ms >= known.time_ms) this.#entries.set(keyOf(entry), entry);
+    }
+  }
+
+  /** Drops what exceeds the limits, and writes all changes to the database. */
   save() {
-    if (!this.#hasChanges) return;
-    this.#database.putValue(POSITIONS_KEY, this.#titles);
-    this.#hasChanges = false;
+    if (!this.#unsaved.size) return;
+    const byValue = (a, b) => b.opened - a.opened || !a.position_ms - !b.position_ms || b.time_ms - a.time_ms;
+    const entries = [...this.#entries.values()].sort(byValue);
+    // However long a list is, it evicts no title that the viewer has played or downloaded.
+    for (const isListed of [false, true]) {
+      const alike = entries.filter((entry) => !entry.opened === isListed);
+      for (const entry of alike.slice(POSITIONS_MAX)) this.#delete(keyOf(entry));
+    }
+    this.#database.updatePositions(this.#unsaved, this.#entries);
+    this.#unsaved.clear();
     this.#saved_ms = monotonicNow();
   }
 
-  #set({ profile, content, incognito }, position_ms) {
-    if (incognito) return;
-    const title = { profile, content, position_ms };
-    const others = this.#titles.filter((each) => !isSameTitle(each, title));
-    this.#titles = [...others, title].slice(-POSITIONS_MAX);
-    this.#hasChanges = true;
+  #get({ profile, content }) {
+    const unknown = { profile, content, position_ms: 0, time_ms: 0, opened: 0 };
+    return this.#entries.get(keyOf(unknown)) ?? unknown;
+  }
+
+  #set(title, changes, isOpened) {
+    if (title.incognito) return;
+    const entry = { ...this.#get(title), ...changes };
+    if (isOpened) entry.opened = 1 + Math.max(0, ...[...this.#entries.values()].map((each) => each.opened));
+    this.#entries.set(keyOf(title), entry);
+    this.#unsaved.add(keyOf(title));
+  }
+
+  #delete(key) {
+    if (this.#entries.delete(key)) this.#unsaved.add(key);
   }
 }
 
-const isSameTitle = (a, b) => a.profile === b.profile && a.content === b.content;
+const keyOf = ({ profile, content }) => JSON.stringify([profile, content]);

@@ -68,6 +68,11 @@ export class Question {
     return this.#samples.length;
   }
 
+  /** The samples of a title that wait. */
+  heldSamples(content) {
+    return this.#request.content === content ? this.#samples : [];
+  }
+
   /** Queues a sample. Before the first answer, it waits in memory: a later page could not tell if it is wrong. */
   addSample(sample) {
     this.#played_ms ??= sample.played_ms;

@@ -4,7 +4,7 @@
 // to a node. A sample is a plain object, so that IndexedDB can store it, with these fields:
 //
 //   title     profile, content, device, series, updatedSeries, incognito, row, next
-//   timeline  session, token, monotonic_start_ms, wall_start_ms, last_server_time_ms
+//   timeline  session, token, monotonic_start_ms, wall_start_ms, last_server_time_ms (with a token, its anchor)
 //   moment    seq, elapsed_ms (since the timeline started), taken_at_ms (by the wall clock)
 //   player    position_ms, duration_ms, credits_ms, live, rate, event, played_ms, deliberate, state
 //   delivery  isRetry, hasDerivedToken
@@ -21,7 +21,7 @@ export const ENGAGED_MS = 3_000;
 /** Share of its length from which a title is completed. It is the default of nodes. */
 export const COMPLETED_SHARE = 0.95;
 /** An earlier position replaces no later one, unless the viewer seeked there. */
-const COUNTS_FROM_MS = 90_000;
+export const COUNTS_FROM_MS = 90_000;
 /** A title with more than this time left is not completed. */
 const CREDITS_MAX_MS = 600_000;
 /** With less time left, even an uncertain end starts over. */
@@ -56,6 +56,9 @@ export const isEngaged = (sample) => sample.deliberate || sample.played_ms >= EN
 
 /** Whether the position of a stored sample replaces any earlier one. */
 export const counts = (sample) => sample.deliberate || sample.position_ms >= COUNTS_FROM_MS || isEnd(sample);
+
+/** Whether a sample or a command replaces the resume point at a node. */
+export const isProgress = (sample) => (sample.command ? sample.command.watched : isEngaged(sample) && counts(sample));
 
 /** Whether a sample has reached the credits, or else the last part of the length. */
 export function isEnd({ position_ms, duration_ms, credits_ms, live, event }) {

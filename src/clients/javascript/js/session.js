@@ -226,11 +226,12 @@ export class Session extends Emitter {
   }
 
   /** Handles a token that a node derived for samples without one. */
-  handleDerivedToken(sample, token) {
+  handleDerivedToken(sample) {
     if (!this.#isOffline(sample)) return;
+    const grant = { token: sample.token, last_server_time_ms: sample.last_server_time_ms };
     // Store the token in the last sample, or each resend would have to request it again.
-    if (this.#lastSample && this.#isOffline(this.#lastSample)) this.#lastSample = { ...this.#lastSample, token };
-    this.#timeline = { ...this.#timeline, token };
+    if (this.#lastSample && this.#isOffline(this.#lastSample)) this.#lastSample = { ...this.#lastSample, ...grant };
+    this.#timeline = { ...this.#timeline, ...grant };
     if (!this.#ids.has(this.#id)) this.#emit("opened", { session: this.#id, resume: null });
     this.#ids.add(this.#id);
   }
@@ -318,10 +319,16 @@ export class Session extends Emitter {
   #handleAnswer(asked, { body, start, isFromRegion }) {
     const { profile, content } = this.#request;
     const point = body.resume ?? { profile, content, ...UNPLAYED };
-    const isLater = body.version > this.#version;
+    asked.known_ms ??= this.#outbox.localPosition(content)?.time_ms ?? 0; // until an answer has taken over
+    // A region that is cut off may know less than this device, or nothing. Its version is then all zeros.
+    const time_ms = /[^0]/.test(body.version) ? point.time_ms : 0;
+    const isOutdated = (isFromRegion || body.stale || body.unreachable) && time_ms < asked.known_ms;
+    const isLater = body.version > this.#version && !isOutdated;
     if (isLater) {
       this.#version = body.version;
       this.#storedState = point.state;
+      // Also if the viewer has chosen another position.
+      if (this.#state === undefined && point.state) this.#outbox.rememberState(this.#request, point.state);
     }
     // The position of this player would only move it back.
     const isNews = isLater && asked.question.isOpen && !this.#ids.has(point.session);
@@ -330,8 +337,11 @@ export class Session extends Emitter {
     const target_ms = hasPosition ? point.resume_position_ms : asked.home_ms;
     const isElsewhere = isNews && Math.abs(target_ms - (asked.place_ms ?? 0)) > MOVE_MIN_MS;
     if (isElsewhere) asked.question.dropSamples();
-    if (isNews && !asked.question.pending) this.#outbox.rememberPosition(this.#request, point);
+    if (isNews) asked.known_ms = 0;
+    // If another region's answer is later than the first and has no position, the viewer has erased the title.
+    if (isNews) this.#learn(point, isFromRegion ? {} : body);
     if (this.#isDetached) return asked.question.close();
+    if (isOutdated) this.#offerLocalPosition(asked);
 
     const hadTimeline = Boolean(this.#timeline);
     this.#playhead.stored_duration_ms ??= point.duration_ms;
@@ -348,7 +358,13 @@ export class Session extends Emitter {
     if (!hadTimeline) this.#sampleEarlySeek();
   }
 
+  #learn(point, warnings) {
+    const { content, incognito } = this.#request;
+    if (!incognito) this.#outbox.learn([{ content, ...point }], warnings, true);
+  }
+
   #handleFailure(asked, { status, body }, maySucceedLater) {
+    if (status === 410) this.#learn(UNPLAYED, {});
     if (this.#isDetached) return;
     this.#context.emit("problem", { kind: "no-session", status, detail: body?.detail });
     if (status === 410) this.#timeline = null; // the profile is closed: nothing more to report
@@ -359,12 +375,15 @@ export class Session extends Emitter {
     this.#sampleEarlySeek();
   }
 
-  /** Starts the film where this device has last seen it, because no node has answered. */
+  /** Starts the film with what this device knows, because no node has answered, or one that knows less. */
   #offerLocalPosition(asked) {
     // Once there are samples, the local position may be one of them.
-    if (!asked.question.isOpen || asked.place_ms !== null || this.#seq > 0) return;
-    const point = this.#outbox.localPosition(this.#request.content);
-    if (point) this.#offerResume(asked, { ...point, cause: asked.cause });
+    const point = asked.place_ms === null && this.#seq === 0 && this.#outbox.localPosition(this.#request.content);
+    if (!point) return;
+    this.#storedState ??= point.state;
+    this.#id ??= randomUuid();
+    this.#emit("opened", { session: this.#id, resume: point }); // pages restore their state on this event
+    if (asked.question.isOpen && point.position_ms) this.#offerResume(asked, { ...point, cause: asked.cause });
   }
 
   /** Offers a resume point. The player seeks there unless the page prevents it. */
@@ -451,10 +470,10 @@ export class Session extends Emitter {
    * yesterday must not override what the viewer has watched on another device since.
    */
   #repeat(event, changes) {
-    if (this.#lastSample) this.#add({ ...this.#lastSample, ...changes, event });
+    if (this.#lastSample) this.#add({ ...this.#lastSample, ...changes, event }, !changes);
   }
 
-  #add(sample) {
+  #add(sample, isRepeated) {
     if (sample.incognito && !sample.token) return; // a token requested later would not be incognito
     const { played_ms, deliberate } = this.#playhead;
     // Nodes keep the state of a session, so only the first sample after a change carries it.
@@ -475,7 +494,7 @@ export class Session extends Emitter {
       state,
       taken_at_ms: wallNow(),
     };
-    this.#outbox.rememberSample(this.#lastSample);
+    this.#outbox.rememberSample(this.#lastSample, isRepeated ? state : this.#state, isRepeated);
     this.#question.addSample(this.#lastSample);
   }
 
