@@ -116,6 +116,25 @@ async fn film_resumes_from_samples_that_no_node_has() {
     }
 }
 
+#[tokio::test]
+async fn download_starts_where_the_home_screen_showed_it() {
+    let player = TestPlayer::start().await;
+    let TestPlayer { browser, site, node, .. } = &player;
+    let mut heartbeat = session_heartbeat(&node.open_session("film").await, 1, 100_000, "stopped");
+    heartbeat["state"] = json!("audio=de");
+    node.store_heartbeat(&heartbeat).await;
+    browser.open(&player.idle_page()).await;
+    browser.wait_until("window.playmark").await;
+    browser.evaluate("void playmark.continueWatching().then((cards) => (window.cards = cards))").await;
+    browser.wait_until("window.cards?.length").await;
+    browser.wait_for_database_writes().await;
+
+    site.set_mode(ProxyMode::DropRequests);
+    browser.open(&player.page()).await;
+    browser.wait_until("window.session && !video.seeking && Math.abs(video.currentTime - 100) < 0.1").await;
+    assert_eq!(browser.evaluate("session.state").await, "audio=de");
+}
+
 /// Leaves for another page of the site. WebKit keeps the old page's transactions open in its cache.
 async fn leave_for_another_page(player: &TestPlayer) {
     let browser = &player.browser;

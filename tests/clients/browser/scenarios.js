@@ -648,6 +648,111 @@ const scenarios = {
     }
   },
 
+  async everyReadUpdatesTheLocalPosition(page) {
+    const reads = [
+      (playmark) => playmark.position(page.content),
+      (playmark) => playmark.continueWatching(),
+      (playmark) => playmark.series("show"),
+    ];
+    for (const [index, read] of reads.entries()) {
+      const position_ms = 95_000 + 5_000 * index;
+      await page.request("PUT", `resume-points/${page.content}`, { position_ms, series: "show" });
+      await read(page.playmark);
+      await expectLocalPosition(page.profile, position_ms);
+    }
+    await page.request("DELETE", `titles/${page.content}`);
+    await page.playmark.continueWatching();
+    await expectLocalPosition(page.profile, 105_000);
+    await page.playmark.position(page.content);
+    await expectLocalPosition(page.profile, undefined);
+  },
+
+  async listsEvictNoPreparedDownload(page) {
+    await page.store(100_000);
+    await page.playmark.position(page.content);
+    const contents = Array.from({ length: 100 }, (_, number) => `episode-${number}`);
+    await Promise.all(contents.map((each) => page.request("PUT", `resume-points/${each}`, { position_ms: 100_000 })));
+    await page.playmark.positions(contents);
+    await expectLocalPosition(page.profile, 100_000);
+  },
+
+  async changesUpdateTheLocalPosition(page) {
+    const { playmark } = new Page(page.profile, { changes: true });
+    let count = 0;
+    playmark.addEventListener("changed", () => (count += 1));
+    async function catchUpAfter(change) {
+      const before = count;
+      await until("a change arrives", async () => {
+        await change(); // again, if it came before the first cursor
+        dispatchEvent(new Event("online"));
+        return count > before;
+      });
+    }
+    await catchUpAfter(() => page.store(40_000));
+    await expectLocalPosition(page.profile, 40_000);
+    await until("the erasure arrives", async () => {
+      await catchUpAfter(() => page.request("DELETE", `titles/${page.content}`));
+      return (await localPosition(page.profile)) === undefined;
+    });
+    await playmark.close();
+  },
+
+  async tabKeepsThePositionsOfOtherTabs(page) {
+    await page.playmark.continueWatching(); // has loaded its database
+    const other = new Page(page.profile);
+    await other.open(FILM);
+    await other.seek(40);
+    other.removeVideo();
+    await other.playmark.close();
+    await page.request("PUT", "resume-points/second", { position_ms: 100_000 });
+    await page.playmark.position("second");
+    await expectLocalPosition(page.profile, 40_000);
+  },
+
+  async incognitoSessionLeavesNoLocalPosition(page) {
+    await page.store(20_000);
+    await page.open(FILM, { incognito: true, state: "audio=de" });
+    await page.arriveAt(20);
+    await page.seek(40);
+    page.removeVideo();
+    await page.sendAll();
+    await expectLocalPosition(page.profile, undefined);
+  },
+
+  async signingOutDeletesTheLocalPositions(page) {
+    await page.store(40_000);
+    await page.playmark.position(page.content);
+    await expectLocalPosition(page.profile, 40_000);
+    await page.playmark.close();
+    indexedDB.deleteDatabase(page.profile);
+    await expectLocalPosition(page.profile, undefined);
+  },
+
+  async guideLeadsBackAfterAJump(page) {
+    const { trackJumps, earlierPlace } = await import("/jumps-guide.js");
+    const url = silence(900);
+    await page.open(url, { live: false, state: '{"audio":"de"}' });
+    trackJumps(page.video, page.session, page.content);
+    await page.seek(300);
+    check(earlierPlace(page.session, page.content) === undefined, "nothing has played");
+    page.video.playbackRate = 16;
+    await page.playUntilSample((sample) => sample.position_ms > 365_000);
+    const place = page.video.currentTime;
+    await page.seek(place + 70);
+    check(earlierPlace(page.session, page.content) === undefined, "a skip is no jump");
+    // The slider moves on in small steps, and the viewer then looks for her scene in vain.
+    for (const position_s of [place + 140, place + 210, 100]) await page.seek(position_s);
+    await page.expect({ position_ms: 100_000 });
+
+    const other = new Page(page.profile);
+    await other.open(url, { live: false });
+    check(Math.abs(earlierPlace(other.session, page.content) - place) < 1, { place, state: other.session.state });
+    check(JSON.parse(other.session.state).audio === "de", other.session.state);
+    check(earlierPlace(other.session, "second") === undefined, "the next episode has no earlier place");
+    other.removeVideo();
+    await other.playmark.close();
+  },
+
   async episodeResumesInItsLastSceneAlsoWithoutANode(page) {
     // An episode of 48 minutes, with two left.
     const options = { next: "second", toTitleTime: (time) => time * 24, toStreamTime: (time) => time / 24 };
@@ -994,6 +1099,33 @@ const scenarios = {
   },
 };
 
+/** Where a new page of the profile starts the film without a node. */
+async function localPosition(profile) {
+  const page = new Page(profile);
+  page.network = "offline";
+  let position_ms;
+  page.attach().addEventListener("opened", ({ detail }) => (position_ms = detail.resume.resume_position_ms));
+  await until("the request for a session fails", () => page.problems.includes("no-session"));
+  page.removeVideo();
+  await page.playmark.close();
+  return position_ms;
+}
+
+async function expectLocalPosition(profile, expected_ms) {
+  const found_ms = await localPosition(profile);
+  check(found_ms === expected_ms, { found_ms, expected_ms });
+}
+
+/** The URL of a silent WAV file, with one byte per sample. */
+function silence(length_s) {
+  const rate = 8_000;
+  const size = rate * length_s;
+  const numbers = (...values) => new Uint32Array(values);
+  const format = numbers(16, 0x1_0001, rate, rate, 0x8_0001); // PCM, one channel, 8 bits
+  const parts = ["RIFF", numbers(size + 36), "WAVEfmt ", format, "data", numbers(size), new Uint8Array(size).fill(128)];
+  return URL.createObjectURL(new Blob(parts, { type: "audio/wav" }));
+}
+
 /** A page with a `Playmark` and a player. */
 class Page {
   content = "film";
@@ -1007,12 +1139,12 @@ class Page {
   #hls = null;
   #component = null;
 
-  constructor(profile) {
+  constructor(profile, options) {
     this.profile = profile;
     const server = `http://page-${pages.size}.invalid`;
     pages.set(server, this);
     const credential = () => this.credential();
-    this.playmark = new Playmark({ profile, servers: [server], database: profile, credential });
+    this.playmark = new Playmark({ profile, servers: [server], database: profile, credential, ...options });
     this.playmark.addEventListener("problem", ({ detail }) => this.problems.push(detail.kind));
     this.replaceVideo();
   }

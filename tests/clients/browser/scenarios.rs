@@ -62,6 +62,20 @@ async fn viewer_keeps_the_place_through_reloads_and_outages() {
 }
 
 #[tokio::test]
+async fn device_remembers_what_it_learns() {
+    tell(&[
+        "everyReadUpdatesTheLocalPosition",
+        "listsEvictNoPreparedDownload",
+        "changesUpdateTheLocalPosition",
+        "tabKeepsThePositionsOfOtherTabs",
+        "incognitoSessionLeavesNoLocalPosition",
+        "signingOutDeletesTheLocalPositions",
+        "guideLeadsBackAfterAJump",
+    ])
+    .await;
+}
+
+#[tokio::test]
 async fn only_the_viewer_starts_a_title_over() {
     tell(&[
         "attachAfterUnloadingStartsLikeANewSession",
@@ -138,7 +152,7 @@ async fn tell(scenarios: &[&str]) {
     }
 }
 
-/// The page, its script, the function in the Shows guide, and a film in which a browser cannot seek.
+/// The page, its script, the functions in the guides, and a film in which a browser cannot seek.
 pub(super) fn router() -> Router {
     let script = async || {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/browser/scenarios.js");
@@ -148,6 +162,11 @@ pub(super) fn router() -> Router {
         let code = pages::first_block(include_str!("../../../docs/guides/shows.md"), "js");
         ([(header::CONTENT_TYPE, "text/javascript")], code)
     };
+    let jumps = async || {
+        let blocks = pages::blocks(include_str!("../../../docs/guides/sdk.md"));
+        let recipe = blocks.into_iter().find(|block| block.code.contains("function trackJumps")).unwrap();
+        ([(header::CONTENT_TYPE, "text/javascript")], recipe.code)
+    };
     let film = async || {
         let file = std::fs::read(media().await.path().join("film.mp4")).unwrap();
         ([(header::CONTENT_TYPE, "video/mp4")], file)
@@ -156,5 +175,6 @@ pub(super) fn router() -> Router {
         .route("/scenarios", get(async || Html(PAGE)))
         .route("/scenarios.js", get(script))
         .route("/shows-guide.js", get(guide))
+        .route("/jumps-guide.js", get(jumps))
         .route("/film-without-ranges.mp4", get(film))
 }
