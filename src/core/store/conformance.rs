@@ -1,7 +1,7 @@
 //! The conformance suite: every store must behave like the in-memory store.
 //!
 //! Replicas are tested on [`MemoryStore`] and run on RocksDB. So [`check`] commits the same random
-//! batches to both, reopens the store, and compares all reads. Keys, versions and values are ones
+//! batches to both, interrupts the store, and compares all reads. Keys, versions and values are ones
 //! that stores are likely to get wrong.
 
 use std::{
@@ -13,8 +13,8 @@ use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use crate::{
     crdt::{
-        CONTENT_BYTES_MAX, Day, Dot, EntryKind, IndexEntry, Key, Now, Origin, PROFILE_BYTES_MAX, Register,
-        SHARDS, Slot, Span, Stamp, TitleId, VALUE_BYTES_MAX, Version, WallTime,
+        CONTENT_BYTES_MAX, Day, Dot, EntryKind, IndexEntry, Key, Now, Origin, PROFILE_BYTES_MAX, ProfileId,
+        Register, SHARDS, Slot, Span, Stamp, TitleId, VALUE_BYTES_MAX, Version, WallTime,
     },
     store::{Batch, CommitMode, MemoryStore, Read, Store, StoreError, TitleRegisters},
 };
@@ -25,17 +25,16 @@ pub const BATCHES_PER_SEED: usize = 200;
 /// Maximum number of changes of each kind in one batch.
 const CHANGES_MAX: usize = 12;
 
-/// Average number of batches between two reopenings, and between two syncs.
-const REOPEN_ONE_IN: u32 = 20;
+/// Average number of batches between two interruptions, and between two syncs.
+const INTERRUPT_ONE_IN: u32 = 10;
 
 /// Names of metadata.
 const METADATA: [&str; 5] = ["", "a", "ab", "a\0", "ä"];
 
-/// Commits random batches, sometimes reopens the store, and compares all reads with an in-memory
-/// store.
+/// Commits random batches, sometimes interrupts the store, and compares its reads with those of an in-memory store.
 ///
-/// `reopen` closes the store and opens it again. A store without files is returned unchanged. It can also cut
-/// the power of both, if they then lose the same batches.
+/// `interrupt` does anything that no read may notice, such as a flush, a restart or a crash. It can also cut the
+/// power of both stores, if they then lose the same batches. Everything that can be read is compared afterwards.
 ///
 /// # Panics
 /// Panics if the stores differ. The message contains the seed.
@@ -45,33 +44,41 @@ const METADATA: [&str; 5] = ["", "a", "ab", "a\0", "ä"];
 ///
 /// conformance::check(MemoryStore::default(), 1, |store, _| store);
 /// ```
-pub fn check<S: Store>(mut store: S, seed: u64, mut reopen: impl FnMut(S, &mut MemoryStore) -> S) {
+pub fn check<S: Store>(mut store: S, seed: u64, mut interrupt: impl FnMut(S, &mut MemoryStore) -> S) {
     let mut rng = SmallRng::seed_from_u64(seed);
     let titles = titles();
     let mut model = MemoryStore::default();
-    for step in 0..BATCHES_PER_SEED {
-        let batch = batch(&mut rng, &titles);
+    for step in 1..=BATCHES_PER_SEED {
+        let batch = batch(&mut rng, &titles, &model);
         let mode = if rng.random_ratio(1, 8) { CommitMode::Synced } else { CommitMode::Buffered };
         expect_ok(store.commit(&batch, mode));
         expect_ok(model.commit(&batch, mode));
-        if rng.random_ratio(1, REOPEN_ONE_IN) {
-            store = reopen(store, &mut model);
+        let is_interrupted = rng.random_ratio(1, INTERRUPT_ONE_IN) || step == BATCHES_PER_SEED;
+        if is_interrupted {
+            store = interrupt(store, &mut model);
         }
-        if rng.random_ratio(1, REOPEN_ONE_IN) {
+        if rng.random_ratio(1, INTERRUPT_ONE_IN) {
             expect_ok(store.sync());
             expect_ok(model.sync());
         }
         let stores =
             Stores { store: store.reader(), model: &model, context: format!("seed {seed}, step {step}") };
         stores.compare(&mut rng, &titles);
+        if is_interrupted {
+            stores.compare_lists(&titles);
+        }
     }
 }
 
-fn batch(rng: &mut SmallRng, titles: &[TitleId]) -> Batch {
+fn batch(rng: &mut SmallRng, titles: &[TitleId], model: &MemoryStore) -> Batch {
     // Any time, so that a cache flushes at any moment.
-    let mut batch = Batch { time: Now::at_ms(rng.random_range(0..60_000)).mono, ..Batch::default() };
+    let time = Now::at_ms(rng.random_range(0..60_000)).mono;
+    let mut batch = Batch { time, is_bulk: rng.random_ratio(1, 4), ..Batch::default() };
     if rng.random_ratio(1, 16) {
         return batch;
+    }
+    if rng.random() {
+        add_heartbeats(&mut batch, rng, titles, model);
     }
     for _ in 0..rng.random_range(0..=CHANGES_MAX) {
         let key = key(rng, titles);
@@ -96,6 +103,23 @@ fn batch(rng: &mut SmallRng, titles: &[TitleId]) -> Batch {
         batch.metadata.insert(pick(rng, &METADATA).into(), value);
     }
     batch
+}
+
+/// Replaces stored registers and logs them, as heartbeats do. A cache and its journal treat those specially.
+fn add_heartbeats(batch: &mut Batch, rng: &mut SmallRng, titles: &[TitleId], model: &MemoryStore) {
+    for _ in 0..rng.random_range(0..=CHANGES_MAX) {
+        let title = pick(rng, titles);
+        let Some((slot, _)) = expect_ok(model.title(&title)).pop() else { continue };
+        let key = title.key(slot);
+        let mut dot = Dot { origin: pick(rng, &origins()), version: pick(rng, &versions()) };
+        let Register { stamp, value, .. } = register(rng, &key);
+        batch.changes.push((dot, Some(IndexEntry::new(title.entry(EntryKind::FilteredTitle), stamp))));
+        // The register of a relayed write has another dot than its index entry.
+        if rng.random_ratio(1, 8) {
+            dot.origin = pick(rng, &origins());
+        }
+        batch.registers.insert(key.clone(), Some(Register::new(&key, stamp, dot, value)));
+    }
 }
 
 /// A register with small or extreme values.
@@ -123,12 +147,14 @@ struct Stores<'a> {
 }
 
 impl Stores<'_> {
+    /// Compares all titles, the change index, the vector and the metadata, and some lists.
     fn compare(&self, rng: &mut SmallRng, titles: &[TitleId]) {
         for title in titles {
             self.expect_same(|store| store.title(title));
         }
         let key = key(rng, titles);
         self.expect_same(|store| store.register(&key));
+        self.expect_same(|store| Ok(store.shared_title(&key.title)?.unwrap_or_default()));
         let TitleId { profile, content } = &key.title;
         for (after, limit) in [(None, usize::MAX), (None, 2), (Some(content), 2), (Some(content), 0)] {
             self.expect_same(|store| store.titles(profile, after, limit));
@@ -145,10 +171,24 @@ impl Stores<'_> {
             for (span, limit) in [(part, usize::MAX), (all, usize::MAX), (all, rng.random_range(0..4))] {
                 self.expect_same(|store| store.changes(span, limit));
             }
+            self.expect_same(|store| store.change(Dot { origin, version: part.up_to }));
         }
         self.expect_same(|store| store.vector());
         for name in METADATA {
             self.expect_same(|store| store.metadata(name));
+        }
+    }
+
+    /// Compares the lists of every profile and its shard, and where they continue after every title.
+    fn compare_lists(&self, titles: &[TitleId]) {
+        for title @ TitleId { profile, content } in titles {
+            if title.is_profile_entry() {
+                let shard = profile.shard();
+                self.expect_same(|store| store.titles_with_registers(profile, None, usize::MAX));
+                self.expect_same(|store| visited_titles(store, shard..shard + 1, None, usize::MAX));
+            }
+            self.expect_same(|store| store.titles(profile, Some(content), usize::MAX));
+            self.expect_same(|store| visited_titles(store, 0..SHARDS, Some(title), 1));
         }
     }
 
@@ -177,18 +217,47 @@ fn expect_ok<T>(result: Result<T, StoreError>) -> T {
     result.expect("a store on an intact device does not fail")
 }
 
-/// Titles with common prefixes, also across the border between profile and content, and the entries
+/// Titles whose ids are prefixes of each other, also across the border between profile and content, and the entries
 /// for the profiles themselves.
 fn titles() -> Vec<TitleId> {
-    let longest_profile = "p".repeat(PROFILE_BYTES_MAX);
-    let longest_content = "💜".repeat(CONTENT_BYTES_MAX / 4);
-    let profiles = ["a", "ab", "a ", "a/b", "ä", "\u{10ffff}", &longest_profile[1..], &longest_profile];
-    let contents = ["b", "bb", "c", "bc", "b/c", "日本", "\u{10ffff}\u{10ffff}", &longest_content];
-    let parsed = profiles.iter().flat_map(|profile| contents.map(|content| TitleId::parse(profile, content)));
-    let mut titles: Vec<_> = parsed.map(|title| title.expect("all of them are ids")).collect();
-    let entries: Vec<_> = titles.iter().step_by(8).map(|title| title.profile.profile_entry()).collect();
-    titles.extend(entries);
+    let longest = "💜".repeat(CONTENT_BYTES_MAX / 4);
+    let mut titles = Vec::new();
+    for profile in profiles() {
+        titles.push(profile.profile_entry());
+        for content in ["b", "bb", "b ", "c", "bc", "b/c", "\u{10ffff}\u{10ffff}", &longest] {
+            titles.push(TitleId::parse(profile.as_str(), content).expect("all of them are ids"));
+        }
+    }
     titles
+}
+
+/// Profiles that collide. Stores sort by shard first, so a common prefix matters only within one shard.
+fn profiles() -> Vec<ProfileId> {
+    let shortest = ProfileId::parse("a").expect("it is an id");
+    let shard = shortest.shard();
+    let longer = find_profile("ab", shard);
+    let longest_prefix = "a".repeat(PROFILE_BYTES_MAX - SUFFIX_BYTES);
+    vec![
+        shortest,
+        find_profile(longer.as_str(), shard),
+        longer,
+        find_profile(&longest_prefix, shard),
+        // The least and the greatest character that can follow another id.
+        find_profile("a ", shard),
+        find_profile("a\u{10ffff}", shard),
+        find_profile("a", shard + 1),
+        find_profile("\u{10ffff}", 0),
+        find_profile("ä", SHARDS - 1),
+    ]
+}
+
+/// Number of digits that [`find_profile`] appends. They give 24 ids per shard.
+const SUFFIX_BYTES: usize = 5;
+
+/// A profile in this shard whose id begins with `prefix`.
+fn find_profile(prefix: &str, shard: u16) -> ProfileId {
+    let ids = (0..100_000).map(|number| ProfileId::parse(&format!("{prefix}{number:0SUFFIX_BYTES$}")));
+    ids.flatten().find(|profile| profile.shard() == shard).expect("each shard has such an id")
 }
 
 /// Slots at the limits of kinds and ids.
