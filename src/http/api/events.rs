@@ -33,6 +33,7 @@ use crate::{
         App,
         openapi::responses::ServerSentEvent,
         permits::Viewer,
+        promotion::Promotion,
         streams::{self, EventSource},
     },
 };
@@ -80,6 +81,7 @@ pub(crate) async fn follow_profile(
     State(app): State<App>,
     auth: RequestAuth,
     profile: ProfileId,
+    promotion: Promotion,
     query: Result<Query<EventsQuery>, QueryRejection>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
@@ -106,6 +108,7 @@ pub(crate) async fn follow_profile(
         app,
         viewer: Viewer::new(&auth, &profile),
         profile,
+        promotion,
         subscription,
         sent_events: SentEvents::default(),
         state,
@@ -122,6 +125,7 @@ struct EventStream {
     app: App,
     viewer: Viewer,
     profile: ProfileId,
+    promotion: Promotion,
     subscription: Subscription,
     sent_events: SentEvents,
     state: StreamState,
@@ -197,8 +201,8 @@ impl EventStream {
     async fn open(&mut self, cursor: Option<Box<ChangeCursor>>, piece: &mut Vec<u8>) {
         piece.extend_from_slice(format!("retry: {RETRY_MS}\n\n").as_bytes());
         self.state = StreamState::Following;
-        let is_behind = self.app.node.is_behind();
-        if is_behind {
+        let is_stale = self.promotion.is_stale(&self.app);
+        if is_stale {
             piece.extend_from_slice(STALE_EVENT);
         }
         let Some(cursor) = cursor else {
@@ -207,7 +211,7 @@ impl EventStream {
         };
         self.sent_events = SentEvents::from_hashes(cursor.recent_hashes());
         let status = self.app.node.changes().locate(&cursor).await;
-        if !is_behind && let CursorStatus::Ahead(_) = status {
+        if !is_stale && let CursorStatus::Ahead(_) = status {
             piece.extend_from_slice(STALE_EVENT);
         }
         match status {

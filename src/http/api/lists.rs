@@ -25,7 +25,10 @@ use crate::{
     },
     auth::RequestAuth,
     problems::Problem,
-    server::{App, etag, ignored::IgnoredNames, openapi::params::IfNoneMatchHeader, path::PathParameters},
+    server::{
+        App, etag, ignored::IgnoredNames, openapi::params::IfNoneMatchHeader, path::PathParameters,
+        promotion::Promotion,
+    },
 };
 
 /// Number of items to sort into a page in one slice: about 0.1 ms of work.
@@ -174,12 +177,13 @@ pub(crate) async fn get_series(
     State(app): State<App>,
     auth: RequestAuth,
     path: PathParameters,
+    promotion: Promotion,
     ignored: IgnoredNames,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let (profile, series) = parse_series_path(&app, &path).await?;
     let _reading = app.guard.limits.locks.read(&auth, &profile).await?;
-    let warnings = Warnings::new(&app, &ignored);
+    let warnings = Warnings::new(&app, promotion, &ignored);
     let mut scan = app.node.profiles().scan(&profile).await?;
     let entries = read_entries(&app, &mut scan).await?;
     let progress = series_progress(entries, &series);
@@ -282,13 +286,14 @@ impl FromRequestParts<App> for PageRequest {
         let limit = query.limit.map(|limit| parse_limit(&limit, PAGE_MAX)).transpose()?;
         let after = query.cursor.as_deref().map(PageCursor::parse).transpose();
         let series = query.series.as_deref().map(parse_series).transpose()?;
+        let Ok(promotion) = Promotion::from_request_parts(parts, app).await;
         Ok(Self {
             headers: parts.headers.clone(),
             profile,
             after: after.map_err(|error| Problem::invalid("cursor", error))?,
             limit: limit.unwrap_or(PAGE_DEFAULT),
             filter: TitleFilter::new(query.prefix.as_deref().unwrap_or_default(), series),
-            warnings: Warnings::new(app, &IgnoredNames::of(&parts.extensions)),
+            warnings: Warnings::new(app, promotion, &IgnoredNames::of(&parts.extensions)),
         })
     }
 }

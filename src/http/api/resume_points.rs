@@ -36,6 +36,7 @@ use crate::{
         ignored::IgnoredNames,
         metrics::requested_wait,
         openapi::params::IfNoneMatchHeader,
+        promotion::Promotion,
     },
 };
 
@@ -63,6 +64,7 @@ pub(crate) async fn get_resume_point(
     State(app): State<App>,
     auth: RequestAuth,
     title: TitleId,
+    promotion: Promotion,
     ignored: IgnoredNames,
     query: Result<Query<ResumePointQuery>, QueryRejection>,
     headers: HeaderMap,
@@ -81,7 +83,7 @@ pub(crate) async fn get_resume_point(
         }
         None => false,
     };
-    let mut warnings = Warnings::new(&app, &ignored);
+    let mut warnings = Warnings::new(&app, promotion, &ignored);
     warnings.stale |= lacks_write;
 
     let current = app.node.profiles().title(&title).await?;
@@ -124,13 +126,14 @@ pub(crate) async fn batch_get_resume_points(
     State(app): State<App>,
     auth: RequestAuth,
     profile: ProfileId,
+    promotion: Promotion,
     ignored: IgnoredNames,
     JsonBody(request): JsonBody<BatchGetResumePoints>,
 ) -> Result<Json<BatchGetResponse>, Problem> {
     check_count("contents", request.contents.len(), BATCH_TITLES_MAX)?;
     let _reading = app.guard.limits.locks.read(&auth, &profile).await?;
     let rights = auth.rights(&profile);
-    let warnings = Warnings::new(&app, &ignored);
+    let warnings = Warnings::new(&app, promotion, &ignored);
     let scope = app.node.profiles().profile_state(&profile).await?;
     let mut response = BatchGetResponse { resume_points: Vec::new(), missing: Vec::new(), warnings };
     let mut seen = BTreeSet::new();
@@ -196,7 +199,7 @@ pub(crate) async fn open_session(
 ) -> Result<(StatusCode, Json<OpenedSession>), Problem> {
     let OpenSession { profile: Profile(profile), content: Content(content), live, row, .. } = request;
     auth.require_profile(&[Scope::Play], &profile)?;
-    let is_promoted = app.node.profiles().promote_for_read(&profile).await;
+    let promotion = Promotion::run(&app, &profile).await;
     check_open(&app, &profile).await?;
     let title = TitleId { profile, content };
     let device = request.device.map(Into::into);
@@ -204,8 +207,7 @@ pub(crate) async fn open_session(
     let incognito = request.incognito.unwrap_or_default();
     let live = live.unwrap_or_default();
 
-    let mut warnings = Warnings::new(&app, &ignored);
-    warnings.stale |= !is_promoted;
+    let warnings = Warnings::new(&app, promotion, &ignored);
     let state = app.node.profiles().title(&title).await?;
     let claims =
         Claims { series, incognito, live, row, ..new_claims(&app, title, device, Rights::ALL, &state) };

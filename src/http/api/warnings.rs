@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use playmark_node::UnreachableRegion;
 use serde::Serialize;
 
-use crate::server::{App, ignored::IgnoredNames};
+use crate::server::{App, ignored::IgnoredNames, promotion::Promotion};
 
 /// Warnings about a read, normally absent.
 #[derive(Clone, Hash, Serialize, Default, utoipa::ToSchema)]
 pub(super) struct Warnings {
-    /// Whether this node may be missing recent writes from its peers.
+    /// Whether this node may be missing recent writes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) stale: bool,
     /// Regions this node cannot reach, which may hold newer positions.
@@ -33,12 +33,12 @@ struct UnreachableView {
 
 impl Warnings {
     /// Collects the warnings. Call it before the read: the node may catch up before it responds.
-    pub(super) fn new(app: &App, ignored: &IgnoredNames) -> Self {
+    pub(super) fn new(app: &App, promotion: Promotion, ignored: &IgnoredNames) -> Self {
         let mut unreachable = Vec::new();
         for UnreachableRegion { region, since } in app.node.unreachable_regions().iter() {
             unreachable.push(UnreachableView { region: region.to_string(), since_ms: since.as_ms() });
         }
-        Self { stale: app.node.is_behind(), unreachable, ignored: ignored.reasons() }
+        Self { stale: promotion.is_stale(app), unreachable, ignored: ignored.reasons() }
     }
 
     /// Returns the part that each resume point of a response repeats.

@@ -22,6 +22,7 @@ use crate::{
         ignored::{IgnoredNames, add_ignored_header},
         metrics::requested_wait,
         policy::Purpose,
+        promotion::Promotion,
     },
 };
 
@@ -75,22 +76,22 @@ impl Handler<'_> {
         if request.method() == Method::DELETE {
             check_empty(app, auth, std::mem::take(request.body_mut())).await?;
         }
-        // Check before reading, because the node may catch up between the read and the response.
-        let mut is_stale = purpose == Purpose::Read && app.node.is_behind();
         // Some writes also read: a new session, and a sync.
         let unreachable = app.node.unreachable_regions();
         // Commit the profile's deferred heartbeats, so that the request sees all that this node has acknowledged.
+        let mut promotion = Promotion::Complete;
         if let Some(Ok(profile)) = exchange.path.find("profile").map(ProfileId::parse_normalized) {
             match purpose {
-                Purpose::Read => {
-                    let is_promoted = app.node.profiles().promote_for_read(&profile).await;
-                    // If the driver is overloaded, a stale answer is better than none.
-                    is_stale = is_stale || !is_promoted;
-                }
+                Purpose::Read => promotion = Promotion::run(app, &profile).await,
                 Purpose::Write => app.ingest().promote(&profile).await?,
                 Purpose::Operate => {}
             }
         }
+        if promotion == Promotion::Failed {
+            request.extensions_mut().insert(promotion);
+        }
+        // Check before reading, because the node may catch up between the read and the response.
+        let is_stale = purpose == Purpose::Read && promotion.is_stale(app);
         let ignored = IgnoredNames::default();
         ignored.extend(unknown_parameters);
         request.extensions_mut().insert(ignored.clone());

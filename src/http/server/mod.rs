@@ -32,6 +32,7 @@ pub(crate) mod openapi;
 pub(crate) mod path;
 pub(crate) mod permits;
 pub(crate) mod policy;
+pub(crate) mod promotion;
 pub(crate) mod request_log;
 pub(crate) mod steps;
 pub(crate) mod streams;

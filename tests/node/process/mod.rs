@@ -18,6 +18,7 @@ mod machine;
 mod machine_folders;
 mod memory;
 #[cfg(target_os = "linux")]
+mod overload;
 mod package;
 mod rejected_rows;
 mod request_log;

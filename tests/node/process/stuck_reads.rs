@@ -243,7 +243,7 @@ impl Fixture {
     }
 }
 
-async fn start_on_disk(serve: ServeCommand, disk: &Disk) -> Node {
+pub(super) async fn start_on_disk(serve: ServeCommand, disk: &Disk) -> Node {
     let wrapper = disk.wrapper(&[format!("PLAYMARK_IT_STORE={}/", serve.store().display())]);
     serve.run_under(&wrapper.iter().map(String::as_str).collect::<Vec<_>>()).start().await
 }
@@ -291,7 +291,7 @@ fn to_lines(rows: &[Value]) -> String {
 }
 
 /// All routes, as a method and a pattern.
-fn routes() -> Vec<String> {
+pub(super) fn routes() -> Vec<String> {
     let document: Value = serde_json::from_str(playmark_http::routes::openapi_json()).unwrap();
     let mut routes = Vec::new();
     for (pattern, item) in document["paths"].as_object().unwrap() {

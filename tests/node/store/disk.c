@@ -22,6 +22,7 @@
 //   HANG_SWITCH        a path. While it exists, no file of the store completes a sync
 //   STUCK_SWITCH       a file. While it exists, reads of tables wait, and each appends the name of its thread. The
 //                      driver is exempt, so that a test sees the effect of the other threads' reads alone
+//   STALL_SWITCH       a path. While it exists, the driver's writes to the store wait
 //   SCAN_READ_US       extra duration of a read of a table by a thread that scans for requests
 //
 //   FAIL_OPERATION     the kind of operation that fails, such as "read"
@@ -86,6 +87,7 @@ static const char *cut_switch;
 static const char *slow_switch;
 static const char *hang_switch;
 static const char *stuck_switch;
+static const char *stall_switch;
 static long left;
 static long sync_us;
 static long scan_read_us;
@@ -116,6 +118,7 @@ __attribute__((constructor)) static void start(void) {
   slow_switch = getenv("SLOW_SWITCH");
   hang_switch = getenv("HANG_SWITCH");
   stuck_switch = getenv("STUCK_SWITCH");
+  stall_switch = getenv("STALL_SWITCH");
   left = read_number("CUT_AFTER");
   sync_us = read_number("CUT_SYNC_US");
   scan_read_us = read_number("SCAN_READ_US");
@@ -261,8 +264,19 @@ static void add_write(struct file *file) {
   writes[write_count++] = (struct unsynced_write){file, status.st_size};
 }
 
+static int is_thread(const char *name) {
+  char thread[16] = "";
+  prctl(PR_GET_NAME, thread);
+  return strcmp(thread, name) == 0;
+}
+
+static void delay_write(int fd) {
+  while (stall_switch && is_thread("driver") && is_on(stall_switch) && is_open_in_store(fd)) usleep(10000);
+}
+
 #define DEFINE_WRITE(name, parameters, arguments)   \
   ssize_t name parameters {                         \
+    delay_write(fd);                                \
     pthread_mutex_lock(&lock);                      \
     struct file *file = find_file(fd);              \
     int is_failed = file && change_fails("write");  \

@@ -54,6 +54,11 @@ impl Disk {
         self.home.path().join("stuck")
     }
 
+    /// The file that makes the driver's writes hang for as long as it exists.
+    pub(crate) fn stall_switch(&self) -> PathBuf {
+        self.home.path().join("stall")
+    }
+
     /// Cuts the power at the next operation. Everything that is not synced is lost.
     pub(crate) fn cut_power(&self) {
         fs::write(self.home.path().join("cut"), []).unwrap();
@@ -70,6 +75,7 @@ impl Disk {
         }
         wrapper.push(format!("HANG_SWITCH={}", self.hang_switch().display()));
         wrapper.push(format!("STUCK_SWITCH={}", self.stuck_switch().display()));
+        wrapper.push(format!("STALL_SWITCH={}", self.stall_switch().display()));
         wrapper.extend_from_slice(faults);
         wrapper
     }

@@ -25,11 +25,7 @@ const HEADERS: &[(&str, Option<&str>, &str)] = &[
     ("RateLimit", None, "Remaining requests (none), and seconds until the next one is allowed."),
     ("RateLimit-Policy", None, "Maximum number of requests, and the window in seconds."),
     ("Retry-After", Some("Seconds"), "How long to wait before retrying."),
-    (
-        "Playmark-Stale",
-        None,
-        "`true` if this node may be missing recent writes from its peers, or is behind the cursor.",
-    ),
+    ("Playmark-Stale", None, "`true` if this node may be missing recent writes, or is behind the cursor."),
     (
         "Playmark-Unreachable",
         None,
