@@ -183,12 +183,15 @@ mod tests {
     fn node_that_serves_only_reads_is_ready_unless_a_peer_accepts_writes() {
         let node = start_node(READS);
         let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
-        let mut peers = vec![frozen.local_addr().unwrap(), node, start_node(NOTHING)];
+        let peers = vec![frozen.local_addr().unwrap(), node, start_node(NOTHING)];
         check_ready(node, || peers.clone()).expect("no peer accepts writes");
 
-        peers.push(start_node(WRITES));
-        let error = check_ready(node, || peers).expect_err("a peer accepts writes");
-        assert!(error.to_string().contains("accepts writes"), "{error}");
+        for place in 0..=peers.len() {
+            let mut peers = peers.clone();
+            peers.insert(place, start_node(WRITES));
+            let error = check_ready(node, || peers).expect_err("a peer accepts writes");
+            assert!(error.to_string().contains("accepts writes"), "{error}");
+        }
     }
 
     #[test]
@@ -216,7 +219,11 @@ mod tests {
             CellView { nodes_with_other_file: vec!["us-1".to_owned()], ..cell("b") },
             CellView { state: None, error: Some("no answer".to_owned()), ..cell("b") },
         ] {
-            assert!(expect_unlisted("old", &[cell("a"), other.clone()]).is_err(), "{other:?}");
+            for place in 0..3 {
+                let mut cells = vec![cell("a"), cell("c")];
+                cells.insert(place, other.clone());
+                assert!(expect_unlisted("old", &cells).is_err(), "{cells:?}");
+            }
         }
     }
 

@@ -122,6 +122,24 @@ async fn fresh_nodes_ask_for_playmark_init_and_serve_afterwards() {
 }
 
 #[tokio::test]
+async fn init_waits_for_either_of_two_peers() {
+    let check = async |odd: &str, other: &str| {
+        let authority = Authority::create().await;
+        let (_socket, unreachable) = unreachable_address().await;
+        let serve_other = authority.prepare_node(other, &[(odd, unreachable)]).await;
+        let _other = serve_other.start().await;
+        let mut peers = [(odd, unreachable), (other, serve_other.replication_address())];
+        peers.sort_unstable();
+        let eu = authority.prepare_node("eu", &peers).await.start().await;
+        wait_until(async || established_links(&eu.status_view().await) == 1).await;
+        let output = eu.run_command(&["init"]).await.expect_failure(1);
+        assert!(output.contains(&format!("{odd}-1")) && !output.contains(&format!("{other}-1")), "{output}");
+        assert_not_ready(&eu, "uninitialized").await;
+    };
+    tokio::join!(check("ap", "us"), check("us", "ap"));
+}
+
+#[tokio::test]
 async fn empty_node_that_is_isolated_initialises_a_cluster_only_with_force() {
     let authority = Authority::create().await;
     let (_socket, address) = unreachable_address().await;

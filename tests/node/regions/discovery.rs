@@ -119,6 +119,24 @@ async fn removed_node_disappears_at_all_nodes() {
 }
 
 #[tokio::test]
+async fn removal_accepts_only_the_dead_one_of_three_nodes() {
+    let check = async |place: usize| {
+        let DiscoveredCluster { authority: _authority, eu, us, ap, .. } = DiscoveredCluster::start().await;
+        let mut nodes = [("ap-1", ap), ("eu-1", eu), ("us-1", us)];
+        nodes.rotate_left(place);
+        let [(dead_name, dead), (own_name, asked), (alive_name, alive)] = nodes;
+        dead.stop().await;
+        let error = asked.run_command(&["remove", alive_name]).await.expect_failure(1);
+        assert!(error.contains(" is up"), "{error}");
+        let output = asked.run_command(&["remove", dead_name]).await.expect_success();
+        let (_, confirmed) = output.lines().next().unwrap().split_once("confirmed by").unwrap();
+        assert!(confirmed.contains(own_name) && confirmed.contains(alive_name), "{output}");
+        assert!(find_peer(&alive, dead_name).await.is_none());
+    };
+    tokio::join!(check(0), check(1), check(2));
+}
+
+#[tokio::test]
 async fn removal_is_not_confirmed_by_a_node_that_is_down() {
     let cluster = DiscoveredCluster::start().await;
     cluster.ap.stop().await;

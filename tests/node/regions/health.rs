@@ -1,6 +1,6 @@
 //! Any node shows the health of all members.
 
-use harness::{Authority, HttpClient, Node, wait_until};
+use harness::{Authority, HttpClient, Node, wait_for, wait_until};
 use playmark_http::admin::HealthView;
 use serde_json::Value;
 
@@ -26,6 +26,30 @@ async fn messages_tell_nodes_with_the_same_name_apart() {
         (&overview["nodes"][0]["name"], &overview["links"][0]["to"]),
         (&"n1.eu".into(), &"n1.us".into())
     );
+}
+
+#[tokio::test]
+async fn status_finds_the_odd_one_of_three_nodes_in_each_row() {
+    let authority = Authority::create().await;
+    let serve_ap = authority.prepare_node("ap", &[]).await;
+    let ap = serve_ap.start().await;
+    let mut peers = vec![("ap", serve_ap.replication_address())];
+    let serve_us = authority.prepare_node("us", &peers).await;
+    let us = serve_us.start().await;
+    peers.push(("us", serve_us.replication_address()));
+    let serve_eu = authority.prepare_node("eu", &peers).await;
+    let eu = serve_eu.with_lines("testing.clock_offset_ms = 600000").start().await;
+
+    // A node lists itself, and then its peers by name.
+    for (row, node) in [&eu, &ap, &us].into_iter().enumerate() {
+        let output = wait_for(async || {
+            let output = node.run_command(&["status"]).await;
+            let verdict = output.output().lines().next()?;
+            (verdict.starts_with("Critical: eu-1 ") && verdict.contains("clock")).then_some(output)
+        });
+        output.await.expect_code(1);
+        assert_eq!(node.status_view().await.members[row].name, "eu-1");
+    }
 }
 
 #[tokio::test]

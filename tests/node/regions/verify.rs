@@ -1,5 +1,7 @@
 //! `playmark verify`: comparing the stores of nodes.
 
+use std::fs;
+
 use harness::{CommandOutput, Node, ServeCommand, ThreeRegions, copy_directory, playmark};
 use tempfile::TempDir;
 
@@ -25,34 +27,44 @@ async fn verify_reports_equal_nodes() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
-async fn verify_names_a_row_that_one_node_has_lost() {
-    let homes = [(); 2].map(|()| TempDir::new().unwrap());
-    let content = "film 7";
-    let [serve_first, serve_second] = [&homes[0], &homes[1]].map(|home| ServeCommand::new(home.path()));
-    let first = serve_first.start().await;
-    first.store_films(20).await;
-    first.stop().await;
-    copy_directory(&homes[0].path().join("data"), &homes[1].path().join("data")).await;
-    delete_rows(&serve_second.store(), content);
+async fn verify_finds_each_kind_of_odd_node_in_each_place() {
+    let homes = [(); 7].map(|()| TempDir::new().unwrap());
+    let [one, other, damaged, ahead, setting, secret, cluster] =
+        homes.each_ref().map(|home| ServeCommand::new(home.path()));
+    let original = one.start().await;
+    original.store_films(20).await;
+    original.stop().await;
+    for copy in [&other, &damaged, &ahead, &setting, &secret] {
+        copy_directory(&one.home().join("data"), &copy.home().join("data")).await;
+    }
+    let one = one.start().await;
+    let other = other.start().await;
+    let check = async |odd: Node, code: i32, expected: &[&str]| {
+        let outputs = tokio::join!(
+            async { verify(&[&odd, &one, &other]).await },
+            async { verify(&[&one, &odd, &other]).await },
+            async { verify(&[&one, &other, &odd]).await },
+        );
+        for (place, output) in <[_; 3]>::from(outputs).into_iter().enumerate() {
+            let text = output.expect_failure(code);
+            assert!(expected.iter().all(|it| text.contains(it)), "{expected:?} in place {place}: {text}");
+        }
+    };
 
-    let first = serve_first.start().await;
-    let second = serve_second.start().await;
-    let output = verify(&[&first, &second]).await.expect_failure(1);
-    assert!(output.contains("ada / film 7, ") && output.contains("on node; nothing on node"), "{output}");
-    assert_eq!(output.lines().count(), 2, "one register, and what is to be done: {output}");
-    verify(&[&first]).await.expect_failure(2);
-}
+    delete_rows(&damaged.store(), "film 7");
+    check(damaged.start().await, 1, &["ada / film 7, ", "nothing on node", "1 register differs"]).await;
+    // As during a partition, or between a restored node and one that it refuses.
+    let ahead = ahead.start().await;
+    ahead.store_position("sequel", 61_000).await;
+    check(ahead, 1, &["1 shard had writes in flight"]).await;
+    let setting = setting.with_setting("playback.completed_percent", "90");
+    check(setting.start().await, 1, &["playback.completed_percent differs"]).await;
+    fs::remove_file(secret.home().join("data/cluster.secret")).unwrap();
+    check(secret.start().await, 1, &["tokens.secret_file differs between node and node"]).await;
+    check(cluster.with_setting("cluster", "staging").start().await, 2, &["different clusters"]).await;
 
-/// As during a partition, or between a restored node and one that it refuses.
-#[tokio::test]
-#[ignore = "slow"]
-async fn verify_fails_while_a_write_has_not_reached_every_node() {
-    let (_first_home, first) = Node::start_in_temp_dir().await;
-    let (_second_home, second) = Node::start_in_temp_dir().await;
-    first.store_position("film", 61_000).await;
-    let output = verify(&[&first, &second]).await.expect_failure(1);
-    assert!(output.contains("had writes in flight"), "{output}");
+    verify(&[&one, &other]).await.expect_success();
+    verify(&[&one]).await.expect_failure(2);
 }
 
 /// A shard with more registers than a page.
@@ -82,19 +94,4 @@ async fn verify_compares_large_shards_in_pages() {
     let second = serve_second.start().await;
     let output = verify(&[&first, &second]).await.expect_failure(1);
     assert!(output.contains("ada / film 9999, ") && output.contains("1 register differs"), "{output}");
-}
-
-#[tokio::test]
-#[ignore = "slow"]
-async fn verify_names_a_setting_that_differs() {
-    let homes = [(); 3].map(|()| TempDir::new().unwrap());
-    let secret = homes[0].path().join("data/cluster.secret");
-    let first = Node::start_in(homes[0].path()).await;
-    let second = Node::start_in(homes[1].path()).await;
-    let output = verify(&[&first, &second]).await.expect_failure(1);
-    assert!(output.contains("tokens.secret_file differs between node and node"), "{output}");
-    let serve = ServeCommand::new(homes[2].path()).with_setting("tokens.secret_file", secret);
-    let third = serve.with_setting("playback.completed_percent", "90").start().await;
-    let output = verify(&[&first, &third]).await.expect_failure(1);
-    assert!(output.contains("playback.completed_percent differs"), "{output}");
 }
