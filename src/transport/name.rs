@@ -36,7 +36,9 @@ impl NodeName {
     pub fn new(name: &str, region: Region, cluster: &str) -> Result<Self, NameError> {
         check_label("name", name)?;
         check_cluster(cluster)?;
-        Ok(Self { name: name.into(), region, cluster: cluster.into() })
+        let node = Self { name: name.into(), region, cluster: cluster.into() };
+        debug_assert!(ServerName::try_from(node.to_string()).is_ok(), "{node} is a server name");
+        Ok(node)
     }
 
     /// The node's own name, without region and cluster.

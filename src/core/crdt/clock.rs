@@ -123,12 +123,14 @@ impl HybridClock {
     pub fn tick(&mut self, wall: WallTime) -> Version {
         self.inner.set_time(wall.as_ms().min(MS_MAX));
         let issued = self.inner.now().expect("a manual clock reads a number, which cannot fail");
+        let before = self.last;
         if issued.count > LOGICAL_MAX {
             // The counter is full: continue in the next millisecond.
             self.raise(Version::new(WallTime::from_ms(issued.time + 1), 0));
         } else {
             self.last = Version(issued.time << LOGICAL_BITS | u64::from(issued.count));
         }
+        debug_assert!(self.last > before || before.wall().as_ms() == MS_MAX, "versions increase");
         self.last
     }
 

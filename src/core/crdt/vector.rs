@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, btree_map};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::crdt::{Dot, Origin, Version};
 
@@ -14,6 +14,7 @@ use crate::crdt::{Dot, Origin, Version};
 #[serde(transparent)]
 pub struct VersionVector {
     // Invariant: contains no `Version::ZERO`, because zero means the same as absent.
+    #[serde(deserialize_with = "deserialize_without_zeros")]
     versions: BTreeMap<Origin, Version>,
 }
 
@@ -50,6 +51,7 @@ impl VersionVector {
             let current = self.versions.entry(origin).or_default();
             *current = version.max(*current);
         }
+        debug_assert_ne!(self.versions.get(&origin), Some(&Version::ZERO));
     }
 
     /// Merges another vector: the greater version of each origin.
@@ -116,4 +118,13 @@ impl FromIterator<(Origin, Version)> for VersionVector {
         }
         vector
     }
+}
+
+/// Vectors also come from clients and peers, which may send zeros.
+fn deserialize_without_zeros<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<Origin, Version>, D::Error> {
+    let mut versions = BTreeMap::deserialize(deserializer)?;
+    versions.retain(|_, version| *version != Version::ZERO);
+    Ok(versions)
 }

@@ -117,6 +117,7 @@ impl DigestTree {
         let shard = usize::from(key.title.profile.shard());
         self.shard_digests.0[shard].replace(before, after);
         self.leaves[shard].update(key, before, after);
+        debug_assert_eq!(self.shard_digests.0[shard], self.leaves[shard].total());
     }
 }
 

@@ -87,6 +87,7 @@ impl DirtyEntries {
             && dirty.get().record < before
         {
             self.bytes -= entry_bytes(&dirty.remove().entry);
+            debug_assert_eq!(self.bytes == 0, self.origins.values().all(|known| known.entries.is_empty()));
         }
     }
 

@@ -186,6 +186,7 @@ impl DirtyTitles {
                 self.mark_clean_if(memory, plan.title, |_| true);
             }
         }
+        debug_assert_eq!(self.queue.is_empty(), self.bytes == 0, "every dirty title is queued");
         if self.grown_bytes >= EVICT_AFTER_BYTES {
             self.grown_bytes = 0;
             evict_excess(&memory.titles);

@@ -135,6 +135,7 @@ impl CachedTitle {
         for (slot, register) in changes {
             self.set(*slot, register.as_ref());
         }
+        debug_assert_eq!(self.bytes, TITLE_OVERHEAD_BYTES + title_bytes(self.registers()));
         if policy == WritePolicy::Through && !self.is_dirty() {
             return;
         }

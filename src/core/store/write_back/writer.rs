@@ -275,6 +275,10 @@ impl<T: Tables> Store for CachedStore<T> {
         let memory = &self.reader.memory;
         let mut entries = memory.entries.write();
         self.dirty_titles.apply(&memory.titles, &self.reader.tables, &titles, number)?;
+        debug_assert!(
+            for_tables.changes.iter().all(|(dot, entry)| entry.is_none() || entries.table_may_have(*dot)),
+            "readers know of every entry in the table"
+        );
         for (dot, entry) in &batch.changes {
             match entry {
                 Some(entry) if entry_policy == WritePolicy::Back => entries.insert(*dot, entry, number),
