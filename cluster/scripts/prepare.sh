@@ -120,6 +120,22 @@ prepare_python() {
   printf '%s\n' "$stamp" >"$home/stamp"
 }
 
+# prepare_npm FOLDER [PACKAGE…]: installs npm packages into a folder, once. Without names, installs those of its
+# package.json. npm itself would ask the registry each time, and wait for minutes without a network.
+prepare_npm() {
+  local home=$1 stamp
+  shift
+  if [ $# -gt 0 ]; then stamp=$*; else stamp=$(cat "$home/package.json"); fi
+  export npm_config_update_notifier=false
+  [ "$(cat "$home/node_modules/stamp" 2>/dev/null)" != "$stamp" ] || return 0
+  say "installing ${*:-the packages of package.json} into $home (npm) …"
+  rm -rf "$home/node_modules"
+  mkdir -p "$home"
+  npm install --prefix "$home" --loglevel error --no-audit --no-fund --no-save --no-package-lock --ignore-scripts "$@" >&2
+  # Last, so that an interrupted installation never looks complete.
+  printf '%s\n' "$stamp" >"$home/node_modules/stamp"
+}
+
 # Installs missing tools and libraries, or prints the command that installs them.
 prepare_machine() {
   if ! command -v cargo >/dev/null && [ -x "$HOME/.cargo/bin/cargo" ]; then PATH=$HOME/.cargo/bin:$PATH; fi

@@ -73,16 +73,19 @@ write_file() {
 ensure_rocksdb() {
   local home=$1 stamp
   shift
+  stamp="librocksdb-sys $(rocksdb_version) $1 ${rocksdb_flags[*]} ${*:2}"
+  # Before the lock, which a build of another library can hold for minutes.
+  if has_rocksdb "$home" "$stamp"; then return; fi
   # One build at a time, for all clones of this user.
   mkdir -p "$PLAYMARK_CACHE"
   exec 9>"$PLAYMARK_CACHE/rocksdb.lock"
   if command -v flock >/dev/null && ! flock -n 9; then say "waiting for another RocksDB build"; flock 9; fi
-  stamp="librocksdb-sys $(rocksdb_version) $1 ${rocksdb_flags[*]} ${*:2}"
-  if [ "$(cat "$home/stamp" 2>/dev/null)" != "$stamp" ] || [ ! -f "$home/librocksdb.a" ]; then
-    timed RocksDB compile_rocksdb "$home" "$stamp" "$@"
-  fi
+  if ! has_rocksdb "$home" "$stamp"; then timed RocksDB compile_rocksdb "$home" "$stamp" "$@"; fi
   exec 9>&-
 }
+
+# has_rocksdb HOME STAMP: whether a folder holds a complete library with these settings.
+has_rocksdb() { [ "$(cat "$1/stamp" 2>/dev/null)" = "$2" ] && [ -f "$1/librocksdb.a" ]; }
 
 rocksdb_version() {
   awk -F'"' '/^name = "librocksdb-sys"$/ { found = 1 } found && /^version/ { print $2; exit }' "$playmark_root/Cargo.lock"
