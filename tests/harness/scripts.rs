@@ -53,6 +53,27 @@ fn library_of_the_user_may_be_shared_but_must_exist() {
     assert!(settings.ends_with("/lib none"), "{settings}");
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn finished_library_needs_no_lock() {
+    let clone = FakeClone::new();
+    clone.run(&format!("{FAKE_COMPILER}; prepare_rocksdb"));
+    clone.run(&format!("{FAKE_COMPILER}; flock() {{ exit 1; }}; prepare_rocksdb"));
+}
+
+#[test]
+fn npm_runs_only_if_the_packages_have_changed() {
+    let clone = FakeClone::new();
+    let npm = r#"npm() { mkdir "$3/node_modules"; printf 'npm ' >>log; }"#;
+    let log = clone.run(&format!(
+        "{npm}; for packages in a@1 a@1 a@2; do prepare_npm named $packages; printf '%s ' $packages >>log; done
+         mkdir app
+         for text in old old new; do echo $text >app/package.json; prepare_npm app; printf '%s ' $text >>log; done
+         cat log"
+    ));
+    assert_eq!(log, "npm a@1 a@1 npm a@2 npm old old npm new ");
+}
+
 /// Otherwise `cargo build` and `cargo test` would each compile their own copy of most dependencies.
 #[test]
 fn tests_enable_no_feature_that_a_build_lacks() {
@@ -124,6 +145,36 @@ fn table_of_folders_shows_the_steps_that_run() {
         for step in steps.split(' ') {
             assert!(script.contains(&format!("\nstep_{step}()")), "{step}");
         }
+    }
+}
+
+#[test]
+fn every_page_that_another_step_executes_is_named() {
+    let script = read("tests/run");
+    let call = |folder| {
+        stdout(Command::new("tests/run").args(["--call", "further_steps_for", folder]).output().unwrap())
+    };
+    let named = call("docs") + &call("src/cli") + &call("tests");
+    for line in named.lines() {
+        let (path, steps) = line.split_once(" tests/run ").unwrap();
+        assert!(Path::new(path.trim()).exists(), "{line}");
+        assert!(steps.split(' ').all(|step| script.contains(&format!("\nstep_{step}()"))), "{line}");
+    }
+    // A quote follows the name of a page that code opens, but not one that a comment mentions.
+    let pattern = r#"(guides|operations|reference)/[a-z-]+\.md""#;
+    let mut grep = Command::new("grep");
+    grep.args([
+        "-rIohE",
+        pattern,
+        "tests/clients",
+        "tests/deploy",
+        "tests/interop",
+        "tests/node",
+        "cluster/tests",
+    ]);
+    for page in stdout(grep.output().unwrap()).lines() {
+        let page = page.trim_end_matches('"');
+        assert!(named.contains(page), "add docs/{page} to further_steps in tests/run");
     }
 }
 
