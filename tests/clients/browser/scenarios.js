@@ -678,22 +678,20 @@ const scenarios = {
 
   async changesUpdateTheLocalPosition(page) {
     const { playmark } = new Page(page.profile, { changes: true });
-    let count = 0;
-    playmark.addEventListener("changed", () => (count += 1));
-    async function catchUpAfter(change) {
-      const before = count;
-      await until("a change arrives", async () => {
-        await change(); // again, if it came before the first cursor
-        dispatchEvent(new Event("online"));
-        return count > before;
-      });
-    }
-    await catchUpAfter(() => page.store(40_000));
-    await expectLocalPosition(page.profile, 40_000);
-    await until("the erasure arrives", async () => {
-      await catchUpAfter(() => page.request("DELETE", `titles/${page.content}`));
-      return (await localPosition(page.profile)) === undefined;
+    let latest;
+    playmark.addEventListener("changed", ({ detail }) => (latest = detail));
+    await until("the position arrives", async () => {
+      await page.store(40_000); // again, if it came before the first cursor
+      dispatchEvent(new Event("online"));
+      return latest;
     });
+    await expectLocalPosition(page.profile, 40_000);
+    await page.request("DELETE", `titles/${page.content}`);
+    await until("the erasure arrives", () => {
+      dispatchEvent(new Event("online"));
+      return latest.position_ms === null;
+    });
+    await expectLocalPosition(page.profile, undefined);
     await playmark.close();
   },
 
