@@ -78,7 +78,9 @@ async fn offline_playback_with_a_token_keeps_its_time() {
     let point = node.resume_point("film").await;
     assert_eq!(point["position_ms"], 30_000, "the later position wins: {point}");
     let tv = &point["alternatives"][0];
-    assert_eq!((&tv["device"], &tv["position_ms"]), (&json!(null), &json!(position_ms)), "{point}");
+    assert!(tv["device"].is_null(), "{point}");
+    // WebKit's position can still move by a frame after the pause event.
+    assert!(tv["position_ms"].as_u64().unwrap().abs_diff(position_ms) < 100, "{position_ms}: {point}");
     assert!((29..=30).contains(&minutes_ago(tv)), "{point}");
     assert_eq!(point["alternatives"][1]["position_ms"], 20_000, "{point}");
     assert_eq!(browser.evaluate("session.id").await, tv["session"], "{point}");
