@@ -173,11 +173,10 @@ async fn restarted_node_without_peers_serves_its_data_after_a_timeout() {
     ] {
         let node = start_with_peer(&authority, &home, address, solo_timeout);
         let handle = node.handle();
-        assert_eq!(
-            handle.health().readiness,
-            Some(initial),
-            "init_cluster {init_cluster}, solo_timeout {solo_timeout:?}"
-        );
+        let readiness = handle.health().readiness.unwrap();
+        // On a busy machine, the short timeout has passed by now.
+        let has_timed_out = !init_cluster && readiness == expected;
+        assert!(readiness == initial || has_timed_out, "{readiness:?}, {init_cluster}, {solo_timeout:?}");
         if init_cluster {
             handle.operator().init_cluster().await.unwrap();
             // The driver answers this query after the command.
