@@ -114,10 +114,15 @@ async fn mixed_import_counts_all_rows_and_keeps_their_lines() {
     let past_ms = 1_700_000_000_000;
     let future_ms = 4_000_000_000_000;
     let lines = [row(&in_b, past_ms), String::new(), "{".into(), row(&in_a, past_ms), row(&in_b, future_ms)];
-    let response = service.cell("a").post("/v1/import", "application/x-ndjson", lines.join("\n")).await;
-    let result: Value = response.json().await.unwrap();
-    let rejected: Vec<_> = result["rejected"].as_array().unwrap().iter().map(|row| &row["line"]).collect();
-    assert_eq!((&result["stored"], rejected), (&json!(2), vec![&json!(3), &json!(5)]));
+    // The second import changes nothing.
+    for (stored, unchanged) in [(2, 0), (0, 2)] {
+        let response = service.cell("a").post("/v1/import", "application/x-ndjson", lines.join("\n")).await;
+        let result: Value = response.json().await.unwrap();
+        let rejected: Vec<_> =
+            result["rejected"].as_array().unwrap().iter().map(|row| &row["line"]).collect();
+        assert_eq!(rejected, [3, 5], "{result}");
+        assert_eq!([&result["stored"], &result["unchanged"]], [stored, unchanged], "{result}");
+    }
     assert_eq!(stored_profiles(service.cell("a"), "b").await, [in_b]);
 }
 

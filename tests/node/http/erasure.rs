@@ -1,9 +1,19 @@
 //! Erasing titles, and which members have confirmed it.
 
 use futures_util::future::join_all;
-use harness::{Node, anonymous_heartbeat, expect_invalid, expect_problem, session_heartbeat, title_path};
+use harness::{
+    Node, anonymous_heartbeat, expect_invalid, expect_problem, session_heartbeat, start_in_process,
+    title_path, wait_until, with_timeout,
+};
+use playmark_core::{
+    crdt::ProfileId,
+    playback::{ErasureTarget, Margin, Policy, Series, slot::SERIES_ERASURES_MAX},
+};
+use playmark_node::DurabilityLevel;
+use playmark_util::clock::Clock;
 use reqwest::{StatusCode, header};
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
 const FILM: &str = "metropolis";
 
@@ -172,4 +182,36 @@ async fn many_erasures_can_be_checked_at_once() {
             assert_eq!(response.status(), StatusCode::OK, "{:?}", response.text().await);
         }
     }
+}
+
+/// A client waits for the peers to confirm the receipt's dot, so that write must erase all that it asked for.
+#[tokio::test]
+async fn erasure_that_others_overtake_names_a_write_that_covers_it() {
+    let home = TempDir::new().unwrap();
+    let node = start_in_process(&home);
+    let handle = node.handle();
+    let policy = Policy::default();
+    let ingest = handle.ingest(&policy, None);
+    let ada = ProfileId::parse("ada").unwrap();
+    let series = |name: &str| ErasureTarget::Series(Series::parse(name).unwrap());
+    let begin = async |target| {
+        let pending = ingest.begin_erasure(&ada, target, Margin::None, DurabilityLevel::Synced).await;
+        // So that the next erasure has a later stamp.
+        let began = Clock::wall().plus_ms(1);
+        wait_until(async || Clock::wall() > began).await;
+        pending.unwrap()
+    };
+    let finish = async |pending| ingest.finish_erasure(pending).await.unwrap().dot;
+
+    let slow = begin(series("slow")).await;
+    let whole_profile = finish(begin(ErasureTarget::Profile).await).await;
+    assert_eq!(finish(slow).await, whole_profile, "a later erasure of the profile covers it");
+
+    let slow = begin(series("slow")).await;
+    let mut last = whole_profile;
+    for number in 0..SERIES_ERASURES_MAX {
+        last = finish(begin(series(&number.to_string())).await).await;
+    }
+    assert!(finish(slow).await > last, "neither other series nor an earlier erasure of the profile do");
+    with_timeout(node.shut_down()).await.unwrap();
 }

@@ -508,6 +508,9 @@ async fn restore_that_could_bring_erased_data_back_says_so_and_needs_a_flag() {
         assert!(output.contains(reason) && output.contains(remedy), "{output}");
         assert!(!data.exists());
     }
+    // The operator decides by this age which erasures to repeat.
+    let output = restore(&backup, &data, &["--last-copy"]).await.expect_failure(2);
+    assert!((60..70).any(|minutes| output.contains(&format!("ended {minutes} min ago"))), "{output}");
     restore(&backup, &elsewhere.path().join("stale"), &stale).await.expect_success();
     fs::remove_file(elsewhere.path().join("node.erasures")).unwrap();
     let output = restore(&backup, &data, &["--last-copy", "--allow-missing-logs"]).await.expect_success();

@@ -10,16 +10,9 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use harness::{Authority, HttpClient, Node, ServeCommand, days_ms, start_in_process, wait_until};
-use playmark_core::{
-    crdt::{ProfileId, Series},
-    playback::{
-        ErasureTarget, Margin, Policy,
-        slot::{COMPLETIONS_MAX, SERIES_ERASURES_MAX},
-    },
-};
+use harness::{Authority, HttpClient, Node, ServeCommand, days_ms, wait_until};
+use playmark_core::playback::slot::{COMPLETIONS_MAX, SERIES_ERASURES_MAX};
 use playmark_http::api::IMPORT_ROWS_MAX;
-use playmark_node::DurabilityLevel;
 use playmark_util::clock::Clock;
 use rand::{RngExt, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
@@ -223,28 +216,6 @@ async fn later_activity_survives_a_wrong_clock_and_repeated_restores() {
         assert_eq!(node.history_titles().await, titles);
         create_backup(&node).await;
     }
-}
-
-/// Only a stored erasure reaches the erasure log.
-#[tokio::test]
-async fn erasure_that_too_many_others_overtake_is_still_stored() {
-    let home = TempDir::new().unwrap();
-    let node = start_in_process(&home);
-    let handle = node.handle();
-    let policy = Policy::default();
-    let ingest = handle.ingest(&policy, None);
-    let ada = ProfileId::parse("ada").unwrap();
-    let begin = async |day: u64| {
-        let target = ErasureTarget::Series(Series::parse(&day.to_string()).unwrap());
-        ingest.begin_erasure(&ada, target, Margin::None, DurabilityLevel::Synced).await.unwrap()
-    };
-    let slow = begin(0).await;
-    for day in (1..).take(SERIES_ERASURES_MAX) {
-        ingest.finish_erasure(begin(day).await).await.unwrap();
-    }
-    let previous = ingest.finish_erasure(begin(DAYS).await).await.unwrap();
-    assert!(ingest.finish_erasure(slow).await.unwrap().dot > previous.dot);
-    node.shut_down().await.unwrap();
 }
 
 fn with_backups(serve: ServeCommand) -> ServeCommand {

@@ -1,12 +1,13 @@
 //! Links, and the order of their events.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use harness::{wait_for, wait_until, with_timeout};
 use playmark_core::{
     crdt::{Version, WallTime},
     membership::{ClusterId, ClusterIdentity, Standing},
 };
+use playmark_node::Links;
 use playmark_transport::{
     CloseReason, FRAME_BYTES_MAX, Link, LinkEvent, PeerAddress, PeerState, Priority, QUEUE_FRAMES_MAX,
     RemovalMode, RemoveError, SendError, TransportOptions,
@@ -51,6 +52,32 @@ async fn frames_of_each_priority_arrive_in_order_in_both_directions() {
     assert!(status.rtt.is_some());
     let inbound = b.status(&demo.name("a")).unwrap();
     assert_eq!((inbound.state, inbound.address), (PeerState::Up, Some(a.address().to_string())));
+}
+
+#[tokio::test]
+async fn driver_ignores_every_event_of_a_link_that_it_has_closed() {
+    let demo = Authority::new("demo");
+    let b = Node::start(demo.options("b", 2));
+    let mut a = Node::dial(demo.options("a", 1), demo.peer("b", b.address()));
+    let mut links = Links::new(Arc::default());
+    let (hello, old) = a.wait_up().await;
+    let peer = hello.replica;
+    links.handle(LinkEvent::Up { peer: hello, link: old.clone() });
+    links.disconnect(peer, "a test");
+    let (_, reason) = a.wait_down().await;
+    // An empty frame is no message, so it ends a current link.
+    let events = |link: &Link| {
+        let frame = LinkEvent::Frame { from: peer, link: link.id(), frame: Vec::new().into() };
+        [frame, LinkEvent::Down { peer, link: link.id(), reason: reason.clone() }]
+    };
+    assert!(events(&old).into_iter().all(|event| links.handle(event).is_none()), "without a link");
+
+    let (hello, new) = a.wait_up().await;
+    for (late, current) in events(&old).into_iter().zip(events(&new)) {
+        links.handle(LinkEvent::Up { peer: hello.clone(), link: new.clone() });
+        assert!(links.handle(late).is_none() && links.get(peer).is_some());
+        assert!(links.handle(current).is_some() && links.is_empty());
+    }
 }
 
 #[tokio::test]
