@@ -48,7 +48,7 @@ async fn reads_are_stale_until_an_overloaded_node_has_committed_all_acked_heartb
 async fn acked_heartbeats_survive_the_kill_of_a_stalled_node() {
     let mut fixture = Fixture::start_stalled().await;
     fixture.play().await;
-    // Its promotion is in the queue, and never reaches the store.
+    // The read queues a promotion, which never reaches the store.
     assert_eq!(fixture.node.resume_point("film").await["stale"], true);
     fixture.play().await;
     fixture.node.kill().await;
