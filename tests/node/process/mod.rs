@@ -19,6 +19,7 @@ mod machine_folders;
 mod memory;
 #[cfg(target_os = "linux")]
 mod overload;
+#[cfg(target_os = "linux")]
 mod package;
 mod rejected_rows;
 mod request_log;
