@@ -128,3 +128,17 @@ fn deserialize_without_zeros<'de, D: Deserializer<'de>>(
     versions.retain(|_, version| *version != Version::ZERO);
     Ok(versions)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::crdt::{decode, encode};
+
+    #[test]
+    fn zero_from_the_wire_means_absent() {
+        let [absent, held] = [1, 2].map(Origin::from_random);
+        let sent = BTreeMap::from([(absent, Version::ZERO), (held, Version::from_u64(7))]);
+        let expected = VersionVector::from_iter([(held, Version::from_u64(7))]);
+        assert_eq!(decode(1, &encode(1, &sent)), Ok(expected));
+    }
+}
