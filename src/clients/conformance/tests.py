@@ -423,6 +423,8 @@ def leave_an_old_position(stage, tv):
     tv.seek(200)
     tv.stop()
     stage.expect_position("The seek is not remembered.", 200_000)
+    # The response to a later arrival would tell the television where the phone has stopped.
+    stage.expect_field("The stop is not remembered.", "event", "stopped")
     stage.phone_stops_at(2_400)
 
 
