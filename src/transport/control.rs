@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::{
-    CloseReason, FRAME_BYTES_MAX, LINKS_MAX, PeerHello, ProtocolViolation, TransportOptions,
+    CloseReason, FRAME_BYTES_MAX, LINKS_MAX, PeerHello, ProtocolViolation,
     connection::{Connection, FrameDecoder, FrameReader, FrameWriter},
     hello::{HELLO_BYTES_MAX, HELLO_VERSION},
-    peers::Peers,
+    shared::Shared,
 };
 
 /// Maximum size of an encoded member: an id, a start, a name, a region and an address.
@@ -99,12 +99,8 @@ impl ControlStream {
     /// QUIC's own idle timer detects a one-way partition only on the side that receives nothing. A
     /// pong proves both directions, so both sides give up at about the same time. Pings have their
     /// own stream, so a peer that is too busy to read frames still answers.
-    pub(super) async fn keep_alive(
-        mut self,
-        options: &TransportOptions,
-        peers: &Peers,
-        peer: &PeerHello,
-    ) -> CloseReason {
+    pub(super) async fn keep_alive(mut self, shared: &Shared, peer: &PeerHello) -> CloseReason {
+        let Shared { options, peers, .. } = shared;
         let idle_timeout = options.idle_timeout;
         let mut last_pong = Instant::now();
         let mut next = last_pong;
@@ -141,7 +137,7 @@ impl ControlStream {
                         sent = update.clone();
                         messages.push(ControlMessage::Members(update));
                     }
-                    let health = peers.health();
+                    let health = shared.health.latest();
                     if health != sent_health {
                         messages.extend(health.as_deref().map(|health| ControlMessage::Health(health.to_owned())));
                         sent_health = health;

@@ -42,14 +42,14 @@ pub(super) async fn discover(shared: Arc<Shared>, address: String) {
         dialled.retain(|_, task| !task.is_finished());
         match resolve(&shared, &address).await {
             Ok(sockets) => {
-                shared.peers.record_resolved(&address, &sockets);
+                shared.joins.record_resolved(&address, &sockets);
                 for socket in sockets.into_iter().take(RESOLVED_MAX) {
                     if let Entry::Vacant(entry) = dialled.entry(socket) {
                         entry.insert(tasks.spawn(dial_any(Arc::clone(&shared), address.clone(), socket)));
                     }
                 }
             }
-            Err(reason) => shared.peers.record_join(&address, Some(&reason)),
+            Err(reason) => shared.joins.record_dial(&address, Some(&reason)),
         }
         let interval = rand::random_range(DISCOVERY_INTERVAL / 2..=DISCOVERY_INTERVAL);
         // Ends when the last link goes down, or immediately if there is none.
@@ -65,12 +65,12 @@ async fn dial_any(shared: Arc<Shared>, address: String, socket: SocketAddr) {
     drop(permit);
     let HandshakeError { reason, name } = match result {
         Ok(established) => {
-            shared.peers.record_join(&address, None);
+            shared.joins.record_dial(&address, None);
             return established.run(&shared).await;
         }
         Err(error) => error,
     };
-    shared.peers.record_join(&address, Some(&reason));
+    shared.joins.record_dial(&address, Some(&reason));
     if reason.is_self_connection() {
         // Behind a load balancer, the next dial may reach another node.
         sleep(DISCOVERY_INTERVAL).await;

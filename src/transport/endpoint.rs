@@ -33,6 +33,8 @@ use crate::{
     dial::dial_members,
     discovery::discover,
     handshake::{handshake, run_link},
+    health::HealthReport,
+    join_addresses::JoinAddresses,
     members::member,
     peers::Peers,
     shared::Shared,
@@ -127,6 +129,8 @@ impl Transport {
             hello,
             started: Instant::now(),
             peers: Peers::new(&options, members),
+            joins: JoinAddresses::new(&options.join),
+            health: HealthReport::default(),
             options,
             events,
             dials: Semaphore::new(DIALS_MAX),
@@ -176,7 +180,7 @@ impl Transport {
 
     /// Sets what this node says about its health. The peers get it with their next ping.
     pub fn set_health(&self, health: &str) {
-        self.shared.peers.set_health(health);
+        self.shared.health.replace(health);
     }
 
     /// The contact with each region that has other members.
@@ -186,17 +190,24 @@ impl Transport {
 
     /// The last errors at addresses of the `join` list where no node has answered since.
     pub fn join_errors(&self) -> BTreeMap<String, String> {
-        let errors = self.shared.peers.join_errors();
+        let errors = self.shared.joins.errors(&self.shared.peers.link_addresses());
         errors.into_iter().map(|(address, error)| (address, error.to_string())).collect()
     }
 
     /// The addresses of the `join` list where no node has ever answered, and the known nodes without a link.
     pub fn unreached(&self) -> Vec<String> {
-        self.shared.peers.unreached()
+        let mut unreached = self.shared.joins.unreached(&self.shared.peers.link_addresses());
+        unreached.extend(self.shared.peers.unlinked().iter().map(NodeName::to_string));
+        unreached
     }
 
     /// Returns why a peer that this node dials has refused it, or the other way round.
     pub fn refusal(&self) -> Option<String> {
+        for (address, error) in self.shared.joins.errors(&self.shared.peers.link_addresses()) {
+            if error.is_refusal() {
+                return Some(format!("{address}: {error}"));
+            }
+        }
         self.shared.peers.refusal()
     }
 

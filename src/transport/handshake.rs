@@ -203,5 +203,5 @@ impl Established {
 
 /// Closes a connection whose peer does not respond to pings.
 async fn keep_alive(shared: Arc<Shared>, connection: Connection, control: ControlStream, peer: PeerHello) {
-    connection.close(control.keep_alive(&shared.options, &shared.peers, &peer).await);
+    connection.close(control.keep_alive(&shared, &peer).await);
 }

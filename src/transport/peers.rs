@@ -7,7 +7,6 @@ use std::{
     time::Duration,
 };
 
-use parking_lot::Mutex;
 use playmark_core::{
     crdt::{Origin, ReplicaId},
     membership::{MEMBERS_MAX, MemberUpdate, Members},
@@ -19,7 +18,10 @@ use tokio::{
 };
 use tracing::field::display;
 
-use crate::{CloseReason, Link, LinkId, LinkRejection, NodeName, PeerAddress, PeerHello, TransportOptions};
+use crate::{
+    CloseReason, Link, LinkId, LinkRejection, NodeName, PeerAddress, PeerHello, TransportOptions,
+    health::HealthReport,
+};
 
 /// Maximum number of links at a time, and of peers that are dialled.
 pub const LINKS_MAX: usize = MEMBERS_MAX;
@@ -27,9 +29,6 @@ pub const LINKS_MAX: usize = MEMBERS_MAX;
 /// Maximum number of unconfigured peers that stay listed without a link. The one whose link ended
 /// first is removed first.
 pub const UNCONFIGURED_PEERS_MAX: usize = 64;
-
-/// Maximum size of what a node says about its health. A longer text is dropped.
-const HEALTH_BYTES_MAX: usize = 16 * 1_024;
 
 /// The status of a peer, for operators.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -103,21 +102,6 @@ pub(super) struct Peers {
     pub(super) entries: watch::Sender<Entries>,
     /// Limits the errors of unknown peers in the log. Any host can cause them.
     unknown_error_log: Throttle,
-    /// The addresses of the `join` list.
-    joins: Mutex<BTreeMap<String, JoinAddress>>,
-    /// What this node tells its peers about its health.
-    health: Mutex<Option<Arc<str>>>,
-}
-
-/// What is known about an address of the `join` list.
-#[derive(Default)]
-struct JoinAddress {
-    /// What the address last resolved to.
-    sockets: Vec<SocketAddr>,
-    /// Whether a node has ever answered a dial there.
-    has_answered: bool,
-    /// The last error, until a node answers.
-    error: Option<CloseReason>,
 }
 
 pub(super) type Entries = BTreeMap<NodeName, Entry>;
@@ -139,9 +123,17 @@ pub(super) struct ActiveLink {
     pub(super) hello: PeerHello,
     /// What the peer has sent last.
     pub(super) update: MemberUpdate,
-    health: Option<Arc<str>>,
+    health: HealthReport,
     is_open: bool,
     ended: oneshot::Receiver<()>,
+}
+
+/// Where the peer of a link is.
+pub(super) struct LinkAddress {
+    /// The address in its hello.
+    pub(super) advertised: Option<String>,
+    /// The address from which its packets come.
+    pub(super) remote: SocketAddr,
 }
 
 impl Peers {
@@ -154,85 +146,29 @@ impl Peers {
             members: watch::Sender::new(members),
             entries: watch::Sender::default(),
             unknown_error_log: Throttle::default(),
-            joins: Mutex::new(options.join.iter().map(|it| (it.clone(), JoinAddress::default())).collect()),
-            health: Mutex::default(),
         };
         peers.update_entries();
         peers
     }
 
-    /// Records whether a node of the cluster has answered at an address of the `join` list. Logs only the
-    /// first error, because a node may be unable to reach its own public address.
-    pub(super) fn record_join(&self, address: &str, error: Option<&CloseReason>) {
-        let mut joins = self.joins.lock();
-        let join = joins.entry(address.to_owned()).or_default();
-        match error {
-            Some(error) if !error.is_expected() => {
-                // Other addresses of the same name may be unreachable, which matters less.
-                if join.error.as_ref().is_none_or(|previous| !previous.is_refusal() && error.is_refusal()) {
-                    tracing::warn!(address, %error, "cannot join");
-                    join.error = Some(error.clone());
-                }
-            }
-            Some(_) | None => {
-                join.error = None;
-                join.has_answered = true;
-            }
+    /// The addresses of the links that are up.
+    pub(super) fn link_addresses(&self) -> Vec<LinkAddress> {
+        let mut addresses = Vec::new();
+        for ActiveLink { link, hello, .. } in self.entries.borrow().values().filter_map(Entry::current_link) {
+            let remote = canonical(link.connection().quic.remote_address());
+            addresses.push(LinkAddress { advertised: hello.address.clone(), remote });
         }
+        addresses
     }
 
-    /// Records what an address of the `join` list resolves to.
-    pub(super) fn record_resolved(&self, address: &str, sockets: &[SocketAddr]) {
-        self.joins.lock().entry(address.to_owned()).or_default().sockets =
-            sockets.iter().copied().map(canonical).collect();
+    /// The known nodes without a link.
+    pub(super) fn unlinked(&self) -> Vec<NodeName> {
+        let entries = self.entries.borrow();
+        entries.keys().filter(|name| !is_up(&entries, name)).cloned().collect()
     }
 
-    /// Whether the node at an address of the `join` list has a link, whichever side has dialled.
-    fn is_linked(&self, address: &str, join: &JoinAddress) -> bool {
-        self.entries.borrow().values().filter_map(Entry::current_link).any(
-            |ActiveLink { link, hello, .. }| {
-                hello.address.as_deref() == Some(address)
-                    || join.sockets.contains(&canonical(link.connection().quic.remote_address()))
-            },
-        )
-    }
-
-    /// The errors at addresses of the `join` list, except those that a link disproves.
-    pub(super) fn join_errors(&self) -> BTreeMap<String, CloseReason> {
-        let mut errors = BTreeMap::new();
-        for (address, join) in &*self.joins.lock() {
-            let Some(error) = &join.error else { continue };
-            let may_be_another_node = error.is_refusal() && join.sockets.len() > 1;
-            if may_be_another_node || !self.is_linked(address, join) {
-                errors.insert(address.clone(), error.clone());
-            }
-        }
-        errors
-    }
-
-    /// The addresses of the `join` list where no node has ever answered, and the known nodes without a link.
-    pub(super) fn unreached(&self) -> Vec<String> {
-        let mut unreached = Vec::new();
-        for (address, join) in &*self.joins.lock() {
-            if !join.has_answered && !self.is_linked(address, join) {
-                unreached.push(address.clone());
-            }
-        }
-        for (name, entry) in &*self.entries.borrow() {
-            if entry.current_link().is_none() {
-                unreached.push(name.to_string());
-            }
-        }
-        unreached
-    }
-
-    /// Returns why a peer that this node dials has refused it, or the other way round.
+    /// Returns why a known peer has refused this node, or the other way round.
     pub(super) fn refusal(&self) -> Option<String> {
-        for (address, error) in self.join_errors() {
-            if error.is_refusal() {
-                return Some(format!("{address}: {error}"));
-            }
-        }
         for (name, entry) in &*self.entries.borrow() {
             let is_accepted = entry.current_link().is_some() && entry.status.since.elapsed() > ACCEPTED_AFTER;
             if let Some(refusal) = &entry.refusal
@@ -260,7 +196,7 @@ impl Peers {
                 link: link.clone(),
                 hello: hello.clone(),
                 update: MemberUpdate::default(),
-                health: None,
+                health: HealthReport::default(),
                 is_open: true,
                 ended,
             };
@@ -307,27 +243,13 @@ impl Peers {
         });
     }
 
-    pub(super) fn health(&self) -> Option<Arc<str>> {
-        self.health.lock().clone()
-    }
-
-    pub(super) fn set_health(&self, health: &str) {
-        if health.len() <= HEALTH_BYTES_MAX {
-            *self.health.lock() = Some(health.into());
-        }
-    }
-
     /// Records what a peer says about its health.
     pub(super) fn receive_health(&self, peer: &PeerHello, health: &str) {
-        self.entries.send_if_modified(|entries| {
-            if let Some(link) = entries.get_mut(&peer.name).and_then(|entry| entry.active_link.as_mut())
-                && link.hello.replica == peer.replica
-            {
-                link.health = (health.len() <= HEALTH_BYTES_MAX).then(|| health.into());
-            }
-            // No task waits for this.
-            false
-        });
+        if let Some(link) = self.entries.borrow().get(&peer.name).and_then(|entry| entry.active_link.as_ref())
+            && link.hello.replica == peer.replica
+        {
+            link.health.replace(health);
+        }
     }
 
     /// Whether a link with `name` is up.
@@ -483,7 +405,7 @@ impl Entry {
         if let Some(current) = self.current_link() {
             status.state = PeerState::Up;
             status.rtt = Some(current.link.rtt());
-            status.health.clone_from(&current.health);
+            status.health = current.health.latest();
         }
         status
     }
@@ -560,6 +482,6 @@ fn make_room(entries: &mut Entries) {
 }
 
 /// Converts IPv4-mapped addresses to IPv4, because an IPv6 socket reports IPv4 peers as mapped.
-fn canonical(address: SocketAddr) -> SocketAddr {
+pub(super) fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }

@@ -11,7 +11,10 @@ use tokio::{
     time::Instant,
 };
 
-use crate::{LinkEvent, LinkId, PeerHello, TransportOptions, peers::Peers, tls::Identity};
+use crate::{
+    LinkEvent, LinkId, PeerHello, TransportOptions, health::HealthReport, join_addresses::JoinAddresses,
+    peers::Peers, tls::Identity,
+};
 
 /// The endpoint with its peers, and the receivers of its events.
 pub(super) struct Shared {
@@ -24,6 +27,9 @@ pub(super) struct Shared {
     pub(super) started: Instant,
     pub(super) options: TransportOptions,
     pub(super) peers: Peers,
+    pub(super) joins: JoinAddresses,
+    /// What this node tells its peers about its health.
+    pub(super) health: HealthReport,
     pub(super) events: mpsc::Sender<LinkEvent>,
     /// Limits the dials in progress.
     pub(super) dials: Semaphore,
