@@ -85,6 +85,30 @@ struct Outcomes {
     errors: u64,
 }
 
+/// What is known about an endpoint's requests within the window.
+#[derive(Clone, Copy, Debug)]
+struct Evidence {
+    successes: u64,
+    /// Requests with a 4xx or 5xx status.
+    failures: u64,
+    /// Requests with a 5xx status. All those of one account count as one.
+    errors: u64,
+    /// Clients that got a 4xx status.
+    rejected_clients: u64,
+    /// Whether viewers need the endpoint, and no recent success shows that they can use it.
+    is_unproven: bool,
+}
+
+/// Whether an endpoint fails its viewers, and how.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Verdict {
+    Healthy,
+    /// By rule 1.
+    Failing,
+    /// By rule 2 or 3.
+    Rejecting,
+}
+
 /// When each client was last seen. All services, and all clients without an address, count as one.
 #[derive(Default, Debug)]
 struct Clients(HashMap<Option<Viewer>, Instant>);
@@ -132,41 +156,20 @@ impl RecentFailures {
             return None;
         };
         for (pattern, count) in successes {
-            let endpoint = endpoints.entry(pattern).or_insert_with(|| EndpointHealth::new(0));
-            if count > endpoint.total.successes {
-                endpoint.total.successes = count;
-                endpoint.succeeded_at = Some(Instant::now());
-            }
+            endpoints.entry(pattern).or_insert_with(|| EndpointHealth::new(0)).record_successes(count);
         }
-        let has_succeeded = |pattern: &str, within| {
-            endpoints.get(pattern).and_then(|it| it.succeeded_at).is_some_and(|at| at.elapsed() <= within)
-        };
-        let is_anybody_playing = PLAYBACK.concat().iter().any(|pattern| has_succeeded(pattern, WINDOW));
-        let lifetime = if is_anybody_playing { SUCCESS_LIFETIME } else { WINDOW };
-        let mut unproven = Vec::new();
-        for group in PLAYBACK.into_iter().chain([[ROW].as_slice()]) {
-            if !group.iter().any(|pattern| has_succeeded(pattern, lifetime)) {
-                unproven.extend_from_slice(group);
-            }
-        }
+        let unproven = unproven_endpoints(|pattern| Some(endpoints.get(pattern)?.succeeded_at?.elapsed()));
 
-        let mut verdict = None;
+        let mut complaints = Vec::new();
         for (pattern, endpoint) in endpoints {
-            let Outcomes { successes, failures, errors } = endpoint.sample();
-            let all = successes + failures;
-            let errors = errors + endpoint.failed_accounts.count().unwrap_or(failures);
-            let rejected = endpoint.rejected.count().unwrap_or(failures);
-            let has_errors = errors > ERRORS_MAX && errors * 100 > successes + errors;
-            let rejects_most = rejected > REJECTED_CLIENTS_MAX && rejected > successes;
-            let rejects_all = failures > FAILURES_MAX && unproven.contains(&pattern.as_str());
-            endpoint.is_failing = has_errors || rejects_most || rejects_all;
-            if endpoint.is_failing {
-                let verb = if has_errors { "is failing" } else { "is rejecting most" };
-                verdict =
-                    Some(format!("{verb} requests to {pattern}: {failures} of {all} in the last minute"));
-            }
+            let is_unproven = unproven.contains(&pattern.as_str());
+            let evidence = endpoint.evidence(is_unproven);
+            let verdict = judge(evidence);
+            endpoint.is_failing = verdict != Verdict::Healthy;
+            complaints.extend(describe(verdict, pattern, evidence));
         }
-        verdict
+        // The alarm names one endpoint, the last by name. The metrics show all of them.
+        complaints.pop()
     }
 
     /// Whether each endpoint was failing at the last check.
@@ -185,6 +188,47 @@ impl RecentFailures {
     }
 }
 
+/// The endpoints of each group that viewers need, if no endpoint of the group has succeeded recently.
+fn unproven_endpoints(time_since_success: impl Fn(&str) -> Option<Duration>) -> Vec<&'static str> {
+    let has_succeeded =
+        |pattern: &str, within| time_since_success(pattern).is_some_and(|time| time <= within);
+    let is_anybody_playing = PLAYBACK.concat().iter().any(|pattern| has_succeeded(pattern, WINDOW));
+    let lifetime = if is_anybody_playing { SUCCESS_LIFETIME } else { WINDOW };
+    let mut unproven = Vec::new();
+    for group in PLAYBACK.into_iter().chain([[ROW].as_slice()]) {
+        if !group.iter().any(|pattern| has_succeeded(pattern, lifetime)) {
+            unproven.extend_from_slice(group);
+        }
+    }
+    unproven
+}
+
+/// Applies the three rules of this module.
+fn judge(evidence: Evidence) -> Verdict {
+    let Evidence { successes, failures, errors, rejected_clients, is_unproven } = evidence;
+    let has_errors = errors > ERRORS_MAX && errors * 100 > successes + errors;
+    let rejects_most = rejected_clients > REJECTED_CLIENTS_MAX && rejected_clients > successes;
+    let rejects_all = failures > FAILURES_MAX && is_unproven;
+    if has_errors {
+        Verdict::Failing
+    } else if rejects_most || rejects_all {
+        Verdict::Rejecting
+    } else {
+        Verdict::Healthy
+    }
+}
+
+/// Words a verdict so that it follows the node's name. Returns `None` for a healthy endpoint.
+fn describe(verdict: Verdict, pattern: &str, evidence: Evidence) -> Option<String> {
+    let verb = match verdict {
+        Verdict::Healthy => return None,
+        Verdict::Failing => "is failing",
+        Verdict::Rejecting => "is rejecting most",
+    };
+    let Evidence { successes, failures, .. } = evidence;
+    Some(format!("{verb} requests to {pattern}: {failures} of {} in the last minute", successes + failures))
+}
+
 impl EndpointHealth {
     fn new(earlier_successes: u64) -> Self {
         let total = Outcomes { successes: earlier_successes, ..Outcomes::default() };
@@ -195,6 +239,26 @@ impl EndpointHealth {
             rejected: Clients::default(),
             failed_accounts: Clients::default(),
             is_failing: false,
+        }
+    }
+
+    /// `count` is the number of successes since the node started.
+    fn record_successes(&mut self, count: u64) {
+        if count > self.total.successes {
+            self.total.successes = count;
+            self.succeeded_at = Some(Instant::now());
+        }
+    }
+
+    /// Takes a sample, and sums up the window.
+    fn evidence(&mut self, is_unproven: bool) -> Evidence {
+        let Outcomes { successes, failures, errors } = self.sample();
+        Evidence {
+            successes,
+            failures,
+            errors: errors + self.failed_accounts.count().unwrap_or(failures),
+            rejected_clients: self.rejected.count().unwrap_or(failures),
+            is_unproven,
         }
     }
 
@@ -246,6 +310,27 @@ mod tests {
     const SESSIONS: &str = "/v1/sessions";
     const HEARTBEATS: &str = "/v1/heartbeats";
     const HISTORY: &str = "/v1/profiles/{profile}/history";
+
+    #[test]
+    fn each_rule_applies_just_beyond_its_limits() {
+        for (successes, failures, errors, rejected_clients, is_unproven, verdict) in [
+            (0, 6, 6, 0, false, Verdict::Healthy),
+            (0, 7, 7, 0, false, Verdict::Failing),
+            (990, 10, 10, 0, false, Verdict::Healthy),
+            (989, 10, 10, 0, false, Verdict::Failing),
+            (0, 9, 0, 9, false, Verdict::Healthy),
+            (0, 10, 0, 10, false, Verdict::Rejecting),
+            (500, 500, 0, 500, false, Verdict::Healthy),
+            (499, 500, 0, 500, false, Verdict::Rejecting),
+            (0, 120, 0, 1, true, Verdict::Healthy),
+            (0, 121, 0, 1, true, Verdict::Rejecting),
+            (0, 9_000, 0, 1, false, Verdict::Healthy),
+            (0, 9_000, 7, 500, true, Verdict::Failing),
+        ] {
+            let evidence = Evidence { successes, failures, errors, rejected_clients, is_unproven };
+            assert_eq!(judge(evidence), verdict, "{evidence:?}");
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn endpoint_fails_by_its_own_requests_and_by_many_clients() {
