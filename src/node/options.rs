@@ -91,27 +91,13 @@ pub struct Replication {
 }
 
 impl Options {
-    /// The start mode of an incarnation that knows these members.
-    pub(super) fn start_mode(&self, members: &Members) -> StartMode {
-        let has_other_members = !self.other_members(members).is_empty();
-        match &self.replication {
-            Some(Replication { peers, join, .. })
-                if peers.is_empty() && join.is_empty() && !has_other_members =>
-            {
-                StartMode::Standalone
-            }
-            Some(_) => StartMode::Join,
-            None => StartMode::Standalone,
-        }
-    }
-
     /// The current replicas of all other nodes.
     pub(super) fn other_members(&self, members: &Members) -> BTreeSet<ReplicaId> {
         members.others(self.name.name(), self.name.region())
     }
 
     /// The options of an incarnation's replica.
-    pub(super) fn replica_options(&self, id: ReplicaId, members: &Members) -> ReplicaOptions {
+    pub(super) fn replica_options(&self, id: ReplicaId, start_mode: StartMode) -> ReplicaOptions {
         ReplicaOptions {
             id,
             region: self.name.region().clone(),
@@ -119,7 +105,7 @@ impl Options {
             boot_id: identity::boot_id(),
             retain_rule: RETAIN_RULE,
             linger: LINGER,
-            start_mode: self.start_mode(members),
+            start_mode,
             solo_timeout: self.replication.as_ref().map_or(SOLO_TIMEOUT, |it| it.solo_timeout),
             index_memory_bytes: self.index_memory_bytes,
         }

@@ -11,7 +11,7 @@ use playmark_core::{
     store::{Batch, CachedReader, CachedStore, CommitMode, Store, StoreError},
 };
 use playmark_rocks::{RocksReader, RocksStore};
-use playmark_transport::{Transport, TransportError, TransportOptions};
+use playmark_transport::{LinkEvent, Transport, TransportError, TransportOptions};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::{JoinSet, spawn_blocking},
@@ -23,7 +23,12 @@ use crate::{
     changes::follow_changes,
     health::{StoreFiles, arrivals::newest_write},
     identity,
-    lifecycle::{cluster_name, context::NodeContext, damage},
+    lifecycle::{
+        cluster_name,
+        context::NodeContext,
+        damage,
+        peer_setup::{PeerSetup, start_mode},
+    },
     members,
     runner::{ChunkServer, Command, INBOX_COMMANDS_MAX, Runner, Syncer},
 };
@@ -34,9 +39,6 @@ pub const EVENTS_MAX: usize = 256;
 
 /// Interval at which a closing store is checked for readers. A read takes microseconds.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
-
-const RESTORED_WITHOUT_PEERS: &str = "it was restored and must catch up with a peer, but this node has no \
-    `replication` section: add one, or restore the backup again with `--last-copy`";
 
 /// What an incarnation leaves to the next one.
 pub(crate) struct PreviousIncarnation {
@@ -88,79 +90,26 @@ impl RunningIncarnation {
         context: &Arc<NodeContext>,
         previous: Option<&PreviousIncarnation>,
     ) -> Result<Self, StartError> {
-        damage::finish_replacement(&options.store)?;
-        cluster_name::check(options)?;
-        // Only the first incarnation may create the store.
-        let open = if previous.is_none() { RocksStore::open } else { RocksStore::reopen };
-        let store = open(&options.store, options.rocks)?;
-        let mut store = CachedStore::new(store, options.title_cache_bytes)?;
-        cluster_name::adopt(options, store.reader())?;
+        let mut store = open_store(options, previous)?;
         let members = match previous {
             Some(previous) => previous.members.clone(),
             None => members::read(&options.members),
         };
-        let is_alone = options.replication.is_none() || options.other_members(&members).is_empty();
-        if is_alone {
-            damage::refuse_if_marked(&options.store, &mut store)?;
-            store.tables().share_reader().fail_on_corrupt_titles()?;
-        } else {
-            damage::accept_if_marked(&options.store, &mut store, &context.damage)?;
-        }
-        // The disk may be a snapshot from before the first peer joined. No member could reveal that.
-        let has_unknown_peers = is_alone && options.replication.is_some();
-        if previous.is_some() || has_unknown_peers {
-            // The store may have lost writes that peers hold.
-            let mut batch = Batch::default();
-            forget_origin(&mut batch);
-            store.commit(&batch, CommitMode::Synced)?;
-        }
-        let mut cluster = identity::load_cluster(&mut store, context.clock.now().wall)?;
-        let id = identity::load_replica_id(&mut store)?;
-        context.purges.load(&mut store, context.clock.now())?;
+        let peers = PeerSetup::new(options, &members);
+        handle_lost_writes(options, context, &mut store, peers, previous)?;
+
         let reader = store.with_reader(store.tables().share_reader());
         let nonblocking_reader = store.with_reader(reader.tables().nonblocking());
         let log = store.tables().share_reader();
         let files =
             StoreFiles::open(&options.store, store.tables().share_reader()).map_err(StoreError::from)?;
         let (vector, published) = watch::channel(store.reader().vector()?);
-        context.subscribers.start_incarnation(&store.reader().vector()?);
-        context.publish_descriptor(CellDescriptor::read(store.reader())?);
-        let now = context.clock.now();
-        let mut replica_options = options.replica_options(id, &members);
         let began_restored = is_restored(store.reader())?;
-        if replica_options.start_mode == StartMode::Standalone && began_restored {
-            // Alone, it would serve the backup with all that was erased since. A backup has no list of members.
-            if options.replication.is_none() {
-                return Err(StoreError::CannotOpen(RESTORED_WITHOUT_PEERS.into()).into());
-            }
-            replica_options.start_mode = StartMode::Join;
-        }
-        let mut replica = Replica::open(replica_options, store, now)?;
-        // The list lacks members that joined while this node was down. Its peers still wait for
-        // them.
-        replica.handle_members(options.other_members(&members));
-        context.health.report_newest_write(newest_write(replica.vector()), now.wall);
-        context.arrivals.record(replica.vector(), now);
-        let origin = replica.origin();
-        *context.origin.lock() = origin;
-        // A standalone node serves immediately, so even its first hello must say so.
-        if replica.readiness().is_caught_up() {
-            cluster.record_serving(0);
-        }
-        *context.cluster.lock() = cluster;
+        let replica = open_replica(options, context, store, &members, start_mode(peers, began_restored)?)?;
+        let id = replica.id();
 
-        let mut transport = None;
         let (event_sender, events) = mpsc::channel(EVENTS_MAX);
-        if let Some(replication) = &options.replication {
-            let started_at = members.next_start(id, Version::new(now.wall, 0));
-            let transport_options = TransportOptions {
-                cluster: Arc::clone(&context.cluster),
-                ..replication.transport_options(&options.name, id, origin, started_at, members)
-            };
-            transport = Some(Transport::start(transport_options, event_sender)?);
-        } else {
-            drop(event_sender);
-        }
+        let transport = start_transport(options, context, &replica, members, event_sender)?;
         let (inbox, commands) = mpsc::channel(INBOX_COMMANDS_MAX);
         let chunk_server = ChunkServer::start(reader.clone()).map_err(StartError::Thread)?;
         let syncer = Syncer::start(log, Arc::clone(context)).map_err(StartError::Thread)?;
@@ -219,6 +168,88 @@ impl RunningIncarnation {
         let _ = spawn_blocking(move || drop(last)).await;
         members
     }
+}
+
+fn open_store(
+    options: &Options,
+    previous: Option<&PreviousIncarnation>,
+) -> Result<CachedStore<RocksStore>, StoreError> {
+    damage::finish_replacement(&options.store)?;
+    cluster_name::check(options)?;
+    // Only the first incarnation may create the store.
+    let open = if previous.is_none() { RocksStore::open } else { RocksStore::reopen };
+    let store = CachedStore::new(open(&options.store, options.rocks)?, options.title_cache_bytes)?;
+    cluster_name::adopt(options, store.reader())?;
+    Ok(store)
+}
+
+/// Prepares a store that may have lost writes for its repair, or refuses it if no peer can repair it.
+fn handle_lost_writes(
+    options: &Options,
+    context: &NodeContext,
+    store: &mut CachedStore<RocksStore>,
+    peers: PeerSetup,
+    previous: Option<&PreviousIncarnation>,
+) -> Result<(), StoreError> {
+    if peers.can_repair_damage() {
+        damage::accept_if_marked(&options.store, store, &context.damage)?;
+    } else {
+        damage::refuse_if_marked(&options.store, store)?;
+        store.tables().share_reader().fail_on_corrupt_titles()?;
+    }
+    if previous.is_some() || peers.may_hide_a_rollback() {
+        // The store may have lost writes that peers hold.
+        let mut batch = Batch::default();
+        forget_origin(&mut batch);
+        store.commit(&batch, CommitMode::Synced)?;
+    }
+    Ok(())
+}
+
+/// Opens the replica, and publishes its state in the context.
+fn open_replica(
+    options: &Options,
+    context: &NodeContext,
+    mut store: CachedStore<RocksStore>,
+    members: &Members,
+    start_mode: StartMode,
+) -> Result<Replica<CachedStore<RocksStore>>, StoreError> {
+    let mut cluster = identity::load_cluster(&mut store, context.clock.now().wall)?;
+    let id = identity::load_replica_id(&mut store)?;
+    context.purges.load(&mut store, context.clock.now())?;
+    context.subscribers.start_incarnation(&store.reader().vector()?);
+    context.publish_descriptor(CellDescriptor::read(store.reader())?);
+    let now = context.clock.now();
+    let mut replica = Replica::open(options.replica_options(id, start_mode), store, now)?;
+    // The list lacks members that joined while this node was down. Its peers still wait for
+    // them.
+    replica.handle_members(options.other_members(members));
+    context.health.report_newest_write(newest_write(replica.vector()), now.wall);
+    context.arrivals.record(replica.vector(), now);
+    *context.origin.lock() = replica.origin();
+    // A standalone node serves immediately, so even its first hello must say so.
+    if replica.readiness().is_caught_up() {
+        cluster.record_serving(0);
+    }
+    *context.cluster.lock() = cluster;
+    Ok(replica)
+}
+
+/// Starts to connect to the peers. Returns `None` for a node without replication.
+fn start_transport(
+    options: &Options,
+    context: &NodeContext,
+    replica: &Replica<CachedStore<RocksStore>>,
+    members: Members,
+    events: mpsc::Sender<LinkEvent>,
+) -> Result<Option<Transport>, TransportError> {
+    let Some(replication) = &options.replication else { return Ok(None) };
+    let started_at = members.next_start(replica.id(), Version::new(context.clock.now().wall, 0));
+    let transport_options = TransportOptions {
+        cluster: Arc::clone(&context.cluster),
+        ..replication.transport_options(&options.name, replica.id(), replica.origin(), started_at, members)
+    };
+    Transport::start(transport_options, events).map(Some)
 }
 
 /// Starts the driver's thread.

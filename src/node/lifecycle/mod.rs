@@ -8,4 +8,5 @@ pub(crate) mod context;
 pub(crate) mod damage;
 pub mod identity;
 pub(crate) mod incarnation;
+mod peer_setup;
 pub(crate) mod supervisor;
