@@ -342,6 +342,7 @@ fn tests_that_pages_name_exist() {
         sources.push_str(&read(file));
     }
     for page in [
+        "docs/contributing/recipes.md",
         "docs/evidence/failures.md",
         "docs/evidence/guarantees.md",
         "docs/design/storage.md",
