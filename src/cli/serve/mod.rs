@@ -12,7 +12,8 @@ use playmark_core::store::StoreError;
 use playmark_http::{
     admin,
     listener::Connections,
-    server::{App, AppState, MemoryBudget, Tokens},
+    routes::Routes,
+    server::{App, AppState, Listener, MemoryBudget, Tokens},
 };
 use playmark_node::{Backups, Handle, Node, Readiness, StartError};
 use playmark_transport::TransportError;
@@ -32,7 +33,7 @@ use self::{
         background_jobs, configure_allocator, connections_for_files, files_per_connection, raise_files_limit,
         store_files, streams_max,
     },
-    servers::{Server, announce, bind, notify_systemd, scheme},
+    servers::{Server, announce, bind, notify_systemd, scheme, start_workers},
 };
 use super::{
     Failure,
@@ -108,17 +109,23 @@ async fn serve(config: Config, pod: Option<Pod>) -> Result<(), Failure> {
     }
 
     let (stop, stopped) = watch::channel(());
-    let server = |socket, tls, address_file| Server {
-        app: app.clone(),
-        socket,
-        tls,
-        address_file,
-        log_format: config.log.format,
-        stopped: stopped.clone(),
+    let server = |listener, socket, tls, address_file| {
+        anyhow::Ok(Server {
+            routes: Routes::new(app.clone(), listener),
+            workers: start_workers()?,
+            socket,
+            tls,
+            address_file,
+            log_format: config.log.format,
+            stopped: stopped.clone(),
+        })
     };
-    let admin_tls = app.tls.clone().filter(|_| http.admin_tls);
-    let admin = server(admin_socket, admin_tls, admin_file).spawn_for_operators()?;
-    let players = server(player_socket, app.tls.clone(), players_file).spawn_for_players(node.handle())?;
+    // Both are prepared before either listens, so that a node which has caught up opens them together.
+    let admin =
+        server(Listener::Operators, admin_socket, app.tls.clone().filter(|_| http.admin_tls), admin_file)?;
+    let players = server(Listener::Players, player_socket, app.tls.clone(), players_file)?;
+    let admin = admin.spawn_for_operators()?;
+    let players = tokio::spawn(players.serve_players(app.clone(), node.handle()));
     let connections = app.connections.clone();
     let running = RunningNode { node, pod, connections, drain: http.drain, stop, players, admin };
     running.run(terminate, interrupt).await

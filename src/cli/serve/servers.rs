@@ -7,7 +7,7 @@ use playmark::config::LogFormat;
 use playmark_http::{
     listener::{self, Connections, Workers, tls::Tls},
     routes::Routes,
-    server::{App, Listener},
+    server::App,
 };
 use playmark_node::{Handle, Readiness};
 use sd_notify::NotifyState;
@@ -35,7 +35,8 @@ const OPERATOR_DELAY: Duration = Duration::from_secs(5);
 
 /// A server whose socket is bound, but does not listen yet.
 pub(super) struct Server {
-    pub(super) app: App,
+    pub(super) routes: Routes,
+    pub(super) workers: Workers,
     pub(super) socket: TcpSocket,
     pub(super) tls: Option<Tls>,
     /// Has the socket's address while it listens.
@@ -54,37 +55,29 @@ impl Server {
         announce(self.log_format, &format!("admin listens on {address}"));
         Ok(tokio::spawn(listener::serve(
             listener,
-            Routes::new(self.app, Listener::Operators),
+            self.routes,
             self.tls,
             Connections::new(ADMIN_CONNECTIONS_MAX, Vec::new()),
-            start_workers()?,
+            self.workers,
             self.address_file.remove_after(wait_until_dropped(self.stopped)),
         )))
     }
 
-    /// Starts a task that waits until the node has caught up, and then listens and serves players.
-    pub(super) fn spawn_for_players(self, node: Handle) -> anyhow::Result<JoinHandle<anyhow::Result<()>>> {
-        let routes = Routes::new(self.app.clone(), Listener::Players);
-        let workers = start_workers()?;
-        Ok(tokio::spawn(async move {
-            let prepared = async {
-                wait_until_caught_up(&node).await;
-                self.app.prepare_for_players().await;
-            };
-            tokio::select! {
-                () = prepared => {}
-                () = wait_until_dropped(self.stopped.clone()) => return Ok(()),
-            }
-            self.serve_players(routes, workers).await
-        }))
-    }
-
-    async fn serve_players(self, routes: Routes, workers: Workers) -> anyhow::Result<()> {
+    /// Waits until the node has caught up, and then listens and serves players.
+    pub(super) async fn serve_players(self, app: App, node: Handle) -> anyhow::Result<()> {
+        let prepared = async {
+            wait_until_caught_up(&node).await;
+            app.prepare_for_players().await;
+        };
+        tokio::select! {
+            () = prepared => {}
+            () = wait_until_dropped(self.stopped.clone()) => return Ok(()),
+        }
         let listener = listen("http.listen", self.socket)?;
         let address = listener.local_addr()?;
         // Under one lock, because a script that sees either the file or the readiness then uses the other.
         let mut written = Ok(());
-        self.app.is_open_to_players.send_modify(|is_open| {
+        app.is_open_to_players.send_modify(|is_open| {
             written = self.address_file.write(address);
             *is_open = written.is_ok();
         });
@@ -92,7 +85,8 @@ impl Server {
         announce(self.log_format, &format!("{} listens on {address}", scheme(self.tls.as_ref())));
         notify_systemd(NotifyState::Ready);
         let stopped = self.address_file.remove_after(wait_until_dropped(self.stopped));
-        listener::serve(listener, routes, self.tls, self.app.connections.clone(), workers, stopped).await;
+        listener::serve(listener, self.routes, self.tls, app.connections.clone(), self.workers, stopped)
+            .await;
         Ok(())
     }
 }
@@ -128,7 +122,7 @@ fn open_socket(address: SocketAddr) -> io::Result<TcpSocket> {
     Ok(socket)
 }
 
-fn start_workers() -> anyhow::Result<Workers> {
+pub(super) fn start_workers() -> anyhow::Result<Workers> {
     Workers::start().context("cannot start the HTTP worker threads")
 }
 
