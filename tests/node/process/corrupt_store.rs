@@ -149,6 +149,7 @@ async fn operator_can_serve_the_rest_of_a_corrupt_table() {
         let heartbeats: String = viewers.map(heartbeat_line).collect();
         assert!(node.post("/v1/heartbeats", "application/x-ndjson", heartbeats).await.status().is_success());
     }
+    let before = node.status_view().await;
     node.kill().await;
     let serve = ServeCommand::new(home.path());
     // Opening the store flushes the log to tables.
@@ -164,6 +165,8 @@ async fn operator_can_serve_the_rest_of_a_corrupt_table() {
     let node = serve.start().await;
     let ready = node.get_text("/readyz").await;
     assert!(ready.contains("damaged"), "{ready}");
+    let after = node.status_view().await;
+    assert_eq!((after.cluster_id, after.replica), (before.cluster_id, before.replica), "it is the same node");
     let mut readable = 0;
     for viewer in 0..VIEWERS {
         let response = node.get(&resume_point_path(&viewer.to_string(), "film")).await;
