@@ -104,6 +104,7 @@ impl Fixture {
     async fn fill_queue(&self) {
         // Until the node notices the stall, its status waits for the driver.
         wait_until(async || self.node.get("/readyz").await.status() == 503).await;
+        assert_eq!(self.node.status_view().await.stalled.unwrap().phase, "committing");
         let queued = async || self.node.status_view().await.write_queue.len;
         loop {
             let before = queued().await;
