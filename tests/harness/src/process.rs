@@ -305,7 +305,13 @@ impl Node {
     /// A single node with a temporary home directory.
     pub async fn start_in_temp_dir() -> (TempDir, Self) {
         let home = TempDir::new().expect("a directory can be made");
-        let node = Self::start_in(home.path()).await;
+        let serve = ServeCommand::new(home.path());
+        // A new single node always serves. On a busy machine, `start` could stop waiting before it does.
+        let node = if wrong_cell::applies_to(&serve) {
+            serve.start_behind_entry().await
+        } else {
+            serve.start_for_players().await
+        };
         (home, node)
     }
 
