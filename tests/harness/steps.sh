@@ -27,6 +27,28 @@ prepare_tests() {
 
 build_node() { cargo build --locked --bin playmark; }
 
+# build_commit COMMIT: builds the node of an earlier commit, once, and sets `built_binary` to its path.
+build_commit() {
+  local commit=$1 sources=$PLAYMARK_CACHE/previous/sources
+  built_binary=$PLAYMARK_CACHE/previous/$commit
+  [ ! -x "$built_binary" ] || return 0
+  git cat-file -e "$commit^{commit}" 2>/dev/null ||
+    skip "this clone lacks the history with $commit (git fetch --unshallow adds it)"
+  say "building $commit, once …"
+  rm -rf "$sources"
+  mkdir -p "$sources"
+  git archive "$commit" | tar -x -C "$sources"
+  # A unique version. Otherwise cargo would treat these older files as already built.
+  sed -i "0,/^version = \"\(.*\)\"/s//version = \"\1-g${commit:0:12}\"/" "$sources/Cargo.toml"
+  # Not --locked, because the lock file lacks this version. From this folder, whose configuration names RocksDB.
+  # With a test and with the profile of this workspace, so that cargo compiles few dependencies again.
+  cargo build --manifest-path "$sources/Cargo.toml" -p playmark --bin playmark --test tidy \
+    --config 'profile.dev.package."*".opt-level=0'
+  cp "$CARGO_TARGET_DIR/debug/playmark" "$built_binary.new"
+  mv "$built_binary.new" "$built_binary"
+  rm -rf "$sources"
+}
+
 # Builds the node and the programs of the harness, `with-node` and `page-blocks`. Adds those two to PATH.
 prepare_harness() {
   # Not the folder `debug` itself, whose `playmark` would hide the one that a test installs.

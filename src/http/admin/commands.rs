@@ -108,7 +108,6 @@ pub struct RemovedNodeView {
     pub unconfirmed_by: Vec<String>,
     /// Whether this cell is being replaced. If so, its successors will never receive reports held
     /// only by the removed node.
-    #[serde(default)]
     pub loses_reports: bool,
 }
 

@@ -203,10 +203,7 @@ fn peer_health(peer: &PeerStatus, own: &StatusView) -> HealthView {
         return HealthView { alarms, ..HealthView::default() };
     }
     let alarm = if peer.state == PeerState::Up {
-        Alarm::warning(
-            "has not reported its health",
-            "It has just started or is running an older version. Query it directly.",
-        )
+        Alarm::warning("has not reported its health", "It has just started. Query it directly.")
     } else {
         let error = peer.last_error.as_deref().unwrap_or("no response");
         // No advice to remove it: a partition or a failed disk looks the same from here.

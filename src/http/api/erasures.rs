@@ -128,7 +128,7 @@ pub(crate) async fn erase_series(
     summary = "Erase history up to a time",
     description = "Permanently erases the viewer's activity up to `to_ms`, including title ids, even if a \
         device reports it later. Also ends any sessions opened by then. A time more than a day ahead of \
-        the node's clock gets 422. So does `from_ms`: to erase recent activity, erase its titles.",
+        the node's clock gets 422.",
     params(ProfileParams, CutoffQuery, DurabilityQuery),
     responses((status = 202, description = "Erased on this node. Others will follow.",
         body = Erasure, headers(("Playmark-Dot"), ("Playmark-Durability"), ("Location")))),

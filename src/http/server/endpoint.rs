@@ -111,14 +111,9 @@ impl Operation {
             return Ok(Vec::new());
         }
         let unknown = find_unknown_parameters(query, &self.parameters);
-        match unknown.first().filter(|_| self.method == Method::DELETE) {
-            Some(first) if first.name == "from_ms" => {
-                let fix =
-                    "is not supported: to erase recent activity, list the history and erase those titles";
-                Err(Problem::invalid(&first.name, fix))
-            }
-            Some(first) => Err(Problem::invalid(&first.name, &first.reason)),
-            None => Ok(unknown),
+        match unknown.first() {
+            Some(first) if self.method == Method::DELETE => Err(Problem::invalid(&first.name, &first.reason)),
+            Some(_) | None => Ok(unknown),
         }
     }
 }

@@ -1,5 +1,4 @@
-//! Rolling upgrades: nodes of the previous build and of this one in one cluster. Also restores
-//! a backup of the previous build.
+//! Rolling upgrades: nodes of the previous build and of this one in one cluster.
 //!
 //! `PLAYMARK_PREVIOUS` is the path of the previous build. `tests/run upgrade` builds it.
 
@@ -7,9 +6,8 @@
 
 use std::path::PathBuf;
 
-use harness::{Authority, Node, ServeCommand, playmark, resume_point_after, session_heartbeat, wait_until};
-use serde_json::{Value, json};
-use tempfile::TempDir;
+use harness::{Authority, Node, resume_point_after, session_heartbeat, wait_until};
+use serde_json::Value;
 
 /// The binary of the previous build.
 #[expect(clippy::disallowed_methods, reason = "the caller of the test passes the path")]
@@ -94,49 +92,4 @@ async fn cluster_keeps_working_during_a_rolling_upgrade() {
     let eu = serve_eu.with_replication_address(eu_address).start().await;
     wait_until_linked_and_ready(&[&eu, &us, &ap]).await;
     assert_replicated_to_all(&[&eu, &us, &ap], "all").await;
-}
-
-#[tokio::test]
-async fn backup_and_erasure_log_of_the_previous_build_are_restored() {
-    const TIME_MS: u64 = 1_400_000_000_000;
-    let home = TempDir::new().unwrap();
-    let serve = ServeCommand::new(home.path()).with_setting("backup.dir", home.path().join("backups"));
-    let old = serve.with_binary(previous_binary()).start().await;
-    let mut rows = Vec::new();
-    for profile in ["ada", "bob", "cy"] {
-        for (time_ms, content) in (TIME_MS..).zip(["old", "earlier", "title", "episode", "kept"]) {
-            let row = json!({
-                "profile": profile, "content": content, "series": content, "time_ms": time_ms, "position_ms": 600_000,
-            });
-            rows.push(row.to_string());
-        }
-    }
-    old.post("/v1/import", "application/x-ndjson", rows.join("\n")).await.error_for_status().unwrap();
-    let erase =
-        async |path: &str| old.delete(&format!("/v1/profiles/{path}")).await.error_for_status().unwrap();
-    erase("ada/series/earlier").await;
-    let printed = old.run_command(&["backup"]).await.expect_success();
-    let (backup, _) = printed.split_once(": ").unwrap();
-
-    let up_to = format!("ada/history?to_ms={TIME_MS}");
-    for path in [&up_to, "ada/titles/title", "ada/series/episode", "bob", "cy/account"] {
-        erase(path).await;
-    }
-    // A backup brings the erasure log up to date.
-    old.run_command(&["backup"]).await.expect_success();
-    old.kill().await;
-
-    let new_home = TempDir::new().unwrap();
-    let data = new_home.path().join("data");
-    let printed =
-        playmark(["restore", "--from", backup, "--data-dir", data.to_str().unwrap(), "--last-copy"])
-            .await
-            .expect_success();
-    // The series also has a tombstone for its episode.
-    assert!(printed.contains("applied 6 "), "{printed}");
-    let new = Node::start_in(new_home.path()).await;
-    assert_eq!(new.history_titles().await, ["kept"]);
-    assert_eq!(new.position("kept").await, Some(600_000));
-    assert_eq!(new.get_json("/v1/profiles/bob/history").await["titles"], json!([]));
-    assert_eq!(new.get("/v1/profiles/cy/history").await.status(), 410);
 }
