@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use playmark::config::{Config, Flags};
+use playmark_rocks::check_store_format;
 use playmark_util::clock::Clock;
 use tokio::runtime;
 
@@ -23,6 +24,8 @@ pub(super) fn run(file: &Path) -> Result<(), Failure> {
     let credentials = runtime.block_on(async { Credentials::load(&config) }).map_err(Failure::Usage)?;
     credentials.check_not_expired(Clock::wall()).map_err(Failure::Usage)?;
     files::check_data_dir(&config.data_dir).map_err(Failure::Usage)?;
+    // The package runs this command before it restarts a node.
+    check_store_format(&config.node.store).map_err(Failure::usage)?;
     print_line(format_args!("{}: valid", file.display()))?;
     Ok(())
 }

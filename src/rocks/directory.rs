@@ -3,8 +3,11 @@
 //! The file `FORMAT` next to RocksDB's files has one readable line. It is created first and checked
 //! before RocksDB opens. So a directory with other content or an unknown format stays unchanged.
 //! RocksDB's lock keeps other processes out.
+//!
+//! A store of an earlier format needs no conversion, because this build reads its registers as they are. It
+//! only gets the current `FORMAT`, which keeps out the builds that would misread later writes.
 
-use std::{collections::BTreeSet, fmt::Display, fs, io, path::Path};
+use std::{collections::BTreeSet, fmt::Display, fs, io, ops::RangeInclusive, path::Path};
 
 use playmark_core::store::StoreError;
 use playmark_util::durable;
@@ -12,7 +15,11 @@ use rocksdb::{ErrorKind, LiveFile};
 
 use crate::error::store_error;
 
-const FORMAT: &str = "playmark store 8\n";
+/// The store formats that this build opens. It writes the last one.
+///
+/// Each has a store in `tests/node/formats`, recorded by a build that wrote it.
+pub const STORE_FORMATS: RangeInclusive<u32> = 7..=9;
+
 const FORMAT_FILE: &str = "FORMAT";
 /// The first file that RocksDB creates. A directory with it contains a database.
 pub(super) const CURRENT_FILE: &str = "CURRENT";
@@ -22,7 +29,7 @@ const MISSING_FORMAT: &str = "the directory contains a database without the file
 const MISSING_CURRENT: &str = "the store holds data, but the file CURRENT is missing: copy the store again, or \
     create an empty CURRENT to let the node salvage it. See \"Damaged files\" in docs/operations/disks.md";
 
-/// Creates the directory if it does not exist, and checks that it contains a store of this format.
+/// Creates the directory if it does not exist, and checks that it contains a store of a known format.
 pub(super) fn create_or_check(directory: &Path) -> Result<(), StoreError> {
     match read_or_write_format(directory) {
         Ok(Some(format)) => {
@@ -126,15 +133,40 @@ pub(super) fn find_missing_file(directory: &Path, tables: &[LiveFile]) -> io::Re
     Ok((!has_log).then(|| "*.log".to_owned()))
 }
 
-/// Rejects any format but the current one.
+/// Checks that this build can open the store in a directory, if there is one. Changes nothing.
+///
+/// # Errors
+/// [`StoreError::CannotOpen`] if the store has an unknown format.
+pub fn check_store_format(directory: &Path) -> Result<(), StoreError> {
+    // Only the node's own user may be able to read the file.
+    fs::read_to_string(directory.join(FORMAT_FILE)).map_or(Ok(()), |format| check_format(directory, &format))
+}
+
 fn check_format(directory: &Path, format: &str) -> Result<(), StoreError> {
-    if format == FORMAT {
+    if STORE_FORMATS.into_iter().any(|known| format == format_line(known)) {
         return Ok(());
     }
-    let found = format.escape_debug();
-    let expected = FORMAT.escape_debug();
-    let error = format_args!("its format is \"{found}\", but this build reads \"{expected}\"");
+    let (first, last) = STORE_FORMATS.into_inner();
+    let error = format_args!(
+        "its format is \"{}\", but this build reads formats {first} to {last}: run the release that wrote \
+         it, or move it aside and let the node copy its peers or restore a backup",
+        format.escape_debug()
+    );
     Err(cannot_open(directory, &error))
+}
+
+/// Gives a store the current format. Call it while RocksDB's lock is held, and before the first write.
+pub(super) fn raise_format(directory: &Path) -> io::Result<()> {
+    let found = fs::read_to_string(directory.join(FORMAT_FILE))?;
+    if found != format_line(*STORE_FORMATS.end()) {
+        write_format(directory)?;
+        tracing::info!(from = found.trim_end(), "upgraded the store: earlier releases cannot open it");
+    }
+    Ok(())
+}
+
+fn format_line(format: u32) -> String {
+    format!("playmark store {format}\n")
 }
 
 /// Writes the `FORMAT` file of a checkpoint.
@@ -172,5 +204,5 @@ fn cannot_open(directory: &Path, error: &dyn Display) -> StoreError {
 
 /// Writes the file atomically, even if the process or the power fails.
 fn write_format(directory: &Path) -> io::Result<()> {
-    durable::replace(&directory.join(FORMAT_FILE), FORMAT.as_bytes())
+    durable::replace(&directory.join(FORMAT_FILE), format_line(*STORE_FORMATS.end()).as_bytes())
 }

@@ -42,7 +42,7 @@ mod title;
 mod values;
 
 pub use damage::DamageMarker;
-pub use directory::is_transient;
+pub use directory::{STORE_FORMATS, check_store_format, is_transient};
 pub use options::RocksOptions;
 pub use reader::{Backlog, RocksReader};
 pub use rewrite::{Rewrite, RewriteProgress};
@@ -115,6 +115,7 @@ impl RocksStore {
         );
         let reader = opened.map_err(|error| directory::open_error(directory, error))?;
         damage::mark_if_log_damaged(directory, &torn_logs).map_err(io_error)?;
+        directory::raise_format(directory).map_err(io_error)?;
         let vector = reader.vector()?;
         let mut store = Self { reader, vector, failed: None };
         let replayed = AtomicU64::new(0);

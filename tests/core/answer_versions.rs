@@ -3,7 +3,7 @@
 use playmark_core::{
     crdt::{ProfileId, Register, RegisterValue, Slot, WallTime},
     playback::{
-        AnswerVersion, Sample, Series, SeriesErasure, SeriesErasures, TitleState, Tombstone, Watched,
+        AnswerVersion, PartialErasures, Sample, Series, SeriesErasure, TitleState, Tombstone, Watched,
         slot::{DISMISSED, TOMBSTONE, WATCHED},
     },
 };
@@ -73,8 +73,8 @@ fn with_erased_series(registers: &[(Slot, Register)], key: &str, ms: u64) -> Tit
     let write =
         SeriesErasure { series: series(key), tombstone: Tombstone::at(stamp_ms(ms, 9)) }.to_write(&ada());
     let mut title = title_state(registers);
-    title.profile.series_erasures =
-        SeriesErasures::new(&[register(write.key.slot, write.stamp, write.value)]);
+    title.profile.partial_erasures =
+        PartialErasures::new(&[register(write.key.slot, write.stamp, write.value)]);
     title
 }
 

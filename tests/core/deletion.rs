@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use playmark_core::{
     crdt::{Origin, ProfileId, Register, RegisterValue, Slot, Stamp, TitleId, WallTime},
     playback::{
-        CLOCK_TOLERANCE_MS, CommandContext, ErasurePlan, ErasurePlanner, ErasureTarget, Margin, Sample,
-        Series, SeriesErasure, SeriesErasures, SessionId, Settings, TIME_MS_MAX, TitleState, Tombstone,
-        Write, close_profile,
+        CLOCK_TOLERANCE_MS, CommandContext, ErasurePlan, ErasurePlanner, ErasureTarget, Margin,
+        PartialErasures, Sample, Series, SeriesErasure, SessionId, Settings, TIME_MS_MAX, TitleState,
+        Tombstone, Write, close_profile,
         slot::{TOMBSTONE, WATCHED, session},
     },
 };
@@ -164,12 +164,12 @@ proptest! {
 }
 
 /// The erasures of a profile that has erased the even episodes at 100 ms.
-fn erased_series() -> SeriesErasures {
+fn erased_series() -> PartialErasures {
     let erasure = SeriesErasure { series: series(0), tombstone: Tombstone::at(stamp_ms(100, 9)) };
-    SeriesErasures::new(&[written(&erasure.to_write(&title().profile))])
+    PartialErasures::new(&[written(&erasure.to_write(&title().profile))])
 }
 
-fn remaining(deletions: &SeriesErasures, registers: &[(Slot, Register)]) -> Vec<Slot> {
+fn remaining(deletions: &PartialErasures, registers: &[(Slot, Register)]) -> Vec<Slot> {
     deletions.apply(registers.into()).iter().map(|(slot, _)| *slot).collect()
 }
 
@@ -183,7 +183,7 @@ fn deletion_covers_marks_but_nothing_later() {
 
     let (slot, late) = of_series(0);
     let late = Write { key: title().key(slot), stamp: late.stamp, value: late.value };
-    assert!(deleted.covers(&[], &late) && !SeriesErasures::default().covers(&[], &late));
+    assert!(deleted.covers(&[], &late) && !PartialErasures::default().covers(&[], &late));
 }
 
 #[test]
@@ -259,10 +259,10 @@ fn of_series(n: u8) -> (Slot, Register) {
 fn only_a_title_with_hidden_registers_is_missing_a_tombstone() {
     let title = title();
     let tombstone = Tombstone::at(stamp_ms(100, 9)).to_write(&title);
-    assert_eq!(erased_series().missing_tombstone(&title, &[of_series(0)]), Some(tombstone.clone()));
+    assert_eq!(erased_series().remove_hidden(&title, &[of_series(0)]), std::slice::from_ref(&tombstone));
     let later = played(2, 101, &Sample { series: Some(series(0)), ..at(100_000) });
     for registers in [vec![of_series(1)], vec![later, written(&tombstone)]] {
-        assert_eq!(erased_series().missing_tombstone(&title, &registers), None);
+        assert_eq!(erased_series().remove_hidden(&title, &registers), []);
     }
 }
 

@@ -33,12 +33,6 @@ impl Export {
         }
         let mut rows = Vec::new();
         for register in registers {
-            if register.get("from_ms").is_some() {
-                return Err(io::Error::other(
-                    "the export lists an erased time range, which only builds before 0.1 supported: remove \
-                     that register, or export the profile from a current node",
-                ));
-            }
             // A tombstone would erase what the destination has. The export lacks what it covers.
             if register["slot"] == "tombstone" || content.is_none() && register["slot"] != "settings" {
                 continue;

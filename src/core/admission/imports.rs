@@ -42,7 +42,7 @@ pub fn decide_row(
     if is_below_tombstone(row, &state.profile) {
         return Ok(Vec::new());
     }
-    let is_erased = writes.iter().any(|write| state.profile.series_erasures.covers(&state.registers, write));
+    let is_erased = writes.iter().any(|write| state.profile.partial_erasures.covers(&state.registers, write));
     if row.stamp().is_covered_by(state.tombstone()) || is_erased {
         return Err(RejectReason::TitleErased);
     }

@@ -32,6 +32,6 @@ use crate::playback::{RejectReason, TitleState, Write};
 fn check_not_erased(writes: &[Write], state: &TitleState) -> Result<(), RejectReason> {
     // All the writes share one event time, so checking the last is enough.
     let is_erased =
-        writes.last().is_some_and(|write| state.profile.series_erasures.covers(&state.registers, write));
+        writes.last().is_some_and(|write| state.profile.partial_erasures.covers(&state.registers, write));
     if is_erased { Err(RejectReason::Erased) } else { Ok(()) }
 }

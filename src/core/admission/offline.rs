@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::{
     crdt::{Dot, Register, Slot, TitleId, WallTime},
-    playback::{Claims, OfflineSession, Policy, Rights, SeriesErasure, Tombstone, slot::TOMBSTONE},
+    playback::{Claims, OfflineSession, PartialErasure, Policy, Rights, Tombstone, slot::TOMBSTONE},
 };
 
 /// Returns the claims of a session that began without a token.
@@ -33,8 +33,8 @@ pub fn open_offline_session<'a>(
         if slot.kind != TOMBSTONE.kind || register.stamp.time < anchor {
             continue;
         }
-        let of_series = SeriesErasure::decode(*slot, register);
-        let tombstone = of_series.map_or_else(|| Tombstone::decode(register), |erasure| erasure.tombstone);
+        let partial = PartialErasure::decode(*slot, register);
+        let tombstone = partial.map_or_else(|| Tombstone::decode(register), |erasure| erasure.tombstone());
         let came_before = tombstone.requested_at < anchor || has_had_for(register.dot, age);
         if !came_before {
             return claims;

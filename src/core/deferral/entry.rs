@@ -52,7 +52,7 @@ impl Entry {
         if state.register(self.key.slot).is_none() {
             return Vec::new();
         }
-        if state.profile.series_erasures.covers(&state.registers, &position) {
+        if state.profile.partial_erasures.covers(&state.registers, &position) {
             return Vec::new();
         }
         let mut writes = Vec::with_capacity(repeated.len() + 1);

@@ -17,9 +17,11 @@ mod completion;
 mod dismissal;
 mod event;
 pub mod fields;
+pub mod format7;
 mod ingest;
 pub mod json;
 mod limits;
+mod partial_erasures;
 mod player_state;
 mod policy;
 mod read;
@@ -45,6 +47,7 @@ pub use ingest::{
 };
 pub use json::{InvalidRequest, Request};
 pub use limits::{POSITION_MS_MAX, SPAN_MS_MAX, TIME_MS_MAX};
+pub use partial_erasures::{PartialErasure, PartialErasures};
 pub use player_state::{PlayerState, STATE_BYTES_MAX};
 pub use policy::{COUNTS_FROM_MS, PLAYED_MS_MIN, Policy, UNMOVED_TOLERANCE_MS, bookmark_event, to_ms};
 pub use read::{
@@ -56,7 +59,7 @@ pub use read::{
 pub use reject::RejectReason;
 pub use retain::{latest_tombstone, retain};
 pub use sample::{DEVICE_CHARS_MAX, Device, Sample};
-pub use series_erasure::{SeriesErasure, SeriesErasures};
+pub use series_erasure::SeriesErasure;
 pub use settings::Settings;
 pub use slot::{SessionId, SlotKind, Write};
 pub use token::{

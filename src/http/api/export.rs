@@ -22,7 +22,7 @@ use futures_util::stream::unfold;
 use playmark_core::{
     crdt::{ContentId, ProfileId, Register, Slot, TitleId},
     playback::{
-        Completion, Dismissal, Event, PlayerState, Sample, SeriesErasure, SessionId, Settings, SlotKind,
+        Completion, Dismissal, Event, PartialErasure, PlayerState, Sample, SessionId, Settings, SlotKind,
         TitleState, Watched, fields, slot::TOMBSTONE,
     },
 };
@@ -407,9 +407,12 @@ impl RegisterValue {
                 let event = report.event().map(Event::as_str);
                 Self::Completed { certain, length_ms, event, position_ms: report.seek_ms() }
             }
-            SlotKind::Tombstone => match SeriesErasure::decode(slot, register) {
-                Some(erasure) => Self::Series { series: erasure.series.as_str().to_owned() },
-                None => Self::Nothing {},
+            SlotKind::Tombstone if slot == TOMBSTONE => Self::Nothing {},
+            SlotKind::Tombstone => match PartialErasure::decode(slot, register)? {
+                PartialErasure::Series(erasure) => {
+                    Self::Series { series: erasure.series.as_str().to_owned() }
+                }
+                PartialErasure::Range(_) => return None,
             },
             SlotKind::Dismissed => match Dismissal::decode(value) {
                 Dismissal::Dismissed { position_ms } => Self::Dismissed { dismissed: true, position_ms },

@@ -7,7 +7,8 @@
 //! {"cluster":"demo","cluster_id":"…","complete_ms":…}
 //! ```
 //!
-//! Unknown fields are ignored, but an unknown kind of erasure is an error.
+//! Unknown fields are ignored, but an unknown kind of erasure is an error. A log can begin with lines of
+//! [`format7`], until it is compacted.
 
 use std::{
     fs::File,
@@ -18,7 +19,11 @@ use std::{
 use playmark_core::{
     crdt::{ContentId, Dot, Key, ProfileId, Register, Series, Stamp, TitleId, WallTime},
     membership::ClusterId,
-    playback::{SeriesErasure, Tombstone, Write, slot::TOMBSTONE},
+    playback::{
+        PartialErasure, SeriesErasure, Tombstone, Write,
+        format7::{self, RangeErasure, TimeRange},
+        slot::TOMBSTONE,
+    },
 };
 use serde::{Deserialize, Serialize};
 
@@ -35,7 +40,7 @@ pub(super) enum LogLine {
     Watermark(Watermark),
 }
 
-/// One tombstone or series erasure.
+/// One tombstone or partial erasure.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct LoggedErasure {
     pub(super) profile: ProfileId,
@@ -52,6 +57,7 @@ pub(super) enum Erased {
     Profile,
     Title(ContentId),
     Series(Series),
+    Range(TimeRange),
 }
 
 /// Certifies that the preceding lines include every erasure the node had received by its time.
@@ -90,10 +96,12 @@ impl LoggedErasure {
         let (erased, tombstone) = match (key.title.is_profile_entry(), key.slot) {
             (true, TOMBSTONE) => (Erased::Profile, Tombstone::decode(register)),
             (false, TOMBSTONE) => (Erased::Title(content.clone()), Tombstone::decode(register)),
-            (true, slot) => {
-                let SeriesErasure { series, tombstone } = SeriesErasure::decode(slot, register)?;
-                (Erased::Series(series), tombstone)
-            }
+            (true, slot) => match PartialErasure::decode(slot, register)? {
+                PartialErasure::Series(SeriesErasure { series, tombstone }) => {
+                    (Erased::Series(series), tombstone)
+                }
+                PartialErasure::Range(RangeErasure { range, tombstone }) => (Erased::Range(range), tombstone),
+            },
             (false, _) => return None,
         };
         Some(Self { profile: profile.clone(), erased, tombstone, dot: register.dot })
@@ -106,6 +114,7 @@ impl LoggedErasure {
             Erased::Profile => tombstone.to_write(&profile.profile_entry()),
             Erased::Title(content) => tombstone.to_write(&TitleId { profile, content }),
             Erased::Series(series) => SeriesErasure { series, tombstone }.to_write(&profile),
+            Erased::Range(range) => RangeErasure { range, tombstone }.to_write(&profile),
         }
     }
 
@@ -156,23 +165,25 @@ pub(super) fn visit_lines(file: &Path, mut visit: impl FnMut(LogLine) -> io::Res
         if !text.ends_with(b"\n") && reader.fill_buf()?.is_empty() {
             break;
         }
-        visit(parse_line(&text).map_err(|problem| io::Error::other(format!("line {number} {problem}")))?)?;
+        let Some(line) = parse_line(&text) else {
+            return Err(io::Error::other(format!(
+                "line {number} is not a valid erasure: correct or remove it"
+            )));
+        };
+        visit(line)?;
     }
     Ok(())
 }
 
-/// The error completes a sentence about the line.
-fn parse_line(text: &[u8]) -> Result<LogLine, &'static str> {
+fn parse_line(text: &[u8]) -> Option<LogLine> {
     if let Some(erasure) = LoggedErasure::parse(text) {
-        return Ok(LogLine::Erasure(erasure));
+        return Some(LogLine::Erasure(erasure));
     }
     if let Ok(watermark) = serde_json::from_slice(text) {
-        return Ok(LogLine::Watermark(watermark));
+        return Some(LogLine::Watermark(watermark));
     }
-    if String::from_utf8_lossy(text).contains("\"accepted_ms\":") {
-        return Err("is from a build before 0.1, whose logs could hold time ranges and cannot be replayed");
-    }
-    Err("is not a valid erasure: correct or remove it")
+    let (key, register) = format7::parse_log_line(text)?;
+    LoggedErasure::from_register(&key, &register).map(LogLine::Erasure)
 }
 
 /// Opens a log for appending, and removes any incomplete last line left by a power cut.
@@ -236,13 +247,11 @@ mod tests {
 
     #[test]
     fn unknown_kind_of_erasure_is_never_read_as_that_of_a_profile() {
-        for (fields, problem) in [
-            (r#""deletion":{"t":[1,2]},"accepted_ms":0"#, "could hold time ranges"),
-            (r#""erased":{"device":"tv"}"#, "not a valid erasure"),
-            (r#""content":"film""#, "not a valid erasure"),
-        ] {
+        for fields in
+            [r#""deletion":{"d":"tv"},"accepted_ms":0"#, r#""erased":{"device":"tv"}"#, r#""content":"film""#]
+        {
             let line = format!("{{\"profile\":\"ada\",{fields},{REST}}}\n");
-            assert!(parse_line(line.as_bytes()).unwrap_err().contains(problem), "{line}");
+            assert_eq!(parse_line(line.as_bytes()), None, "{line}");
         }
     }
 

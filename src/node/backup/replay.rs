@@ -8,9 +8,9 @@ use std::{collections::BTreeSet, io, time::Duration};
 use playmark_core::{
     cells::CellDescriptor,
     crdt::{Now, ProfileId, VersionVector, WriteResult},
-    playback::{SeriesErasures, Write},
+    playback::{PartialErasures, Write, format7::RangeErasure},
     replica::{INDEX_MEMORY_BYTES, Linger, Replica, ReplicaOptions, StartMode},
-    store::{CommitMode, Read},
+    store::{CommitMode, Read, TitleRegisters},
 };
 use playmark_rocks::RocksStore;
 use playmark_util::clock::Clock;
@@ -49,7 +49,7 @@ pub(super) fn replay(store: RocksStore, logs: &[SelectedLog]) -> anyhow::Result<
                 && !seen.covers(erasure.dot)
                 && erasure.dot.version.wall() >= log.applies_from
                 && cell.shards.has_profile(&erasure.profile)
-                && replay.apply(erasure).map_err(io::Error::other)? == WriteResult::Stored
+                && replay.apply(erasure).map_err(io::Error::other)?
             {
                 applied += 1;
             }
@@ -78,34 +78,61 @@ impl Replay {
         Ok(Self { replica: Replica::open(options, store, now)?, now, scanned: BTreeSet::new() })
     }
 
-    fn apply(&mut self, erasure: LoggedErasure) -> anyhow::Result<WriteResult> {
-        // A profile keeps only its latest series erasures, so this one can displace another that still
-        // hides a late report.
-        if matches!(erasure.erased, Erased::Series(_)) && !self.scanned.contains(&erasure.profile) {
-            self.erase_hidden(&erasure.profile)?;
-            if self.scanned.len() == SCANNED_MAX {
-                self.scanned.clear();
+    /// Returns whether the store lacked the erasure.
+    fn apply(&mut self, erasure: LoggedErasure) -> anyhow::Result<bool> {
+        let profile = &erasure.profile;
+        if matches!(erasure.erased, Erased::Series(_) | Erased::Range(_)) {
+            if self.holds(&erasure)? {
+                return Ok(false);
             }
-            self.scanned.insert(erasure.profile.clone());
+            // A profile keeps only its latest partial erasures, so this one can displace another that still
+            // hides a late report.
+            self.remove_hidden(profile)?;
         }
-        self.write(erasure.into_write())
+        if let Erased::Range(range) = erasure.erased {
+            let range = RangeErasure { range, tombstone: erasure.tombstone };
+            self.write_to_titles(profile, |found| range.blanks_in_backup(&found.title, &found.registers))?;
+        }
+        Ok(self.write(erasure.into_write())? == WriteResult::Stored)
     }
 
-    /// Writes a tombstone for each title with reports that the profile's series erasures only hide.
-    fn erase_hidden(&mut self, profile: &ProfileId) -> anyhow::Result<()> {
-        let erasures = SeriesErasures::new(&self.replica.store().title(&profile.profile_entry())?);
+    /// Whether the profile's entry has this erasure, in the slot of any format.
+    fn holds(&self, erasure: &LoggedErasure) -> anyhow::Result<bool> {
+        let entry = erasure.profile.profile_entry();
+        let registers = self.replica.store().title(&entry)?;
+        let alike = registers.iter().filter(|(_, register)| register.stamp == erasure.tombstone.stamp);
+        let mut held = alike.filter_map(|(slot, it)| LoggedErasure::from_register(&entry.key(*slot), it));
+        Ok(held.any(|held| held.erased == erasure.erased))
+    }
+
+    /// Removes the reports that the profile's partial erasures only hide, unless it has been scanned.
+    fn remove_hidden(&mut self, profile: &ProfileId) -> anyhow::Result<()> {
+        if self.scanned.len() == SCANNED_MAX {
+            self.scanned.clear();
+        }
+        if !self.scanned.insert(profile.clone()) {
+            return Ok(());
+        }
+        let erasures = PartialErasures::new(&self.replica.store().title(&profile.profile_entry())?);
         if erasures.is_empty() {
             return Ok(());
         }
+        self.write_to_titles(profile, |found| erasures.remove_hidden(&found.title, &found.registers))
+    }
+
+    /// Stores the writes that `plan` returns for each title of a profile.
+    fn write_to_titles(
+        &mut self,
+        profile: &ProfileId,
+        plan: impl Fn(&TitleRegisters) -> Vec<Write>,
+    ) -> anyhow::Result<()> {
         let mut after = None;
         loop {
             let titles = self.replica.store().titles_with_registers(profile, after.as_ref(), READ_MAX)?;
             let Some(last) = titles.last() else { return Ok(()) };
             after = Some(last.title.content.clone());
-            for found in titles {
-                if let Some(tombstone) = erasures.missing_tombstone(&found.title, &found.registers) {
-                    self.write(tombstone)?;
-                }
+            for write in titles.iter().flat_map(&plan) {
+                self.write(write)?;
             }
         }
     }

@@ -130,7 +130,7 @@ impl ProfileReader<'_> {
 fn title_state(title: &TitleId, stored: Option<SharedRegisters>, profile: ProfileState) -> TitleState {
     let registers = stored.unwrap_or_default();
     if title.is_profile_entry() {
-        return TitleState { registers, profile };
+        return TitleState { registers, profile, latest_hidden: None };
     }
     TitleState::new(registers, profile)
 }

@@ -121,15 +121,6 @@ async fn export_can_be_imported_under_another_profile() {
 }
 
 #[tokio::test]
-async fn import_refuses_an_old_export_with_an_erased_time_range() {
-    let (home, node) = Node::start_in_temp_dir().await;
-    let range = r#"{"profile":"ada","registers":[{"slot":"tombstone","from_ms":1,"to_ms":2}]}"#;
-    let file = write(&home, "ada.jsonl", &format!("{range}\n{{\"end\":true,\"titles\":0}}"));
-    let output = node.run_command(&["import", &file]).await.expect_failure(1);
-    assert!(output.contains("erased time range"), "{output}");
-}
-
-#[tokio::test]
 async fn import_stops_at_an_export_that_was_cut() {
     let (home, node) = Node::start_in_temp_dir().await;
     let end = r#"{"end":true,"titles":1}"#;

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use harness::{Node, ServeCommand, playmark_in, session_heartbeat, with_timeout};
+use harness::{Node, ServeCommand, playmark, playmark_in, session_heartbeat, with_timeout};
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
@@ -36,6 +36,10 @@ async fn data_directory_of_another_format_is_rejected_and_left_unchanged() {
     let before = files(&home.path().join("data"));
     let serve = ServeCommand::new(home.path());
     expect_rejected(&serve, 2, "its format is \"playmark store 6\\n\"").await;
+    let config = home.path().join("playmark.toml");
+    fs::write(&config, format!("data_dir = {:?}", home.path().join("data"))).unwrap();
+    let checked = playmark(["check", "--config", config.to_str().unwrap()]).await.expect_failure(2);
+    assert!(checked.contains("run the release that wrote it"), "{checked}");
     assert_eq!(files(&home.path().join("data")), before);
     fs::write(&format, original).unwrap();
     assert_eq!(serve.start().await.position("metropolis").await, Some(61_000));

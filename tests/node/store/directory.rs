@@ -67,13 +67,16 @@ fn missing_store_is_not_created_on_reopen() {
 
 #[test]
 fn store_of_another_format_is_rejected_and_left_unchanged() {
-    for format in ["playmark store 7\n", "", "playmark store 8"] {
+    for format in ["playmark store 6\n", "playmark store 100\n", "", "playmark store 8"] {
         let directory = tempfile::tempdir().unwrap();
         drop(open(directory.path()).unwrap());
         fs::write(directory.path().join("FORMAT"), format).unwrap();
         let before = files(directory.path());
         let error = expect_cannot_open(directory.path());
-        assert!(error.contains("its format is") && error.contains("playmark store 8"), "{error}");
+        assert!(
+            error.contains("its format is") && error.contains("run the release that wrote it"),
+            "{error}"
+        );
         assert_eq!(files(directory.path()), before);
     }
 }

@@ -6,7 +6,7 @@ use super::ends::End;
 use crate::{
     crdt::{Dot, Register, Slot, Stamp, WallTime},
     playback::{
-        RejectReason, ResumePoint, SeriesErasures, SessionId, Settings, SlotKind, Tombstone, Write, resume,
+        PartialErasures, RejectReason, ResumePoint, SessionId, Settings, SlotKind, Tombstone, Write, resume,
         slot,
     },
 };
@@ -18,15 +18,15 @@ pub struct ProfileState {
     pub tombstone: Option<Tombstone>,
     /// The viewer's settings for the profile.
     pub settings: Settings,
-    /// The erased series, which reads filter out.
-    pub series_erasures: SeriesErasures,
+    /// The erasures of parts of the profile, whose data reads filter out.
+    pub partial_erasures: PartialErasures,
 }
 
 impl ProfileState {
     /// Reads the state from the registers of the profile's own entry. Settings that this build cannot
     /// decode are the defaults.
     pub fn new(registers: &[(Slot, Register)]) -> Self {
-        let mut state = Self { series_erasures: SeriesErasures::new(registers), ..Self::default() };
+        let mut state = Self { partial_erasures: PartialErasures::new(registers), ..Self::default() };
         for (slot, register) in registers {
             match *slot {
                 slot::TOMBSTONE => state.tombstone = Some(Tombstone::decode(register)),
@@ -44,7 +44,7 @@ impl ProfileState {
 
     /// The stamp of the latest erasure of the profile or a series.
     pub fn latest_erasure(&self) -> Option<Stamp> {
-        self.erased_up_to().max(self.series_erasures.latest())
+        self.erased_up_to().max(self.partial_erasures.latest())
     }
 
     /// Whether the service has closed the profile. That is final.
@@ -69,7 +69,7 @@ impl ProfileState {
             registers =
                 registers.iter().filter(|(_, register)| register.stamp > tombstone).cloned().collect();
         }
-        self.series_erasures.apply(registers)
+        self.partial_erasures.apply(registers)
     }
 }
 
@@ -80,12 +80,15 @@ pub struct TitleState {
     pub registers: Arc<[(Slot, Register)]>,
     /// State of the title's profile.
     pub profile: ProfileState,
+    /// The greatest stamp that reads hide, if it can be later than its erasure. A write to its slot must beat it.
+    pub latest_hidden: Option<Stamp>,
 }
 
 impl TitleState {
     /// Creates the state that requests see: the stored registers, without those that were erased.
     pub fn new(stored: Arc<[(Slot, Register)]>, profile: ProfileState) -> Self {
-        Self { registers: profile.without_erased(stored), profile }
+        let latest_hidden = profile.partial_erasures.latest_hidden(&stored);
+        Self { registers: profile.without_erased(stored), profile, latest_hidden }
     }
 
     /// The register of a slot.
@@ -130,7 +133,7 @@ impl TitleState {
     /// seen, through any node and with any clock.
     pub fn next_time(&self, now: WallTime) -> WallTime {
         let known = self.registers.iter().map(|(_, register)| register.stamp).max();
-        let latest = known.max(self.profile.latest_erasure());
+        let latest = known.max(self.profile.latest_erasure()).max(self.latest_hidden);
         latest.map_or(now, |latest| latest.time.plus_ms(1).max(now))
     }
 

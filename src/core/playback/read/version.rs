@@ -39,10 +39,8 @@ impl AnswerVersion {
             counted.map(|position| position.stamp).max(point.end_or_mark.map(|milestone| milestone.stamp));
         let decided_at = decided.map(|stamp| stamp.time).unwrap_or_default();
 
-        let series = series.or(point.series());
-        let series_erased_until =
-            series.and_then(|series| title.profile.series_erasures.erased_until(series));
-        let erased_until = title.tombstone().map(|stamp| stamp.time).max(series_erased_until);
+        let partly_erased_until = title.profile.partial_erasures.erased_until(series.or(point.series()));
+        let erased_until = title.tombstone().map(|stamp| stamp.time).max(partly_erased_until);
         Self {
             time: erased_until.map_or(decided_at, |until| until.plus_ms(1).max(decided_at)),
             decided_at,
