@@ -13,6 +13,7 @@ mod cells;
 mod cells_view;
 mod deferral;
 mod flaky;
+mod formats;
 mod http;
 mod process;
 mod regions;
