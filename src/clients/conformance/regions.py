@@ -117,7 +117,7 @@ class RegionStage(Stage):
     def phone_stops_in(self, region, position_s, content=FILM, series=None):
         """Another device of the viewer plays the title in this region."""
         self.log(f"the phone plays {content} to {position_s} s in {region}")
-        title = {"profile": self._profile, "content": content, "device": "phone", "series": series}
+        title = {"profile": self.profile, "content": content, "device": "phone", "series": series}
         opened = self._ask("POST", "/v1/sessions", title, self.nodes[region])
         sample = {"seq": 1, "elapsed_ms": 0, "event": "stopped", "position_ms": position_s * 1_000}
         sample |= {"token": opened["token"], "duration_ms": FILM_MS, "played_ms": 60_000}
@@ -127,7 +127,7 @@ class RegionStage(Stage):
         """Sends a request about the profile to a region. `resource` is the rest of its path."""
         if method != "GET":
             self.log(f"in {region}: {method} {resource or 'the profile'}")
-        return self._ask(method, f"/v1/profiles/{self._profile}{resource}", body, self.nodes[region])
+        return self._ask(method, f"/v1/profiles/{self.profile}{resource}", body, self.nodes[region])
 
     def point_in(self, region, content=FILM):
         return self.ask_in(region, "GET", f"/resume-points/{quote(content, safe='')}")

@@ -129,11 +129,11 @@ class Stage:
         self._log = []
         self.network = network.Network(cluster.addresses, self.log)
         folder = cluster.new_folder()
-        self._folder = folder
-        self._profile = folder.name
-        credential = cluster.credential(self._profile, "play read write")
+        self.folder = folder
+        self.profile = folder.name
+        credential = cluster.credential(self.profile, "play read write")
         servers = ",".join(self.server_urls())
-        self.tv = Television(self, [*command, servers, self._profile, credential, str(folder)])
+        self.tv = Television(self, [*command, servers, self.profile, credential, str(folder)])
 
     def server_urls(self):
         return self.network.urls
@@ -198,7 +198,7 @@ class Stage:
     def file_versions(self):
         """When each file of the client was last written."""
         versions = {}
-        for file in self._folder.rglob("*"):
+        for file in self.folder.rglob("*"):
             with suppress(FileNotFoundError):  # a draft that the client has just renamed
                 versions[file] = file.stat().st_mtime_ns
         return versions
@@ -206,7 +206,7 @@ class Stage:
     def phone_stops_at(self, position_s, content=FILM, event="stopped", **fields):
         """Another device of the viewer plays the title, and both nodes learn of it."""
         self.log(f"the phone plays {content} to {position_s} s")
-        title = {"profile": self._profile, "content": content, "device": "phone"}
+        title = {"profile": self.profile, "content": content, "device": "phone"}
         opened = self._ask("POST", "/v1/sessions", title)
         sample = {"seq": 1, "elapsed_ms": 0, "event": event, "position_ms": position_s * 1_000}
         sample |= {"token": opened["token"], "duration_ms": FILM_MS, "played_ms": 60_000} | fields
@@ -216,17 +216,17 @@ class Stage:
     def import_rows(self, rows):
         """Gives the profile a history, dated now, and waits until both nodes have it."""
         self.log(f"the service imports {len(rows)} titles")
-        common = {"profile": self._profile, "time_ms": round(time.time() * 1_000)}
+        common = {"profile": self.profile, "time_ms": round(time.time() * 1_000)}
         self._ask("POST", "/v1/import", "\n".join(json.dumps(common | row) for row in rows))
         self.expect_field("The imported history is lost.", "time_ms", common["time_ms"], rows[-1]["content"])
 
     def phone_erases(self):
         self.log("the viewer erases the title on the phone")
-        self._ask("DELETE", f"/v1/profiles/{self._profile}/titles/{quote(FILM, safe='')}")
+        self._ask("DELETE", f"/v1/profiles/{self.profile}/titles/{quote(FILM, safe='')}")
 
     def points(self, content=FILM):
         """The title's resume point at each node."""
-        path = f"/v1/profiles/{self._profile}/resume-points/{quote(content, safe='')}"
+        path = f"/v1/profiles/{self.profile}/resume-points/{quote(content, safe='')}"
         return [self._ask("GET", path, node=node) for node in self._cluster.addresses]
 
     def expect_position(self, noticed, position_ms, up_to_ms=None, content=FILM):
@@ -270,7 +270,7 @@ class Stage:
         self.expect_position("What the viewer plays next is not remembered.", self.tv.position_ms, content="trailer")
 
     def _ask(self, method, path, body=None, node=None):
-        credential = self._cluster.credential(self._profile, "play read write", profiles=["*"])
+        credential = self._cluster.credential(self.profile, "play read write", profiles=["*"])
         is_lines = isinstance(body, str)
         content_type = "application/x-ndjson" if is_lines else "application/json"
         headers = {"Authorization": f"Bearer {credential}", "Content-Type": content_type}

@@ -789,8 +789,10 @@ private data class Position(
     val timeMs: Long = 0, // the latest event time that a node has confirmed. Unsent progress is later
     val isOpened: Boolean = false, // whether the app has opened or marked the title, and not only listed it
 ) {
-    constructor(json: JSONObject) :
-        this(json.getLong("position_ms"), json.text("state"), json.getLong("time_ms"), json.getBoolean("is_opened"))
+    // The first format of the file has only the position.
+    constructor(json: JSONObject) : this(
+        json.getLong("position_ms"), json.text("state"), json.optLong("time_ms"), json.optBoolean("is_opened", true),
+    )
 
     fun toJson(): JSONObject = JSONObject()
         .put("position_ms", positionMs)

@@ -746,6 +746,11 @@ class _Position:
     is_opened: bool = False  # whether the app has opened or marked the title, and not only listed it
 
 
+def _read_position(saved: dict | int) -> _Position:
+    """Reads a position from the file. The first format has only a number."""
+    return _Position(saved, is_opened=True) if isinstance(saved, int) else _Position(**saved)
+
+
 class _Store:
     """What survives the app: the queue, the latest positions, and the latest time of a node."""
 
@@ -756,7 +761,7 @@ class _Store:
         except (OSError, ValueError):
             saved = {}
         self.timelines = [_Timeline(**timeline) for timeline in saved.get("timelines", [])]
-        self._positions = {content: _Position(**each) for content, each in saved.get("positions", {}).items()}
+        self._positions = {content: _read_position(each) for content, each in saved.get("positions", {}).items()}
         self.server_time_ms: int | None = saved.get("server_time_ms")
         self._saved_ms = monotonic_ms()
         self._has_changes = False  # whether any changes are not in the file yet
@@ -835,7 +840,7 @@ class _Store:
     def settle(self, timeline: _Timeline, item: dict, error_status: int | None) -> None:
         """Gives the local position the event time of a sample or mark, or drops it if the viewer has erased that."""
         known = self._positions.get(timeline.content)
-        time_ms = timeline.server_time_ms + item["elapsed_ms"]
+        time_ms = (timeline.server_time_ms or 0) + item["elapsed_ms"]
         if not known or time_ms < known.time_ms:
             return
         if error_status is None:

@@ -799,6 +799,18 @@ private struct Position: Codable, Equatable {
     var isOpened = false  // whether the app has opened or marked the title, and not only listed it
 }
 
+extension Position {
+    /// The first format of the file has only the content and the position.
+    init(from decoder: any Decoder) throws {
+        let fields = try decoder.container(keyedBy: CodingKeys.self)
+        content = try fields.decode(String.self, forKey: .content)
+        positionMs = try fields.decode(Int64.self, forKey: .positionMs)
+        state = try fields.decodeIfPresent(String.self, forKey: .state)
+        timeMs = try fields.decodeIfPresent(Int64.self, forKey: .timeMs) ?? 0
+        isOpened = try fields.decodeIfPresent(Bool.self, forKey: .isOpened) ?? true
+    }
+}
+
 /// What survives the app: the queue, the latest positions, and the latest time of a node.
 @MainActor
 private final class Store {

@@ -43,7 +43,7 @@ export function installBrowser(folder) {
 
 /** As much of IndexedDB as the SDK needs, in a file. */
 function fileDatabase(file) {
-  const stores = existsSync(file) ? JSON.parse(readFileSync(file, "utf8")) : { samples: {}, positions: {}, device: {} };
+  const stores = existsSync(file) ? JSON.parse(readFileSync(file, "utf8")) : {};
   const save = () => {
     writeFileSync(`${file}.new`, JSON.stringify(stores));
     renameSync(`${file}.new`, file);
@@ -65,7 +65,22 @@ function fileDatabase(file) {
       save();
     },
   });
-  return { open: () => succeed({ transaction: () => ({ objectStore }), close() {} }) };
+  const database = {
+    objectStoreNames: { contains: (name) => name in stores },
+    createObjectStore: (name) => (stores[name] = {}),
+    transaction: () => ({ objectStore }),
+    close() {},
+  };
+  // The file has no version. Each opening upgrades it, which must not harm a current one.
+  function open() {
+    const request = { result: database, transaction: { objectStore } };
+    setImmediate(() => {
+      request.onupgradeneeded();
+      setImmediate(() => request.onsuccess()); // after the requests of the upgrade
+    });
+    return request;
+  }
+  return { open };
 }
 
 /** A media element with a file, whose playhead the suite moves. */

@@ -87,6 +87,36 @@ async fn offline_playback_with_a_token_keeps_its_time() {
 }
 
 #[tokio::test]
+async fn database_of_an_earlier_schema_keeps_its_queue_and_positions() {
+    let player = TestPlayer::start().await;
+    let TestPlayer { browser, site, node, .. } = &player;
+    let recorded = include_str!("../stored/javascript-e82be007.json").replace("recorded-viewer", "ada");
+    // The recorded positions lie beyond the end of the test's film.
+    let recorded =
+        recorded.replace("download", "film").replace(r#""position_ms":600000"#, r#""position_ms":30000"#);
+    browser.open(&site.blank_page()).await;
+    let create = format!(
+        "const [done] = arguments;
+         const opening = indexedDB.open('playmark', 3);
+         opening.onupgradeneeded = () => {{
+           for (const [name, values] of Object.entries({recorded})) {{
+             const store = opening.result.createObjectStore(name);
+             for (const [key, value] of Object.entries(values)) store.put(value, key);
+           }}
+         }};
+         opening.onsuccess = () => done(opening.result.close());"
+    );
+    browser.run(&create).await;
+
+    site.set_mode(ProxyMode::DropRequests);
+    browser.open(&player.page()).await;
+    browser.wait_until("!video.seeking && video.currentTime === 30").await;
+    site.set_mode(ProxyMode::Forward);
+    player.wait_until_acknowledged().await;
+    assert_eq!(node.resume_point("flight").await["position_ms"], 2_400_000);
+}
+
+#[tokio::test]
 async fn unplayed_page_seeks_to_the_resume_point_once_a_node_responds() {
     let player = TestPlayer::start().await;
     let TestPlayer { browser, site, .. } = &player;

@@ -1,8 +1,8 @@
-import { sampleKey } from "./sample.js";
+import { sampleKey, titleKey } from "./sample.js";
 
 /** Time between two writes while a title plays, because televisions have the database in flash memory. */
 export const SAVE_INTERVAL_MS = 5_000;
-/** Increase it if the fields of samples change. An upgrade discards all stored data. */
+/** To change what is stored, increase this and convert the old data in `upgrade`. */
 const SCHEMA_VERSION = 4;
 
 const STORES = ["samples", "positions", "device"];
@@ -14,11 +14,7 @@ export class Database {
   /** Opens the database. Returns all stored `samples` and `positions`, and the `values` of these keys by key. */
   async open(name, keys) {
     const opening = indexedDB.open(name, SCHEMA_VERSION);
-    opening.onupgradeneeded = () => {
-      const database = opening.result;
-      for (const store of Array.from(database.objectStoreNames)) database.deleteObjectStore(store);
-      for (const store of STORES) database.createObjectStore(store);
-    };
+    opening.onupgradeneeded = () => upgrade(opening);
     const connection = await resultOf(opening);
     // An open connection would block the upgrade by a newer SDK in another tab.
     connection.onversionchange = () => connection.close();
@@ -78,6 +74,22 @@ export class Database {
       this.#connection = null; // closed by the browser: continue in memory
     }
   }
+}
+
+/** Creates the missing stores, and converts the data of earlier schemas. The browser applies all of it or nothing. */
+function upgrade({ result: database, transaction }) {
+  for (const store of STORES) {
+    if (!database.objectStoreNames.contains(store)) database.createObjectStore(store);
+  }
+  // Schema 3 has all positions in one value, the oldest first.
+  const device = transaction.objectStore("device");
+  const request = device.get("positions");
+  request.onsuccess = () => {
+    request.result?.forEach((title, index) => {
+      transaction.objectStore("positions").put({ ...title, time_ms: 0, opened: index + 1 }, titleKey(title));
+    });
+    device.delete("positions");
+  };
 }
 
 /**

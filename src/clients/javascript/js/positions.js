@@ -1,6 +1,6 @@
 import { monotonicNow } from "./clock.js";
 import { SAVE_INTERVAL_MS } from "./database.js";
-import { COUNTS_FROM_MS, UNPLAYED, counts, isEnd, isEngaged, isProgress, mayBeLastScene } from "./sample.js";
+import { COUNTS_FROM_MS, UNPLAYED, counts, isEnd, isEngaged, isProgress, mayBeLastScene, titleKey } from "./sample.js";
 
 /** Number of opened titles that resume without a node. The device keeps as many that it has only seen in lists. */
 const POSITIONS_MAX = 100;
@@ -24,7 +24,7 @@ export class LocalPositions {
 
   /** The resume point of a title, if the device knows one. */
   find(title) {
-    const entry = this.#entries.get(keyOf(title));
+    const entry = this.#entries.get(titleKey(title));
     if (!entry) return undefined;
     const { position_ms, state, time_ms } = entry;
     return { ...UNPLAYED, ...title, position_ms, resume_position_ms: position_ms, state, time_ms, local: true };
@@ -51,7 +51,7 @@ export class LocalPositions {
   learn(title, isCurrent, isOpened) {
     const { position_ms, resume_position_ms, completed, state } = title;
     if (position_ms === null && !completed) {
-      if (isCurrent) this.#delete(keyOf(title)); // a region that is cut off may just not have heard of it
+      if (isCurrent) this.#delete(titleKey(title)); // a region that is cut off may just not have heard of it
       return;
     }
     // A dismissal, the previous episode or a false start can make an old position look recent.
@@ -64,9 +64,9 @@ export class LocalPositions {
   /** Gives the local position the event time of a sent sample or mark, or drops it if the viewer has erased that. */
   settle(sample, isErased) {
     const time_ms = sample.last_server_time_ms + sample.elapsed_ms;
-    const isLatest = time_ms >= this.#entries.get(keyOf(sample))?.time_ms;
+    const isLatest = time_ms >= this.#entries.get(titleKey(sample))?.time_ms;
     if (!isLatest || !isProgress(sample)) return;
-    if (isErased) this.#delete(keyOf(sample));
+    if (isErased) this.#delete(titleKey(sample));
     else this.#set(sample, { time_ms });
   }
 
@@ -74,7 +74,7 @@ export class LocalPositions {
   restore(stored) {
     for (const entry of stored) {
       const known = this.#get(entry);
-      if (!known.opened && entry.time_ms >= known.time_ms) this.#entries.set(keyOf(entry), entry);
+      if (!known.opened && entry.time_ms >= known.time_ms) this.#entries.set(titleKey(entry), entry);
     }
   }
 
@@ -86,7 +86,7 @@ export class LocalPositions {
     // However long a list is, it evicts no title that the viewer has played or downloaded.
     for (const isListed of [false, true]) {
       const alike = entries.filter((entry) => !entry.opened === isListed);
-      for (const entry of alike.slice(POSITIONS_MAX)) this.#delete(keyOf(entry));
+      for (const entry of alike.slice(POSITIONS_MAX)) this.#delete(titleKey(entry));
     }
     this.#database.updatePositions(this.#unsaved, this.#entries);
     this.#unsaved.clear();
@@ -95,20 +95,18 @@ export class LocalPositions {
 
   #get({ profile, content }) {
     const unknown = { profile, content, position_ms: 0, time_ms: 0, opened: 0 };
-    return this.#entries.get(keyOf(unknown)) ?? unknown;
+    return this.#entries.get(titleKey(unknown)) ?? unknown;
   }
 
   #set(title, changes, isOpened) {
     if (title.incognito) return;
     const entry = { ...this.#get(title), ...changes };
     if (isOpened) entry.opened = 1 + Math.max(0, ...[...this.#entries.values()].map((each) => each.opened));
-    this.#entries.set(keyOf(title), entry);
-    this.#unsaved.add(keyOf(title));
+    this.#entries.set(titleKey(title), entry);
+    this.#unsaved.add(titleKey(title));
   }
 
   #delete(key) {
     if (this.#entries.delete(key)) this.#unsaved.add(key);
   }
 }
-
-const keyOf = ({ profile, content }) => JSON.stringify([profile, content]);

@@ -42,6 +42,9 @@ export function sampleKey({ session, seq }) {
   return `${session} ${paddedSeq}`;
 }
 
+/** Identifies a title of a profile. */
+export const titleKey = ({ profile, content }) => JSON.stringify([profile, content]);
+
 /** Identifies a timeline by its session and start. */
 export const timelineKey = ({ session, wall_start_ms }) => `${session} ${wall_start_ms}`;
 
