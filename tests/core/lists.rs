@@ -127,6 +127,21 @@ fn mark_offers_no_episode_that_the_viewer_has_seen() {
 }
 
 #[test]
+fn marks_of_earlier_episodes_do_not_move_the_card_back() {
+    for names_next in [true, false] {
+        let mut show = vec![finished("e21", 50, "e22")];
+        for number in 1..=10 {
+            let next = names_next.then(|| format!("e{}", number + 1));
+            show.push(marked(&format!("e{number}"), 100 + number, next.as_deref()));
+        }
+        check_series(&show, &[("e22", 0)]);
+    }
+    // The links show that these marks lie ahead, although their ids do not.
+    let begun = entry("c", &[played(1, 50, &episode(0)), command(NEXT, 50, RegisterValue::from(*b"b"))]);
+    check_series(&[begun, marked("b", 100, Some("a"))], &[("a", 0)]);
+}
+
+#[test]
 fn finished_show_has_no_card() {
     check_series(&[at_92_s("e1", 100), marked("e2", 200, None)], &[]);
     check_series(&[at_92_s("e1", 300), marked("e2", 200, None)], &[("e1", 92_000)]);
@@ -152,7 +167,9 @@ proptest! {
         }
         // The furthest episode that follows a marked one, and is not marked.
         let offered = numbers.iter().map(|number| number + 1).filter(|next| *next <= 12 && !numbers.contains(next));
-        let expected = Vec::from_iter(offered.max().map(|number| format!("e{number}")));
+        // Or the begun one, unless the viewer has marked the finale.
+        let begun = left.filter(|_| !numbers.contains(&12));
+        let expected = Vec::from_iter(offered.chain(begun).max().map(|number| format!("e{number}")));
         prop_assert_eq!(&contents(&page(&entries, Grouping::Series, None, 100)), &expected);
         let up_next = series_progress(entries, &series("dark").unwrap()).up_next;
         prop_assert_eq!(Vec::from_iter(up_next.map(|item| item.content.to_string())), expected);

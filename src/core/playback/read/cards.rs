@@ -2,8 +2,8 @@
 //!
 //! The card is normally the latest item, but the event times of marks say nothing about episode
 //! order. An app that marks a season sends its requests in any order, and another store may give
-//! all of a day's episodes the same time. All marks since the viewer last played the series
-//! therefore count as simultaneous, and among simultaneous items the furthest episode wins.
+//! all of a day's episodes the same time. The last playback of a series and all marks
+//! since therefore count as simultaneous, and among simultaneous items the furthest episode wins.
 //!
 //! Nodes have no catalogue, so "furthest" goes by the ids. If those are opaque, the choice is arbitrary but stable.
 //! It matters only if the marks leave a gap, because a marked episode offers none that is marked too.
@@ -28,8 +28,10 @@ pub(super) struct Cards(HashMap<Series, Show, DefaultHashBuilder>);
 struct Show {
     /// The event time of its latest position or end.
     played_at: WallTime,
-    /// When the viewer completed a title that no other title of the series follows.
-    finished_at: Option<WallTime>,
+    /// Whether the viewer has since marked the title that follows that one, and so has moved on.
+    has_moved_on: bool,
+    /// The furthest completed title that no other title of the series follows, and when it was completed.
+    finale: Option<(WallTime, ContentId)>,
     dismissed_until: Option<Stamp>,
 }
 
@@ -40,14 +42,27 @@ impl Cards {
         for entry in entries {
             let Some(series) = &entry.series else { continue };
             let show = shows.entry(series.clone()).or_default();
-            let reported_at = entry.position.as_ref().map(|position| position.stamp.time);
-            show.played_at = show.played_at.max(reported_at.max(entry.played_at).unwrap_or_default());
             show.dismissed_until = show.dismissed_until.max(entry.dismissed_until);
+            let played_at = find_played_at(entry);
+            if played_at > show.played_at {
+                show.played_at = played_at;
+                let next_completed_by = entry.next_index.and_then(|next| entries[next].completed_by);
+                show.has_moved_on = next_completed_by.is_some_and(|stamp| stamp.time > played_at);
+            }
+        }
+        for entry in entries {
             // After the last episode, `next` may recommend another show.
             let is_last = entry.next.is_none()
                 || entry.next_index.is_some_and(|next| entries[next].series != entry.series);
-            if is_last {
-                show.finished_at = show.finished_at.max(entry.completed_by.map(|stamp| stamp.time));
+            if is_last
+                && let Some(Stamp { time, .. }) = entry.completed_by
+                && let Some(show) = entry.series.as_ref().and_then(|series| shows.get_mut(series))
+                && show
+                    .finale
+                    .as_ref()
+                    .is_none_or(|(at, id)| show.compare((*at, id), (time, &entry.content)).is_lt())
+            {
+                show.finale = Some((time, entry.content.clone()));
             }
         }
         Self(shows)
@@ -63,7 +78,9 @@ impl Cards {
                 ungrouped.push(item);
                 continue;
             };
-            if show.allows(&item) && cards.get(series).is_none_or(|card| show.compare(card, &item).is_lt()) {
+            if show.allows(&item)
+                && cards.get(series).is_none_or(|card| show.compare(key(card), key(&item)).is_lt())
+            {
                 cards.insert(series, item);
             }
         }
@@ -75,21 +92,32 @@ impl Cards {
 impl Show {
     /// Whether the viewer has neither dismissed nor finished the series after an item.
     fn allows(&self, item: &ContinueWatchingItem) -> bool {
-        let stamp = item.stamp;
-        !stamp.is_covered_by(self.dismissed_until)
-            && self.finished_at.is_none_or(|finished_at| self.rank(finished_at) <= self.rank(stamp.time))
+        let time = item.stamp.time;
+        let is_finished = self.finale.as_ref().is_some_and(|(finished_at, finale)| {
+            // Marks may leave a gap before the finale.
+            *finished_at > time
+                && time <= self.played_at
+                && self.compare((*finished_at, finale), key(item)).is_gt()
+        });
+        !is_finished && !item.stamp.is_covered_by(self.dismissed_until)
     }
 
-    /// The greater item is the better card.
-    fn compare(&self, one: &ContinueWatchingItem, other: &ContinueWatchingItem) -> Ordering {
-        let by_time = self.rank(one.stamp.time).cmp(&self.rank(other.stamp.time));
-        by_time.then_with(|| compare_ids(&one.content, &other.content))
+    /// The greater one is the better card.
+    fn compare(&self, one: (WallTime, &ContentId), other: (WallTime, &ContentId)) -> Ordering {
+        let latest = self.played_at.plus_ms(self.has_moved_on.into());
+        one.0.min(latest).cmp(&other.0.min(latest)).then_with(|| compare_ids(one.1, other.1))
     }
+}
 
-    /// Makes all event times after the last playback equal.
-    fn rank(&self, time: WallTime) -> WallTime {
-        time.min(self.played_at.plus_ms(1))
-    }
+fn key(item: &ContinueWatchingItem) -> (WallTime, &ContentId) {
+    (item.stamp.time, &item.content)
+}
+
+/// When the viewer last played a title. A player that runs on after an end or a mark does not count.
+fn find_played_at(entry: &RowEntry) -> WallTime {
+    let reported_at = entry.position.as_ref().map(|position| position.stamp.time);
+    let played_at = reported_at.max(entry.played_at).unwrap_or_default();
+    entry.completed_by.map_or(played_at, |stamp| played_at.min(stamp.time))
 }
 
 /// Compares ids as people do: `s1e9` precedes `s1e10`, and that precedes `s2e1`.
