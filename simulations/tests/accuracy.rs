@@ -67,6 +67,19 @@ fn viewers_get_the_right_check_marks_and_cards() {
     }
 }
 
+#[test]
+#[ignore = "slow"]
+fn glances_at_old_positions_cost_at_most_half_as_many_places_as_with_the_best_simple_rule() {
+    const AFTER_GLANCE: &str = "start, after a glance at an old position";
+    // Only one viewer in ten leaves such a title alone until its reports have arrived.
+    let partitions = Partitions::WithoutFallbackRead;
+    let stats =
+        Population { viewers: 300, seed: 21, has_habits: false, partitions, bug: None }.simulate(|_, _| {});
+    let [playmark, best] = [0, 1].map(|system| stats.count_above(FAR_OFF_MS, AFTER_GLANCE, system));
+    assert!(best >= 8 && 2 * playmark <= best, "{}", stats.table());
+    assert!(stats.answers("start without a network") > 100, "{}", stats.table());
+}
+
 /// Real viewing histories have 79 %, 43 % and 14 %. So few viewers are some points off.
 #[test]
 #[ignore = "slow"]

@@ -101,8 +101,9 @@ fn end_is_near_the_end_of_the_title() {
         (900_000, r#""duration_ms":1000000,"credits_ms":900000"#, Some(certain(1_000_000))),
         (969_999, r#""duration_ms":1000000,"credits_ms":970000"#, None),
         (969_999, r#""duration_ms":1000000,"credits_ms":970000,"event":"ended""#, Some(ended(1_000_000))),
-        (799_999, r#""duration_ms":1000000,"event":"ended""#, None),
-        (800_000, r#""duration_ms":1000000,"event":"ended""#, Some(ended(1_000_000))),
+        (949_999, r#""duration_ms":1000000,"event":"ended""#, None),
+        (950_000, r#""duration_ms":1000000,"event":"ended""#, Some(ended(1_000_000))),
+        (90_000, r#""duration_ms":95000,"event":"ended""#, Some(ended(95_000))),
         (700_000, r#""event":"ended""#, Some(ended(700_000))),
         // 28:40:00 of 30 hours, and the last ten minutes.
         (103_200_000, r#""duration_ms":108000000"#, None),
@@ -213,7 +214,8 @@ fn paused_player_without_a_clock_gets_no_new_event_time() {
             ("stopped", 0, false),
             ("failed", 0, false),
             ("paused", 1_001, true),
-            ("playing", 0, true),
+            ("playing", 0, false),
+            ("playing", 1, true),
             ("ended", 0, true),
         ] {
             let fields = format!(r#""event":"{event}","position_ms":{}"#, position_ms + moved_ms);
@@ -402,7 +404,8 @@ fn reply_to(claims: &Claims, is_recorded: bool, other_ms: u64) -> HeartbeatReply
     let title = claims.title.clone();
     let session = claims.session;
     let stamp = own.1.stamp;
-    let summary = HeartbeatSummary { title, session, stamp, is_recorded, lacks_deliberate: false };
+    let summary =
+        HeartbeatSummary { title, session, stamp, is_recorded, lacks_deliberate: false, ends_glance: false };
     let state = title_state(&[own, played(9, NOW.as_ms() + other_ms, &at(100_000))]);
     reply(&summary, Some(claims), 10_000, &state, now)
 }

@@ -211,6 +211,8 @@ fn largest_sample() -> Sample {
         series: Some(Series::parse(&"s".repeat(SERIES_BYTES_MAX)).unwrap()),
         row: Some(true),
         has_marker: true,
+        glance_ms: Some(599_999),
+        is_chosen: true,
     }
 }
 

@@ -155,7 +155,7 @@ fn start_of_a_title_replaces_no_position_that_counts() {
     example(resumes(3_180), |cluster| later_session(cluster, |again| vec![again.plays(40)]));
     example(resumes(95), |cluster| later_session(cluster, |again| vec![again.plays(95)]));
     example(resumes(0), |cluster| later_session(cluster, |again| vec![again.at(0, "restarted")]));
-    example(resumes(0), |cluster| {
+    example(resumes(20), |cluster| {
         later_session(cluster, |again| vec![again.at(0, "restarted"), again.plays(20)])
     });
     example(resumes(3_200), |cluster| {

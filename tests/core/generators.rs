@@ -102,11 +102,22 @@ fn any_wall() -> impl Strategy<Value = WallTime> {
 pub(crate) fn any_sample() -> impl Strategy<Value = Sample> {
     let numbers = (any::<u64>(), option::of(any::<u64>()), any::<i32>());
     let names = (option::of(any_device()), option::of(any_series()));
-    (numbers, any_event(), names, any::<(Option<bool>, bool)>()).prop_map(
-        |(numbers, event, names, (row, has_marker))| {
+    (numbers, any_event(), names, any::<(Option<bool>, bool, Option<u64>, bool)>()).prop_map(
+        |(numbers, event, names, (row, has_marker, glance_ms, is_chosen))| {
             let (position_ms, duration_ms, rate_thousandths) = numbers;
             let (device, series) = names;
-            Sample { position_ms, duration_ms, event, rate_thousandths, device, series, row, has_marker }
+            Sample {
+                position_ms,
+                duration_ms,
+                event,
+                rate_thousandths,
+                device,
+                series,
+                row,
+                has_marker,
+                glance_ms,
+                is_chosen,
+            }
         },
     )
 }

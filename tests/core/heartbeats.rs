@@ -26,6 +26,7 @@ fn all_heartbeat_fields_are_parsed() {
         session: SessionId::parse("s1").ok(),
         device: Device::parse("TV").ok(),
         seq: Some(7),
+        order: Some(7),
         elapsed_ms: Some(70_000),
         sent_elapsed_ms: Some(70_100),
         position_ms: 1_200_000,

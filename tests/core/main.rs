@@ -16,6 +16,7 @@
 //! * [`ids`]: the text forms of origins, versions and regions
 //! * [`slots`]: kinds of slots, and ids of sessions
 //! * [`simple_clients`]: clients that send little
+//! * [`glances`]: short viewings at an old position
 //! * [`ends`]: slips to the end of the bar, and ends of titles whose length has changed
 //! * [`offline`]: how sessions and commands without a connection are timestamped
 //! * [`coalescing`]: coalescing the writes of a turn does not change its result
@@ -45,6 +46,7 @@ mod fields;
 mod fixtures;
 mod full_profile;
 mod generators;
+mod glances;
 mod heartbeats;
 mod ids;
 mod joins;

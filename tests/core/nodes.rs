@@ -116,7 +116,7 @@ impl Node {
         let reply = reply(&accepted.summary, Some(claims), sent_elapsed_ms, &title, self.wall);
         let expected =
             Some(title.resume()).filter(|point| point.supersedes(claims.session, accepted.summary.stamp));
-        let winner = title.superseded_by(claims.session, accepted.summary.stamp);
+        let winner = title.superseded_by(claims.session, accepted.summary.stamp, true);
         assert_eq!(winner, expected, "the shortcut must not change the result");
         if let Some(renewed) = &reply.renewed {
             let is_above = title.registers.iter().all(|(_, register)| renewed.anchor > register.stamp.time);

@@ -74,7 +74,9 @@ pub struct Heartbeat {
     pub event: Event,
     /// Total playing time of the session.
     pub played_ms: u64,
-    /// Whether the viewer chose the position.
+    /// Whether the viewer chose the position. Without `false`, no viewing is a glance, which the checker of histories
+    /// could not judge.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub deliberate: bool,
 }
 

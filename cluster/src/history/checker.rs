@@ -177,7 +177,13 @@ pub fn check(history: &[Operation]) -> Verdict {
             }
         }
         verdict.remaining.extend(operations.last_erasure());
-        verdict.remaining.extend(operations.last_report());
+        let last_report = operations.last_report();
+        if let Some(Operation { action: Action::Report { report, .. }, .. }) = &last_report
+            && operations.may_carry_on(report)
+        {
+            verdict.remaining.extend(operations.last_places());
+        }
+        verdict.remaining.extend(last_report);
     }
     verdict
 }
@@ -340,6 +346,9 @@ impl<'a> TitleHistory<'a> {
     /// all earlier ones.
     fn replaces(&self, sent: &Sent<'_>, other: &Report) -> bool {
         let report = sent.report;
+        if self.may_carry_on(other) && report.session != other.session && !report.is_later(other) {
+            return false;
+        }
         if self.may_be_dropped(sent) {
             let stored = report.continued();
             let is_later = if report.session == other.session {
@@ -350,6 +359,12 @@ impl<'a> TitleHistory<'a> {
             return report.wins_over(other) && is_later;
         }
         report.wins_over(other) && (report.is_later(other) || !self.may_be_erased(report))
+    }
+
+    /// Whether a report near the start may count because it carries on from an earlier one that does.
+    fn may_carry_on(&self, report: &Report) -> bool {
+        let is_before = |other: &Report| other.position_ms <= report.position_ms && !other.is_later(report);
+        !report.counts() && self.reports.values().any(|sent| sent.report.counts() && is_before(sent.report))
     }
 
     /// The report, or the earliest one that its node may have stored instead.
@@ -385,6 +400,15 @@ impl<'a> TitleHistory<'a> {
     fn last_erasure(&self) -> Option<Operation> {
         let erasures = self.erasures.iter().filter(|erasure| erasure.answer == Answer::Ok);
         erasures.max_by_key(|erasure| erasure.earliest_ms).map(|erasure| erasure.operation.clone())
+    }
+
+    /// The reports that count and may be the latest. The title returns to one if its start is replaced.
+    fn last_places(&self) -> Vec<Operation> {
+        let places = || self.reports.values().filter(|sent| sent.report.counts());
+        let is_replaced = |sent: &Sent<'_>| {
+            places().any(|other| other.promise != Promise::Nothing && self.replaces(other, sent.report))
+        };
+        places().filter(|sent| !is_replaced(sent)).map(|sent| sent.first.clone()).collect()
     }
 
     /// The report that explains the final position.
@@ -707,9 +731,12 @@ mod tests {
         }
         let start = report("b", 1, 30, 12, Answer::Ok);
         let mut next = check(&[chosen, start, read("us", 60, Some(12), Includes::Everything)]).remaining;
-        next.push(report("c", 1, 90, 38, Answer::Ok));
+        next.push(report("c", 1, 90, 8, Answer::Ok));
         assert_eq!(problem_of(next.clone(), Some(12)), None);
-        assert!(is_outdated(problem_of(next, Some(38)).as_ref()));
+        assert!(is_outdated(problem_of(next.clone(), Some(8)).as_ref()));
+        // This one carries on from there.
+        next.push(report("d", 1, 120, 38, Answer::Ok));
+        assert_eq!(problem_of(next, Some(38)), None);
     }
 
     #[test]

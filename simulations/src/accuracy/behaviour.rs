@@ -9,10 +9,11 @@ use super::{
     catalogue::{Programme, TitleKind},
     distributions::{
         ADVERTISEMENT_MS, DELETED, DELETION_MARGIN_MS, DELETION_PERCENT, FAR_SEEK_PERCENT, GAP,
-        GIVE_UP_PERCENT, INTERVAL_MS, LEFT_ON, LEFT_PAUSED_PERCENT, LONG_MISTAKE, NOTICE_MS, OFFLINE_PERCENT,
-        OUTAGE, OUTAGE_PERCENT, PAUSE, PAUSE_PERCENT, PAUSED_INTERVAL_MS, PLAYER_CRASH_PERCENT, PREVIEW,
-        RECONNECT_DELAY, RECORDING_DELAY_MS, RECORDING_HEAD_START, RETURN_PERCENT, SEEK_PERCENT,
-        SHORT_SEEK_MS, SIMULATION_MS, SITTING, Sitting, WHOLE_EPISODE_PERCENT, WRONG_START,
+        GIVE_UP_PERCENT, GLANCE, INTERVAL_MS, LEFT_ON, LEFT_PAUSED_PERCENT, LONG_MISTAKE, NOTICE_MS,
+        OFFLINE_PERCENT, OUTAGE, OUTAGE_PERCENT, PAUSE, PAUSE_PERCENT, PAUSED_INTERVAL_MS,
+        PLAYER_CRASH_PERCENT, PREPARES_PERCENT, PREVIEW, RECONNECT_DELAY, RECORDING_DELAY_MS,
+        RECORDING_HEAD_START, RETURN_PERCENT, SEEK_PERCENT, SHORT_SEEK_MS, SIMULATION_MS, SITTING, Sitting,
+        WHOLE_EPISODE_PERCENT, WRONG_START,
     },
     event::{PlayerResponse, ViewerEvent},
     screen::{Screen, ScreenOptions, ScreenPhase},
@@ -50,6 +51,7 @@ impl ViewerGroup {
         }
         let number = self.rng.random_range(0..self.viewers[viewer].devices.len());
         let remaining_ms = self.draw_sitting_ms(viewer);
+        let was_online = self.viewers[viewer].offline_until[number] <= at;
         let starts_offline =
             self.viewers[viewer].devices[number].is_mobile && chance(&mut self.rng, OFFLINE_PERCENT);
         if starts_offline {
@@ -61,6 +63,13 @@ impl ViewerGroup {
         } else {
             self.draw_menu_sitting(viewer).unwrap_or_else(|| self.draw_sitting(viewer))
         };
+        if was_online && (!starts_offline || chance(&mut self.rng, PREPARES_PERCENT)) {
+            self.read_home_screen(viewer, number, at);
+        }
+        if (starts_offline || !was_online) && !sitting.is_in_menu() {
+            self.check_offline_start(viewer, number);
+        }
+        let sitting = self.glance_if_lost(viewer, number, sitting);
         self.start_session(viewer, number, sitting, remaining_ms, at);
     }
 
@@ -152,6 +161,7 @@ impl ViewerGroup {
         let position_ms = match sitting {
             Sitting::Continues | Sitting::LeftInAd => start_ms,
             Sitting::Rewinds => start_ms.saturating_sub(self.rng.random_range(0..=REWIND_MS_MAX)),
+            Sitting::Glance => self.local_start(viewer, device).ideal_ms,
             Sitting::Preview => self.rng.random_range(0..programme.length_ms * 9 / 10),
             Sitting::Restarts
             | Sitting::FailedStart
@@ -169,6 +179,7 @@ impl ViewerGroup {
             Sitting::WrongStart => WRONG_START.draw_ms(&mut self.rng),
             Sitting::LongMistake => LONG_MISTAKE.draw_ms(&mut self.rng),
             Sitting::Preview => PREVIEW.draw_ms(&mut self.rng),
+            Sitting::Glance => GLANCE.draw_ms(&mut self.rng),
             Sitting::Continues
             | Sitting::Rewinds
             | Sitting::Restarts
@@ -243,7 +254,8 @@ impl ViewerGroup {
             | Sitting::WrongStart
             | Sitting::SilentRestart
             | Sitting::LongMistake
-            | Sitting::Preview => {}
+            | Sitting::Preview
+            | Sitting::Glance => {}
         }
         let event =
             if self.screens[screen].sitting == Sitting::Restarts { Event::Restarted } else { Event::Playing };
@@ -251,7 +263,9 @@ impl ViewerGroup {
         let playback_number = self.screens[screen].playback_number;
         let wait_ms = match self.screens[screen].sitting {
             Sitting::Peek => self.rng.random_range(500..2_500),
-            Sitting::WrongStart | Sitting::Preview => self.screens[screen].remaining_ms.min(INTERVAL_MS),
+            Sitting::WrongStart | Sitting::Preview | Sitting::Glance => {
+                self.screens[screen].remaining_ms.min(INTERVAL_MS)
+            }
             Sitting::Continues
             | Sitting::Rewinds
             | Sitting::Restarts
@@ -280,6 +294,7 @@ impl ViewerGroup {
             truth.viewing.watch(entry.position_ms, entry.programme.credits_ms);
             truth.last_device = Some(entry.device);
         }
+        self.note_position(screen, at);
     }
 
     /// Reports that nothing has moved.
@@ -290,7 +305,11 @@ impl ViewerGroup {
     }
 
     pub(super) fn send_new_sample(&mut self, screen: usize, sample: usize, at: SimTime) {
-        self.truth.entry(self.screens[screen].programme.title.clone()).or_default().in_flight += 1;
+        let truth = self.truth.entry(self.screens[screen].programme.title.clone()).or_default();
+        if truth.in_flight == 0 {
+            truth.uploaded_ms = truth.viewing.start_ms();
+        }
+        truth.in_flight += 1;
         self.send_sample(screen, sample, RETRY_MS, at);
     }
 
@@ -326,6 +345,7 @@ impl ViewerGroup {
             | Sitting::SilentRestart
             | Sitting::LongMistake
             | Sitting::Preview
+            | Sitting::Glance
             | Sitting::LeftInAd
             | Sitting::Notice
             | Sitting::MarksWatched
@@ -355,7 +375,9 @@ impl ViewerGroup {
     fn continue_playing(&mut self, screen: usize, at: SimTime) {
         let playback_number = self.screens[screen].playback_number;
         let mut wait_ms = INTERVAL_MS;
-        if self.screens[screen].programme.kind != TitleKind::Short && chance(&mut self.rng, SEEK_PERCENT) {
+        let Screen { programme, sitting, .. } = &self.screens[screen];
+        let may_seek = programme.kind != TitleKind::Short && *sitting != Sitting::Glance;
+        if may_seek && chance(&mut self.rng, SEEK_PERCENT) {
             let position_ms = self.draw_seek_ms(screen, at);
             self.screens[screen].seek(position_ms);
             self.take_sample(screen, Event::Seeked, at);

@@ -99,6 +99,11 @@ pub(super) const LONG_MISTAKE: Deciles = Deciles([80, 90, 100, 120, 140, 160, 18
 pub(super) const PREVIEW: Deciles = Deciles([3, 4, 6, 8, 10, 12, 15, 18, 22, 26, 30]);
 /// Duration of a start by mistake.
 pub(super) const WRONG_START: Deciles = Deciles([4, 6, 8, 10, 13, 17, 21, 26, 34, 45, 80]);
+/// Percentage of viewers who look for their place if a title starts far from it, and how long the others watch.
+pub(super) const LOOKS_FOR_PLACE_PERCENT: u32 = 67;
+pub(super) const GLANCE: Deciles = Deciles([3, 5, 8, 12, 20, 30, 45, 70, 120, 240, 900]);
+/// Percentage of offline sittings just before which the viewer has opened the app with a network.
+pub(super) const PREPARES_PERCENT: u32 = 50;
 /// Time until the next sitting. Three in ten continue within minutes, mostly on another screen.
 pub(super) const GAP: Deciles =
     Deciles([6, 20, 60, 600, 3_600, 7_200, 14_400, 28_800, 50_000, 72_000, 172_800]);
@@ -176,6 +181,8 @@ pub(super) enum Sitting {
     LongMistake,
     /// A preview plays by itself, from the middle.
     Preview,
+    /// Wants to continue, but the title starts at an old position. Leaves without looking for the place.
+    Glance,
     /// Continues, and leaves while an advertisement plays in the same player.
     LeftInAd,
     /// A notice plays instead of the title, such as "not available here".

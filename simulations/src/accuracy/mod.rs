@@ -16,6 +16,8 @@
 //! grows (`catalogue`). Viewers also mark titles as watched or unwatched (`endings`). They expect the
 //! right check marks, and one card for each show. What a viewer deletes must not come back (`questions`).
 //!
+//! A title may start at an old position, and not every viewer then looks for her place (`stale_starts`).
+//!
 //! The same week also runs without partitions, and with players that ask the unreachable regions
 //! (`fallback_read`).
 //!
@@ -32,6 +34,7 @@ mod fallback_read;
 mod questions;
 mod regions;
 mod screen;
+mod stale_starts;
 mod stats;
 mod truth;
 mod viewers;
@@ -60,13 +63,15 @@ const GROUP_VIEWERS: u64 = 20;
 const VIOLATIONS_SHOWN_MAX: usize = 10;
 
 /// The rows that the docs show. They include every question on which a simpler design does better.
-const PUBLISHED_QUESTIONS: [&str; 9] = [
+const PUBLISHED_QUESTIONS: [&str; 11] = [
     "card of a show, after a break",
     "check mark",
     "start on reopening",
     "start on reopening, if a region has each report",
     "start on reopening, if its node knows all",
     "start on reopening, on another device",
+    "start without a network",
+    "start, after a glance at an old position",
     "start, after the end",
     "start, if no clock can timestamp it",
     "start, when all reports have arrived",

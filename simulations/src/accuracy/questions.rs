@@ -5,6 +5,7 @@ use playmark_core::playback::{Grouping, ResumePoint};
 use super::{
     catalogue::Programme,
     fallback_read::Answers,
+    stale_starts::AFTER_GLANCE,
     stats::{error_if, only_playmark},
     truth::{GroundTruth, Viewing},
     viewers::ViewerGroup,
@@ -47,6 +48,9 @@ impl ViewerGroup {
             return;
         }
         self.stats.add_answer("start on reopening, if its node knows all", errors);
+        if truth.has_glanced {
+            self.stats.add_answer(AFTER_GLANCE, errors);
+        }
         let last = self
             .screens
             .iter()
@@ -115,6 +119,9 @@ impl ViewerGroup {
         // The baselines have no deletions or marks, so a comparison would not be fair.
         let is_comparable = !truth.has_deletion && !truth.has_mark;
         self.stats.add_answer(question, if is_comparable { errors } else { only_playmark(errors[0]) });
+        if truth.has_glanced && is_comparable && !truth.lacks_event_time {
+            self.stats.add_answer(AFTER_GLANCE, errors);
+        }
     }
 
     /// Checks that a show has one card in the grouped row, with the episode and the place where the viewer continues.
@@ -190,7 +197,7 @@ impl ViewerGroup {
         self.truth_of(programme).viewing
     }
 
-    fn truth_of(&self, programme: &Programme) -> GroundTruth {
+    pub(super) fn truth_of(&self, programme: &Programme) -> GroundTruth {
         self.truth.get(&programme.title).copied().unwrap_or_default()
     }
 }

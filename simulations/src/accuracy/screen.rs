@@ -3,7 +3,7 @@
 use bugs::{Bug, planted};
 use playmark_core::{
     crdt::WallTime,
-    playback::{Claims, Event, Heartbeat, OfflineSession, SessionId},
+    playback::{COUNTS_FROM_MS, Claims, Event, Heartbeat, OfflineSession, PLAYED_MS_MIN, SessionId},
 };
 
 use super::{
@@ -219,6 +219,14 @@ impl Screen {
         self.sitting.is_wanted() && self.afterwards.is_none() && (self.deliberate || self.played_ms > 0)
     }
 
+    /// Where a client would start the title offline after the latest sample. `None` if that changes nothing.
+    pub(super) fn remembered_ms(&self) -> Option<u64> {
+        let is_end = self.position_ms >= self.programme.credits_ms;
+        let counts =
+            self.deliberate || (self.played_ms >= PLAYED_MS_MIN && self.position_ms >= COUNTS_FROM_MS);
+        (self.ad_ms.is_none() && (counts || is_end)).then_some(if is_end { 0 } else { self.position_ms })
+    }
+
     /// Adds a mark to the samples, with the current time.
     pub(super) fn take_mark(&mut self, watched: bool, device: &ViewerDevice, at: SimTime) -> usize {
         self.moved_at = at;
@@ -365,6 +373,7 @@ impl Screen {
             device: None,
             series: self.programme.series.clone(),
             seq: Some(sample.seq),
+            order: None,
             elapsed_ms: Some(sample.elapsed_ms),
             sent_elapsed_ms: Some(self.counted_ms(device, token.requested_at, sample.elapsed_ms, at)),
             position_ms: sample.position_ms,

@@ -5,6 +5,7 @@
 //! of the truth.
 
 /// The real state of a title.
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct GroundTruth {
     /// What the viewer did and has not deleted.
@@ -13,6 +14,10 @@ pub(super) struct GroundTruth {
     pub(super) last_device: Option<usize>,
     /// Number of samples and marks that no node has received yet.
     pub(super) in_flight: usize,
+    /// Where the title starts for a service that lacks only the samples of offline devices.
+    pub(super) uploaded_ms: u64,
+    /// Whether the viewer has glanced at an old position, and has not watched the title since.
+    pub(super) has_glanced: bool,
     /// See [`Screen::lacks_event_time`](super::screen::Screen::lacks_event_time).
     pub(super) lacks_event_time: bool,
     /// Whether the viewer has ever deleted the title.

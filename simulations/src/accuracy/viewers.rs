@@ -16,12 +16,14 @@ use super::{
     Partitions, Population,
     catalogue::Programme,
     distributions::{
-        CLOCK_CORRECTION_PERCENT, Client, DUPLICATE_DELAY, DUPLICATE_PERCENT, LATENCY_MS, LOST_PERCENT,
-        MISROUTED_PERCENT, NODE_SKEW_MS, PARTITION, PARTITION_INTERVAL, SIMULATION_MS, Sitting, ViewerDevice,
+        CLOCK_CORRECTION_PERCENT, Client, DUPLICATE_DELAY, DUPLICATE_PERCENT, LATENCY_MS,
+        LOOKS_FOR_PLACE_PERCENT, LOST_PERCENT, MISROUTED_PERCENT, NODE_SKEW_MS, PARTITION,
+        PARTITION_INTERVAL, SIMULATION_MS, Sitting, ViewerDevice,
     },
     event::{PlayerRequest, PlayerResponse, ViewerEvent},
     regions::{Regions, Reply},
     screen::{Screen, ScreenSample},
+    stale_starts::LocalStart,
     stats::AccuracyStats,
     truth::GroundTruth,
 };
@@ -50,6 +52,8 @@ pub(super) struct Viewer {
     pub(super) season: Option<Season>,
     /// What the viewer sometimes does, in a population with habits.
     pub(super) habit: Sitting,
+    /// Whether the viewer looks for her place if a title starts far from it.
+    pub(super) looks_for_place: bool,
 }
 
 /// Episodes that a viewer marks at once, as indexes of the viewer's titles.
@@ -77,6 +81,8 @@ pub(super) struct ViewerGroup {
     pub(super) viewers: Vec<Viewer>,
     pub(super) screens: Vec<Screen>,
     pub(super) truth: BTreeMap<TitleId, GroundTruth>,
+    /// By title and device.
+    pub(super) local_starts: BTreeMap<(TitleId, usize), LocalStart>,
     /// When each recording started.
     pub(super) recorded_from: BTreeMap<TitleId, SimTime>,
     pub(super) regions: Regions,
@@ -105,6 +111,7 @@ impl ViewerGroup {
             viewers: Vec::new(),
             screens: Vec::new(),
             truth: BTreeMap::new(),
+            local_starts: BTreeMap::new(),
             recorded_from: BTreeMap::new(),
             regions,
             queue: BinaryHeap::new(),
@@ -159,6 +166,7 @@ impl ViewerGroup {
             current: 0,
             season: None,
             habit: Sitting::HABITS[at % habits],
+            looks_for_place: chance(&mut self.rng, LOOKS_FOR_PLACE_PERCENT),
         });
         let first = self.rng.random_range(1..SIMULATION_MS / 2);
         self.schedule(SimTime::from_ms(first), ViewerEvent::StartWatching(viewer));

@@ -56,7 +56,10 @@ impl Players {
     /// Whether a session's greatest sample is not synced. It is not always the last
     /// one: a session that was renewed at a node behind the others continues with lower stamps.
     fn ends_unsynced(&self, title: &TitleId) -> bool {
-        self.sessions_of(title).filter_map(greatest).any(|sample| !sample.is_synced())
+        self.sessions_of(title).any(|session| {
+            let latest = stored(session).max_by_key(|sample| session.stamp(sample));
+            greatest(session).into_iter().chain(latest).any(|sample| !sample.is_synced())
+        })
     }
 
     fn expected_resume_point(
@@ -85,8 +88,18 @@ impl Players {
             }
             _ => false,
         };
-        let LastActivity { session, stamp, position_ms, .. } = *winner;
+        let start = self.latest_start(title).filter(|start| start.stamp > winner.stamp);
+        let carries_on = start.filter(|start| winner.counts && start.position_ms >= winner.position_ms);
+        let LastActivity { session, stamp, position_ms, .. } = carries_on.unwrap_or(*winner);
         Ok(Some(ExpectedResumePoint { session, stamp, position_ms, is_certain }))
+    }
+
+    /// The latest stored sample of a title that does not count by itself.
+    fn latest_start(&self, title: &TitleId) -> Option<LastActivity> {
+        let starts = self.sessions_of(title).flat_map(|session| {
+            stored(session).filter(|sample| !counts(sample)).map(|sample| LastActivity::new(session, sample))
+        });
+        starts.max_by_key(|start| start.stamp)
     }
 
     /// Maximum time from the request of a token to its anchor.
@@ -98,8 +111,11 @@ impl Players {
 
 /// The greatest sample of a session, or of those that count. `None` if it has stored no position.
 fn greatest(session: &PlayerSession) -> Option<&PlayerSample> {
-    let stored = session.samples.iter().filter(|sample| sample.is_chosen() || sample.played_ms >= 3_000);
-    stored.max_by_key(|sample| (counts(sample), session.stamp(sample)))
+    stored(session).max_by_key(|sample| (counts(sample), session.stamp(sample)))
+}
+
+fn stored(session: &PlayerSession) -> impl Iterator<Item = &PlayerSample> {
+    session.samples.iter().filter(|sample| sample.is_chosen() || sample.played_ms >= 3_000)
 }
 
 fn counts(sample: &PlayerSample) -> bool {
@@ -107,12 +123,17 @@ fn counts(sample: &PlayerSample) -> bool {
 }
 
 fn last_activity(session: &PlayerSession) -> Option<LastActivity> {
-    let last = greatest(session)?;
-    Some(LastActivity {
-        counts: counts(last),
-        stamp: session.stamp(last),
-        session: session.id,
-        position_ms: last.position_ms,
-        moved_at: last.moved_at,
-    })
+    Some(LastActivity::new(session, greatest(session)?))
+}
+
+impl LastActivity {
+    fn new(session: &PlayerSession, sample: &PlayerSample) -> Self {
+        Self {
+            counts: counts(sample),
+            stamp: session.stamp(sample),
+            session: session.id,
+            position_ms: sample.position_ms,
+            moved_at: sample.moved_at,
+        }
+    }
 }

@@ -254,6 +254,7 @@ impl PlayerSession {
             session: None,
             device: None,
             seq: Some(sample.seq),
+            order: None,
             elapsed_ms: Some(sample.elapsed_ms),
             sent_elapsed_ms: Some(token.elapsed_ms(at).max(sample.elapsed_ms)),
             position_ms: sample.position_ms,
@@ -262,7 +263,8 @@ impl PlayerSession {
             event: sample.event,
             rate_thousandths: 1_000,
             played_ms: Some(sample.played_ms),
-            deliberate: Some(sample.deliberate),
+            // These players start anywhere, so their short viewings must not be glances.
+            deliberate: sample.deliberate.then_some(true),
             series: Some(only_series()),
             live: None,
             row: None,

@@ -36,10 +36,11 @@ pub fn continues(writes: &[Write], state: &TitleState) -> Option<Lead> {
     }
     let before = Sample::decode(&stored.value).ok()?;
     let after = Sample::decode(&position.value).ok()?;
-    // Only the position may change. A new field that varies between heartbeats, such as a bitrate,
+    // Only the position and the playing time may change. A new field that varies between heartbeats, such as a bitrate,
     // must come from `after` too, or no heartbeat is ever deferred.
     let continued = Sample {
         position_ms: after.position_ms,
+        glance_ms: after.glance_ms,
         event: before.event,
         duration_ms: before.duration_ms,
         rate_thousandths: before.rate_thousandths,
@@ -47,6 +48,7 @@ pub fn continues(writes: &[Write], state: &TitleState) -> Option<Lead> {
         series: before.series,
         row: before.row,
         has_marker: before.has_marker,
+        is_chosen: before.is_chosen,
     };
     let moved_ms = after.position_ms.checked_sub(before.position_ms)?;
     if after.event != Event::Playing || after != continued {

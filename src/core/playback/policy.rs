@@ -15,12 +15,28 @@ pub const COUNTS_FROM_MS: u64 = 90_000;
 /// before a player seeks to the resume point.
 pub const PLAYED_MS_MIN: u64 = 3_000;
 
+/// Playing time below which a viewing that the viewer did not choose is a *glance*. By then, she has either found
+/// her place or wants to stay.
+pub(super) const GLANCE_MS_MAX: u64 = 600_000;
+
+/// Maximum error of the position at which a glance began, which is computed from its playing time.
+pub(super) const GLANCE_TOLERANCE_MS: u64 = 5_000;
+
+/// Time within which two heartbeats without a token belong to one viewing, so that the second may be late.
+pub(super) const LATE_MS_MAX: u64 = 60_000;
+
+/// Default share of a title's length from which it is completed, in percent.
+pub(super) const COMPLETED_PERCENT: u8 = 95;
+
 /// Maximum time between an end and the end of the title. Credits are shorter, and a share of a long book
 /// is hours.
 const CREDITS_MS_MAX: u64 = 600_000;
 
-/// Minimum position of a reported end, in percent of the length, which may include advertisements.
-const REPORTED_END_PERCENT: u8 = 80;
+/// Rest of a title within which `ended` is an end, however short the title is. Lengths are often rounded.
+const ENDED_REST_MS_MAX: u64 = 5_000;
+
+/// Minimum length of another cut of a title, in percent.
+const CUT_PERCENT_MIN: u8 = 80;
 
 /// Length below which a film is a clip. In a title that is twice as long, it is an advertisement or a
 /// trailer, which some players report under the id of the title.
@@ -63,7 +79,7 @@ pub struct Policy {
 impl Default for Policy {
     fn default() -> Self {
         Self {
-            completed_percent: 95,
+            completed_percent: COMPLETED_PERCENT,
             token_lifetime: Duration::from_hours(24),
             heartbeat_interval: Duration::from_secs(1),
         }
@@ -84,7 +100,11 @@ pub(super) fn find_end(
     if credits_ms.is_some_and(|credits_ms| position_ms >= credits_ms) {
         return Some(Completion { is_certain: true, length_ms, report: EndReport::Other });
     }
-    if sample.event == Event::Ended && is_near_end(position_ms, length_ms, REPORTED_END_PERCENT) {
+    // Players also say `ended` when their stream breaks off.
+    if sample.event == Event::Ended
+        && (is_near_end(position_ms, length_ms, completed_percent.min(COMPLETED_PERCENT))
+            || length_ms.saturating_sub(position_ms) <= ENDED_REST_MS_MAX)
+    {
         return Some(Completion { is_certain: true, length_ms, report: EndReport::Other });
     }
     if credits_ms.is_none()
@@ -104,7 +124,7 @@ pub const fn bookmark_event(position_ms: u64) -> Event {
 }
 
 /// Whether a position is past this share of the length, and at most [`CREDITS_MS_MAX`] before the end.
-fn is_near_end(position_ms: u64, length_ms: u64, percent: u8) -> bool {
+pub(super) fn is_near_end(position_ms: u64, length_ms: u64, percent: u8) -> bool {
     length_ms.saturating_sub(position_ms) <= CREDITS_MS_MAX
         && position_ms.saturating_mul(100) >= length_ms.saturating_mul(percent.into())
 }
@@ -121,7 +141,7 @@ pub(super) fn is_advertisement(length_ms: u64, title_length_ms: u64) -> bool {
 
 /// Whether a stream of this length lacks too much of the title to end it. Two cuts of a film differ by less.
 pub(super) fn is_cut_short(length_ms: u64, title_length_ms: u64) -> bool {
-    length_ms.saturating_mul(100) < title_length_ms.saturating_mul(REPORTED_END_PERCENT.into())
+    length_ms.saturating_mul(100) < title_length_ms.saturating_mul(CUT_PERCENT_MIN.into())
 }
 
 /// Converts a duration to whole milliseconds. Saturates.

@@ -95,6 +95,12 @@ pub struct Sample {
     /// Whether the title's credits marker lies within `duration_ms`, which is then the length of the title itself.
     #[serde(rename = "m", default, skip_serializing_if = "std::ops::Not::not")]
     pub has_marker: bool,
+    /// Playing time in milliseconds, if the viewing is a glance: short, and not chosen by the viewer.
+    #[serde(rename = "g", default, skip_serializing_if = "Option::is_none")]
+    pub glance_ms: Option<u64>,
+    /// Whether the viewer has chosen a position in this viewing.
+    #[serde(rename = "o", default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_chosen: bool,
 }
 
 impl Sample {
@@ -114,6 +120,8 @@ impl Sample {
             series: None,
             row: None,
             has_marker: false,
+            glance_ms: None,
+            is_chosen: false,
         }
     }
 
@@ -143,6 +151,12 @@ impl Sample {
     pub(super) fn has_own_credits(&self, credits_ms: Option<u64>) -> bool {
         let length_ms = self.duration_ms.unwrap_or(self.position_ms);
         credits_ms.is_some_and(|credits_ms| credits_ms <= length_ms + MARKER_TOLERANCE_MS)
+    }
+
+    /// Position at which a glance began.
+    pub(super) fn glance_start_ms(&self) -> u64 {
+        let rate = u64::try_from(self.rate_thousandths).unwrap_or_default();
+        self.position_ms.saturating_sub(self.glance_ms.unwrap_or_default().saturating_mul(rate) / 1_000)
     }
 
     /// Time until the end in milliseconds, if the length is known.

@@ -32,6 +32,7 @@ pub const SERIES_ERASURES_MAX: usize = 128;
 /// 8 state         session      PlayerState      time, seq, session
 /// 9 next          zeros        a content id     time, seq, session, or the command's
 /// 10 clip         session      Sample           time, seq, session
+/// 10 clip         its glance   Sample           time, seq, session
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, FromRepr, IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
@@ -55,7 +56,8 @@ pub enum SlotKind {
     State = 8,
     /// The title that follows this one.
     Next = 9,
-    /// Like `session`, for a film so short that it can be an advertisement for a longer title.
+    /// Like `session`, for a report that may turn out not to count: a glance, or a film so short that it can be an
+    /// advertisement for a longer title.
     Clip = 10,
 }
 
@@ -122,6 +124,33 @@ pub const fn session(session: SessionId) -> Slot {
 /// Slot of a session's latest report that counts, if the film is short.
 pub const fn clip(session: SessionId) -> Slot {
     SlotKind::Clip.for_session(session)
+}
+
+/// Slot of a session's latest glance. It replaces neither a longer viewing nor an advertisement.
+pub const fn glance(session: SessionId) -> Slot {
+    flip(clip(session), GLANCE_BIT)
+}
+
+/// The second slot for the heartbeats of a session that are numbered, but timestamped on arrival.
+///
+/// Even numbers go there. If two heartbeats overtake each other on their way to different nodes, both are then
+/// stored, and reads can order them.
+pub(super) const fn even(slot: Slot) -> Slot {
+    flip(slot, EVEN_BIT)
+}
+
+/// Whether a register with this stamp is a position in an [`even`] slot.
+pub(super) fn is_even(slot: Slot, stamp: Stamp) -> bool {
+    (slot.id[0] ^ stamp.writer[0]) & EVEN_BIT != 0 && is_position(slot)
+}
+
+const GLANCE_BIT: u8 = 0x80;
+const EVEN_BIT: u8 = 0x40;
+
+/// Derives a slot. Unlike a hash, the id compresses well beside the session's.
+const fn flip(mut slot: Slot, bit: u8) -> Slot {
+    slot.id[0] ^= bit;
+    slot
 }
 
 /// Slot that records that a session reached the end.

@@ -169,6 +169,10 @@ struct SampleView {
     row: Option<bool>,
     /// `true` if the report included a `credits_ms` within its length.
     has_marker: Option<bool>,
+    /// Playing time of a short viewing that the viewer did not choose.
+    glance_ms: Option<u64>,
+    /// `true` if the viewer had chosen a position.
+    deliberate: Option<bool>,
 }
 
 /// `?cursor=`
@@ -435,8 +439,18 @@ impl RegisterValue {
 impl From<Sample> for SampleView {
     fn from(sample: Sample) -> Self {
         // Destructured, so that the compiler reports fields that are added later.
-        let Sample { position_ms, duration_ms, event, rate_thousandths, device, series, row, has_marker } =
-            sample;
+        let Sample {
+            position_ms,
+            duration_ms,
+            event,
+            rate_thousandths,
+            device,
+            series,
+            row,
+            has_marker,
+            glance_ms,
+            is_chosen,
+        } = sample;
         Self {
             position_ms,
             duration_ms,
@@ -446,6 +460,8 @@ impl From<Sample> for SampleView {
             series: series.map(|series| series.as_str().to_owned()),
             row,
             has_marker: has_marker.then_some(true),
+            glance_ms,
+            deliberate: is_chosen.then_some(true),
         }
     }
 }

@@ -136,7 +136,7 @@ struct SeriesView<'a> {
 pub(crate) async fn list_continue_watching(
     State(app): State<App>,
     auth: RequestAuth,
-    list: PageRequest,
+    mut list: PageRequest,
     query: Result<Query<GroupQuery>, QueryRejection>,
 ) -> Result<Response, Problem> {
     let Query(GroupQuery { group }) = query?;
@@ -149,6 +149,7 @@ pub(crate) async fn list_continue_watching(
     };
     let _reading = app.guard.limits.locks.read(&auth, &list.profile).await?;
     let mut scan = app.node.profiles().scan(&list.profile).await?;
+    list.warnings.add_settings(scan.profile_state());
     let entries = read_entries(&app, &mut scan).await?;
     let mut items = continue_watching(entries, grouping, &list.filter).into_iter();
     let mut page = list.start_page();
@@ -183,8 +184,9 @@ pub(crate) async fn get_series(
 ) -> Result<Response, Problem> {
     let (profile, series) = parse_series_path(&app, &path).await?;
     let _reading = app.guard.limits.locks.read(&auth, &profile).await?;
-    let warnings = Warnings::new(&app, promotion, &ignored);
+    let mut warnings = Warnings::new(&app, promotion, &ignored);
     let mut scan = app.node.profiles().scan(&profile).await?;
+    warnings.add_settings(scan.profile_state());
     let entries = read_entries(&app, &mut scan).await?;
     let progress = series_progress(entries, &series);
     next_slice().await;

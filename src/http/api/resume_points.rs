@@ -89,6 +89,7 @@ pub(crate) async fn get_resume_point(
     let current = app.node.profiles().title(&title).await?;
     let point = current.resume();
     let mut view = ResumeView::from_state(&app, &title, &current, &point);
+    warnings.add_settings(&current.profile);
     view.warnings = warnings;
     view.version = Some(AnswerVersion::new(&current, &point, None).to_string());
     view.explanation = with_explanation.then(|| ExplanationView::new(&current));
@@ -133,8 +134,9 @@ pub(crate) async fn batch_get_resume_points(
     check_count("contents", request.contents.len(), BATCH_TITLES_MAX)?;
     let _reading = app.guard.limits.locks.read(&auth, &profile).await?;
     let rights = auth.rights(&profile);
-    let warnings = Warnings::new(&app, promotion, &ignored);
+    let mut warnings = Warnings::new(&app, promotion, &ignored);
     let scope = app.node.profiles().profile_state(&profile).await?;
+    warnings.add_settings(&scope);
     let mut response = BatchGetResponse { resume_points: Vec::new(), missing: Vec::new(), warnings };
     let mut seen = BTreeSet::new();
     let mut meter = app.node.profiles().start_read();
@@ -207,8 +209,9 @@ pub(crate) async fn open_session(
     let incognito = request.incognito.unwrap_or_default();
     let live = live.unwrap_or_default();
 
-    let warnings = Warnings::new(&app, promotion, &ignored);
+    let mut warnings = Warnings::new(&app, promotion, &ignored);
     let state = app.node.profiles().title(&title).await?;
+    warnings.add_settings(&state.profile);
     let claims =
         Claims { series, incognito, live, row, ..new_claims(&app, title, device, Rights::ALL, &state) };
     let point = state.resume();

@@ -64,6 +64,8 @@ impl From<&SessionPosition> for PositionView {
             rate_thousandths: _,
             row: _,
             has_marker: _,
+            glance_ms: _,
+            is_chosen: _,
         } = sample;
         let state = position.visible_state();
         Self {
@@ -136,6 +138,8 @@ impl TitleView {
                 rate_thousandths: _,
                 row: _,
                 has_marker: _,
+                glance_ms: _,
+                is_chosen: _,
             } = &position.sample;
             device.as_ref()
         });

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use playmark_core::playback::ProfileState;
 use playmark_node::UnreachableRegion;
 use serde::Serialize;
 
@@ -16,6 +17,9 @@ pub(super) struct Warnings {
     /// Regions this node cannot reach, which may hold newer positions.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unreachable: Vec<UnreachableView>,
+    /// False while the viewer has paused recording. Devices should then remember no progress either.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    recording: Option<bool>,
     /// Ignored request fields and parameters, each with a suggested fix.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     ignored: BTreeMap<String, String>,
@@ -38,7 +42,12 @@ impl Warnings {
         for UnreachableRegion { region, since } in app.node.unreachable_regions().iter() {
             unreachable.push(UnreachableView { region: region.to_string(), since_ms: since.as_ms() });
         }
-        Self { stale: promotion.is_stale(app), unreachable, ignored: ignored.reasons() }
+        Self { stale: promotion.is_stale(app), unreachable, recording: None, ignored: ignored.reasons() }
+    }
+
+    /// Adds what a player must know of the profile's settings.
+    pub(super) fn add_settings(&mut self, profile: &ProfileState) {
+        self.recording = profile.settings.paused.then_some(false);
     }
 
     /// Returns the part that each resume point of a response repeats.

@@ -48,6 +48,11 @@ impl<'a> ProfileReader<'a> {
 }
 
 impl TitleScan<'_> {
+    /// The profile's settings and erasures, as of the start of the scan.
+    pub const fn profile_state(&self) -> &ProfileState {
+        &self.state
+    }
+
     /// Reads the next titles, or returns `None` after the last.
     ///
     /// # Errors

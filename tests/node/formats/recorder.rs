@@ -114,6 +114,16 @@ async fn write_every_kind(node: &HttpClient) {
         let heartbeat = session_heartbeat(&node.open_session(content).await, 1, position_ms, event);
         node.store_heartbeat(&merge(heartbeat, fields)).await;
     }
+    for (position_ms, fields) in
+        [(3_600_000, json!({})), (1_205_000, json!({"played_ms": 5_000, "deliberate": false}))]
+    {
+        let heartbeat = session_heartbeat(&node.open_session("glance").await, 1, position_ms, "stopped");
+        node.post_heartbeat(&merge(heartbeat, &fields)).await.error_for_status().unwrap();
+    }
+    for (seq, position_ms) in [(2, 300_000), (1, 1_200_000)] {
+        let heartbeat = json!({"profile": "ada", "content": "numbered", "session": "a", "seq": seq, "position_ms": position_ms});
+        node.post_heartbeat(&heartbeat).await.error_for_status().unwrap();
+    }
     node.store_position("without a token", 300_000).await;
     for (path, body) in [
         ("watched/marked", json!({"watched": true, "series": "tides", "next": "after the mark"})),

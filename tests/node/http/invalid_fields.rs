@@ -74,7 +74,7 @@ async fn unknown_fields_and_maximum_values_are_accepted() {
     });
     heartbeat.as_object_mut().unwrap().extend(rest.as_object().unwrap().clone());
     let response = node.post_heartbeat(&heartbeat).await;
-    assert_eq!(response.headers()["playmark-ignored"], "?, colour, nested, position_s, seq");
+    assert_eq!(response.headers()["playmark-ignored"], "?, colour, nested, position_s");
     let response = node.get(&harness::resume_point_path(&profile, &content)).await;
     let point: Value = response.json().await.unwrap();
     assert_eq!(point["position_ms"], 31_536_000_000_u64);
@@ -172,15 +172,14 @@ async fn erasure_with_a_body_erases_nothing() {
 }
 
 #[tokio::test]
-async fn seq_without_a_token_orders_nothing_and_the_response_says_so() {
+async fn seq_orders_heartbeats_without_a_token() {
     let (_home, node) = Node::start_in_temp_dir().await;
     for (seq, position_ms) in [(2, 900_000), (1, 600_000)] {
         let mut heartbeat = anonymous_heartbeat("metropolis", position_ms, "playing");
         heartbeat["seq"] = json!(seq);
-        let body: Value = node.post_heartbeat(&heartbeat).await.json().await.unwrap();
-        assert!(body["results"][0]["ignored"]["seq"].to_string().contains("without `token`"), "{body}");
+        assert_eq!(node.post_heartbeat(&heartbeat).await.status(), 204, "nothing is ignored");
     }
-    assert_eq!(node.position("metropolis").await, Some(600_000));
+    assert_eq!(node.position("metropolis").await, Some(900_000));
 }
 
 #[tokio::test]

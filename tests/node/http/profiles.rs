@@ -58,6 +58,7 @@ async fn changed_threshold_applies_to_later_reports() {
         [(json!({"recording": true}), false), (json!({ "recording": true, "completed_percent": 80 }), true)]
     {
         put_settings(&node, settings).await;
+        heartbeat["position_ms"] = json!(850_000 + u64::from(completed));
         node.store_heartbeat(&heartbeat).await;
         assert_eq!(node.resume_point("metropolis").await["completed"], completed);
     }

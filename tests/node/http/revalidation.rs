@@ -22,7 +22,7 @@ async fn tag(node: &HttpClient, path: &str) -> String {
 async fn matching_etag_returns_304_until_the_response_changes() {
     let (_home, node) = Node::start_in_temp_dir().await;
     node.store_position("metropolis", 61_000).await;
-    for path in [CONTINUE_WATCHING, HISTORY, RESUME_POINT, SETTINGS] {
+    for (position_ms, path) in (99_000..).zip([CONTINUE_WATCHING, HISTORY, RESUME_POINT, SETTINGS]) {
         let before = tag(&node, path).await;
         for tags in [before.clone(), format!("\"other\", W/{before}"), "*".to_owned()] {
             let not_modified = node.get_with_header(path, "If-None-Match", &tags).await;
@@ -38,7 +38,7 @@ async fn matching_etag_returns_304_until_the_response_changes() {
             "{path}"
         );
 
-        node.store_position("metropolis", 99_000).await;
+        node.store_position("metropolis", position_ms).await;
         node.put(SETTINGS, &json!({ "recording": true, "completed_percent": 80 })).await;
         let changed = node.get_with_header(path, "If-None-Match", &before).await;
         assert_eq!(changed.status(), StatusCode::OK, "{path}");

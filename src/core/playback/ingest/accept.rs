@@ -10,9 +10,14 @@ use crate::{
     crdt::{Stamp, TitleId, WallTime},
     playback::{
         CLOCK_TOLERANCE_MS, COUNTS_FROM_MS, Claims, Completion, EndReport, Event, Heartbeat, PLAYED_MS_MIN,
-        PlayerState, Policy, RejectReason, Sample, SessionId, TitleState, UNMOVED_TOLERANCE_MS, Write,
-        ingest::unsigned_end::{is_after_break, leave_after_seek, write_unsigned_end},
-        policy::{find_end, is_clip, is_cut_short},
+        PlayerState, Policy, RejectReason, Sample, SessionId, TitleState, Write,
+        ingest::{
+            arrival::{
+                add_earlier_glance, find_overtaken_time, is_changed_text, is_unmoved, keep_greater_length,
+            },
+            unsigned_end::{is_after_break, leave_after_seek, write_unsigned_end},
+        },
+        policy::{GLANCE_MS_MAX, find_end, is_clip},
         slot,
     },
 };
@@ -72,6 +77,12 @@ impl Heartbeat {
         !is_reset(self) && (!is_short || self.is_chosen())
     }
 
+    /// The playing time, if the player says that the viewing is short and that the viewer has not chosen it.
+    fn glance_ms(&self) -> Option<u64> {
+        let is_unchosen = self.deliberate == Some(false) && !self.is_chosen();
+        self.played_ms.filter(|played_ms| is_unchosen && *played_ms < GLANCE_MS_MAX)
+    }
+
     /// Whether the viewer chose the position, by seeking or restarting.
     fn is_chosen(&self) -> bool {
         self.deliberate == Some(true) || self.event == Event::Restarted
@@ -101,6 +112,8 @@ pub struct HeartbeatSummary {
     pub is_recorded: bool,
     /// Whether the title resumes elsewhere only because the heartbeat has no field `deliberate`.
     pub lacks_deliberate: bool,
+    /// Whether the player has come to rest after a glance, which can lose to an earlier position.
+    pub ends_glance: bool,
 }
 
 /// Decides what a heartbeat writes. `state` is the stored state of its title.
@@ -121,17 +134,28 @@ pub fn accept(
         let max_elapsed_ms = heartbeat.elapsed_ms.max(heartbeat.sent_elapsed_ms).unwrap_or_default();
         check_claims((heartbeat.elapsed_ms, max_elapsed_ms), claims, state, now)?;
     }
-    let time = find_time(heartbeat, claims, state, now)?;
-    check_time(time)?;
-    let stamp = Stamp { time, counter: heartbeat.seq.unwrap_or_default(), writer: *session.as_bytes() };
+    let mut stamp = Stamp {
+        time: find_time(heartbeat, claims, state, now)?,
+        counter: heartbeat.seq.unwrap_or_default(),
+        writer: *session.as_bytes(),
+    };
+    if !heartbeat.has_event_time(sender) {
+        stamp.time = find_overtaken_time(heartbeat, session, state, now).unwrap_or(stamp.time);
+        stamp.counter = heartbeat.order.unwrap_or(stamp.counter);
+    }
+    check_time(stamp.time)?;
     let is_incognito = claims.is_some_and(|claims| claims.incognito);
     let is_recorded = !is_incognito && !state.profile.settings.paused;
     let writes = if is_recorded { build_writes(heartbeat, sender, stamp, state, policy) } else { Vec::new() };
     let lacks_deliberate = heartbeat.deliberate.is_none()
         && writes.iter().any(|write| write.key.slot == slot::start(session))
-        && state.resume().position.is_some_and(|position| position.counts);
-    let summary =
-        HeartbeatSummary { title: sender.title().clone(), session, stamp, is_recorded, lacks_deliberate };
+        && state
+            .resume()
+            .position
+            .is_some_and(|place| place.counts && place.sample.position_ms > heartbeat.position_ms);
+    let ends_glance = heartbeat.event != Event::Playing && heartbeat.glance_ms().is_some();
+    let title = sender.title().clone();
+    let summary = HeartbeatSummary { title, session, stamp, is_recorded, lacks_deliberate, ends_glance };
     Ok(Accepted { writes, summary })
 }
 
@@ -157,7 +181,7 @@ fn build_writes(
     }
     // The node would timestamp this heartbeat on arrival, so a paused TV that is turned off the
     // next morning would win over the phone.
-    if !heartbeat.has_event_time(sender) && is_unmoved(&sample, session, state) {
+    if !heartbeat.has_event_time(sender) && is_unmoved(&sample, heartbeat.order, session, state) {
         writes.retain(|write| is_changed_text(write, state));
         if claims.is_none() && sample.event == Event::Stopped {
             writes.extend(leave_after_seek(title, session, state));
@@ -169,7 +193,7 @@ fn build_writes(
     }
 
     if claims.is_none() {
-        keep_greater_length(&mut sample, session, state);
+        keep_greater_length(&mut sample, session, stamp.time, state);
     }
     // A live stream has no credits yet.
     let credits_ms = if is_live(heartbeat, claims) { None } else { heartbeat.credits_ms };
@@ -187,21 +211,37 @@ fn build_writes(
         });
     }
     // The position gets the greatest dot, so a client that waits for it sees the other writes too.
-    writes.push(if counts {
-        write_position(title, stamp, &sample)
-    } else {
+    if !counts {
         // A separate slot keeps a film that starts by accident from replacing a real position.
-        Write { key: title.key(slot::start(session)), stamp, value: sample.encode() }
-    });
+        writes.push(Write { key: title.key(slot::start(session)), stamp, value: sample.encode() });
+        return writes;
+    }
+    if end.is_none() && !is_live(heartbeat, claims) {
+        sample.glance_ms = heartbeat.glance_ms();
+    }
+    if claims.is_none() && !heartbeat.names_session() {
+        sample.glance_ms = add_earlier_glance(&sample, session, state).filter(|ms| *ms < GLANCE_MS_MAX);
+    }
+    let mut position = write_position(title, stamp, &sample);
+    let is_numbered = !heartbeat.has_event_time(sender) && heartbeat.names_session();
+    if is_numbered && heartbeat.order.is_some_and(|order| order % 2 == 0) {
+        position.key.slot = slot::even(position.key.slot);
+    }
+    writes.push(position);
     writes
 }
 
-/// Returns the register of a position that counts.
+/// Returns the register of a position beyond the start.
 pub(super) fn write_position(title: &TitleId, stamp: Stamp, sample: &Sample) -> Write {
     let session = SessionId::from_bytes(stamp.writer);
-    // A short title may turn out to be an advertisement, so it must not replace the session's position.
-    let slot =
-        if sample.duration_ms.is_some_and(is_clip) { slot::clip(session) } else { slot::session(session) };
+    // An advertisement or a glance must not replace the session's position, nor evict that of another.
+    let slot = if sample.duration_ms.is_some_and(is_clip) {
+        slot::clip(session)
+    } else if sample.glance_ms.is_some() {
+        slot::glance(session)
+    } else {
+        slot::session(session)
+    };
     Write { key: title.key(slot), stamp, value: sample.encode() }
 }
 
@@ -302,48 +342,10 @@ fn build_sample(heartbeat: &Heartbeat, claims: Option<&Claims>) -> Sample {
         series: heartbeat.series.clone().or_else(|| claims?.series.clone()),
         row: heartbeat.row.or_else(|| claims?.row),
         has_marker: false,
+        glance_ms: None,
+        is_chosen: heartbeat.is_chosen(),
     }
     .with_credits(heartbeat.credits_ms)
-}
-
-/// Whether a sample without a time shows no movement. Only activity earns a new event time: a paused
-/// television may be closed hours later.
-fn is_unmoved(sample: &Sample, session: SessionId, state: &TitleState) -> bool {
-    let Some(register) = state.session_register(session) else { return false };
-    let Ok(current) = Sample::decode(&register.value) else { return false };
-    let is_same_position = sample.position_ms.abs_diff(current.position_ms) <= UNMOVED_TOLERANCE_MS;
-    match sample.event {
-        Event::Paused | Event::Stopped | Event::Failed => is_same_position,
-        // Reaching the end counts as a change, but only once.
-        Event::Ended => is_same_position && current.event == Event::Ended,
-        Event::Playing | Event::Seeked | Event::Restarted => false,
-    }
-}
-
-/// Whether a write of `state` or `next` is the first one, or changes what its own session has stored.
-fn is_changed_text(write: &Write, state: &TitleState) -> bool {
-    let Some(stored) = state.register(write.key.slot) else { return true };
-    if write.key.slot == slot::NEXT {
-        return stored.stamp.writer == write.stamp.writer && stored.value != write.value;
-    }
-    let text = |value| PlayerState::decode(value).ok().map(|state| state.text);
-    text(&stored.value) != text(&write.value)
-}
-
-/// Gives the sample of a stream that broke off the length that its session had before.
-///
-/// Without tokens, a device may use one session id for ever. Its report would replace the only one with that length.
-fn keep_greater_length(sample: &mut Sample, session: SessionId, state: &TitleState) {
-    if let Some(length_ms) = sample.duration_ms
-        && !sample.has_marker
-        // A clip has another register.
-        && !is_clip(length_ms)
-        && let Some(register) = state.register(slot::session(session))
-        && let Ok(Sample { duration_ms: Some(before_ms), .. }) = Sample::decode(&register.value)
-        && is_cut_short(length_ms, before_ms)
-    {
-        sample.duration_ms = Some(before_ms);
-    }
 }
 
 /// Whether the player has no position, because it did not start, or no longer has one.

@@ -137,6 +137,8 @@ impl Bookmark {
             series: self.series.clone(),
             row: None,
             has_marker: false,
+            glance_ms: None,
+            is_chosen: true,
         }
         .with_credits(self.credits_ms)
     }

@@ -12,7 +12,10 @@ use crate::{
     playback::{
         Completion, Dismissal, EndReport, Imported, InvalidRequest, PlayerState, Sample, SessionId, Settings,
         SlotKind, Watched,
-        fields::{Content, Count, Device, Event, Length, Percent, Playhead, Rate, Series, Session, State},
+        fields::{
+            Content, Count, Device, Event, Length, Milliseconds, Percent, Playhead, Rate, Series, Session,
+            State,
+        },
     },
 };
 
@@ -32,6 +35,8 @@ pub(super) struct RawRegister {
     series: Option<Series>,
     row: Option<bool>,
     has_marker: Option<bool>,
+    glance_ms: Option<Milliseconds>,
+    deliberate: Option<bool>,
     watched: Option<bool>,
     dismissed: Option<bool>,
     certain: Option<bool>,
@@ -79,6 +84,8 @@ impl RawRegister {
                 series: self.series.map(Into::into),
                 row: self.row,
                 has_marker: self.has_marker.unwrap_or_default(),
+                glance_ms: self.glance_ms.map(Into::into),
+                is_chosen: self.deliberate.unwrap_or_default(),
             }
             .encode(),
             SlotKind::Completed => Completion {

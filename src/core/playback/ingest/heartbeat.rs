@@ -29,10 +29,6 @@ const LACKS_ELAPSED_MS: &str = "cannot give an event time without `elapsed_ms`, 
 const LACKS_TOKEN: &str = "cannot give an event time without `token`, so this heartbeat is timestamped on \
     arrival and, if delayed, could override another device. Open a session and send its token";
 
-/// Why a sequence number alone does not protect a position either.
-const SEQ_LACKS_TOKEN: &str = "has no effect without `token`, so a late heartbeat could replace a newer \
-    one. Open a session and send its token and `elapsed_ms`";
-
 /// A player's report of one sample.
 ///
 /// Only the title, or a token, and the position are required. Other fields of the JSON object are
@@ -51,6 +47,8 @@ pub struct Heartbeat {
     pub device: Option<Device>,
     /// The player's sequence number for heartbeats of this session.
     pub seq: Option<u32>,
+    /// Place among the heartbeats of its session, if the player has stated one.
+    pub order: Option<u32>,
     /// Milliseconds from requesting the token to taking the sample. Without it, the node stamps the
     /// sample on arrival.
     pub elapsed_ms: Option<u64>,
@@ -66,7 +64,7 @@ pub struct Heartbeat {
     pub event: Event,
     /// Playback rate in thousandths.
     pub rate_thousandths: i32,
-    /// Total playing time of the session in milliseconds.
+    /// Playing time of the viewing in milliseconds.
     pub played_ms: Option<u64>,
     /// Whether the viewer has chosen the position. `None` counts as `false`, but the player may not know the field.
     pub deliberate: Option<bool>,
@@ -115,9 +113,10 @@ pub struct RawHeartbeat {
     /// Defaults to `playing`.
     pub event: Option<fields::Event>,
     pub rate: Option<Rate>,
-    /// Total playing time of this session.
+    /// Playing time since the player last asked for the resume point.
     pub played_ms: Option<Milliseconds>,
-    /// True once the viewer seeks or restarts, until the position jumps back on its own.
+    /// True once the viewer seeks or restarts, until the position jumps back on its own. If false, a short
+    /// viewing at an old position does not replace the resume point.
     pub deliberate: Option<bool>,
     pub series: Option<Series>,
     /// Whether the stream is live, with no length or end yet.
@@ -144,7 +143,6 @@ impl Request for RawHeartbeat {
         for (is_unused, name, reason) in [
             (has_token && self.elapsed_ms.is_none(), "token", LACKS_ELAPSED_MS),
             (!has_token && self.elapsed_ms.is_some(), "elapsed_ms", LACKS_TOKEN),
-            (!has_token && self.seq.is_some(), "seq", SEQ_LACKS_TOKEN),
         ] {
             if is_unused {
                 unused.push(json::Ignored::new(name, reason));
@@ -167,14 +165,17 @@ impl From<RawHeartbeat> for Heartbeat {
         if event == Event::Ended && position_ms < POSITION_MIN_MS {
             position_ms = duration_ms.unwrap_or(position_ms);
         }
+        let seq = raw.seq.map(Into::into);
+        let elapsed_ms: Option<u64> = raw.elapsed_ms.map(Into::into);
         Self {
+            order: seq.or_else(|| elapsed_ms.filter(|_| raw.session.is_some())?.try_into().ok()),
             token: raw.token.map(Into::into),
             profile: raw.profile.map(Into::into),
             content: raw.content.map(Into::into),
             session: raw.session.map(Into::into),
             device: raw.device.map(Into::into),
-            seq: raw.seq.map(Into::into),
-            elapsed_ms: raw.elapsed_ms.map(Into::into),
+            seq,
+            elapsed_ms,
             sent_elapsed_ms: raw.sent_elapsed_ms.map(Into::into),
             position_ms,
             duration_ms,
@@ -201,6 +202,11 @@ impl Heartbeat {
     pub fn from_json(json: &[u8]) -> Result<Self, InvalidRequest> {
         let (raw, ignored) = json::parse::<RawHeartbeat>(json)?;
         Ok(Self { ignored, ..raw.into() })
+    }
+
+    /// Whether the heartbeat has its own session, and not the default one of its device.
+    pub(super) const fn names_session(&self) -> bool {
+        self.session.is_some() || self.token.is_some()
     }
 
     /// Returns the title and the session of a heartbeat without a token.

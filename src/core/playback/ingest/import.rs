@@ -219,6 +219,8 @@ impl Progress {
                 series: raw.series.map(Into::into),
                 row: raw.row,
                 has_marker: false,
+                glance_ms: None,
+                is_chosen: false,
             }
             .with_credits(credits_ms),
             has_position,

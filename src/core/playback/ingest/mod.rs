@@ -1,6 +1,7 @@
 //! Turns reports and commands into registers.
 
 mod accept;
+mod arrival;
 mod batch;
 mod coalesce;
 mod command;

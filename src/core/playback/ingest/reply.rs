@@ -29,7 +29,11 @@ pub fn reply(
     now: WallTime,
 ) -> HeartbeatReply {
     // Sessions that store nothing cannot lose.
-    let winner = if summary.is_recorded { title.superseded_by(summary.session, summary.stamp) } else { None };
+    let winner = if summary.is_recorded {
+        title.superseded_by(summary.session, summary.stamp, summary.ends_glance)
+    } else {
+        None
+    };
     let is_superseded = winner.is_some();
     let renewed = claims.and_then(|claims| claims.renew_if_needed(sent_elapsed_ms, title, now));
     let mut resume_point = None;

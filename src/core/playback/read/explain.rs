@@ -8,7 +8,8 @@ use super::resume::find_length_ms;
 use crate::{
     crdt::{Register, Stamp},
     playback::{
-        ResumePoint, Sample, SessionId, SessionPosition, TitleState, policy::is_advertisement,
+        COUNTS_FROM_MS, ResumePoint, Sample, SessionId, SessionPosition, TitleState,
+        policy::{is_advertisement, is_clip},
         slot::is_position,
     },
 };
@@ -36,6 +37,8 @@ pub enum Verdict {
     Earlier,
     /// Near the start of the title. It does not replace a position that counts.
     Start,
+    /// A short viewing that the viewer did not choose, and that does not carry on from her place.
+    Glance,
     /// The length is that of an advertisement or a trailer.
     Advertisement,
     /// The viewer has erased the position.
@@ -63,6 +66,7 @@ pub fn explain(title: &TitleState) -> Vec<SessionExplanation> {
         let stamp = register.stamp;
         let position = point.positions().find(|position| position.stamp == stamp);
         let verdict = match position {
+            Some(position) if !position.counts && position.sample.glance_ms.is_some() => Verdict::Glance,
             Some(position) if point.position.as_ref() == Some(position) => Verdict::Won,
             Some(position) if position.counts => Verdict::Earlier,
             Some(_) => Verdict::Start,
@@ -86,8 +90,15 @@ fn explain_ignored(title: &TitleState, point: &ResumePoint, register: &Register)
     let length_ms = find_length_ms(point.positions()).unwrap_or_default();
     let is_ad = sample.duration_ms.is_some_and(|duration_ms| is_advertisement(duration_ms, length_ms));
     match point.positions().find(|position| position.stamp.writer == register.stamp.writer) {
-        // The session has fallen back to the start, after a position that counts.
-        Some(own) if !is_ad => (register.stamp > own.stamp).then_some(Verdict::Start),
-        Some(_) | None => Some(Verdict::Advertisement),
+        _ if is_ad => Some(Verdict::Advertisement),
+        Some(own) if register.stamp <= own.stamp => None,
+        // The session has gone on after a position that counts.
+        Some(_) if sample.glance_ms.is_some() => Some(Verdict::Glance),
+        Some(_) if sample.position_ms < COUNTS_FROM_MS => Some(Verdict::Start),
+        // A later heartbeat has overtaken it, or the title has dropped the rest of its session.
+        _ if sample.glance_ms.is_some() || sample.duration_ms.is_none_or(|length_ms| !is_clip(length_ms)) => {
+            None
+        }
+        _ => Some(Verdict::Advertisement),
     }
 }

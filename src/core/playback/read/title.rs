@@ -96,10 +96,19 @@ impl TitleState {
         self.registers.iter().find(|(found, _)| *found == slot).map(|(_, register)| register)
     }
 
+    /// The positions of a session.
+    pub(in crate::playback) fn session_registers(
+        &self,
+        session: SessionId,
+    ) -> impl Iterator<Item = &Register> {
+        let own =
+            self.registers.iter().filter(move |(_, register)| register.stamp.writer == *session.as_bytes());
+        own.filter(|(slot, _)| slot::is_position(*slot)).map(|(_, register)| register)
+    }
+
     /// The latest position of a session.
     pub fn session_register(&self, session: SessionId) -> Option<&Register> {
-        let slots = [slot::start(session), slot::session(session), slot::clip(session)];
-        slots.into_iter().filter_map(|slot| self.register(slot)).max_by_key(|register| register.stamp)
+        self.session_registers(session).max_by_key(|register| register.stamp)
     }
 
     /// The stored ends, before any rule has judged them.
@@ -142,11 +151,14 @@ impl TitleState {
         resume(&self.registers, self.profile.erased_up_to())
     }
 
-    /// Returns the resume point if a session's heartbeat lost to another session.
-    pub fn superseded_by(&self, session: SessionId, stamp: Stamp) -> Option<ResumePoint> {
-        // Reads nothing if no other session is later.
+    /// Returns the resume point if a session's heartbeat lost to another session. Only a glance can lose to an
+    /// earlier one.
+    pub fn superseded_by(&self, session: SessionId, stamp: Stamp, is_glance: bool) -> Option<ResumePoint> {
+        // Most heartbeats have no rival, and then nothing is decoded.
         let has_rival = self.registers.iter().any(|(slot, register)| {
-            register.stamp > stamp && register.stamp.writer != *session.as_bytes() && slot::is_position(*slot)
+            (is_glance || register.stamp > stamp)
+                && register.stamp.writer != *session.as_bytes()
+                && slot::is_position(*slot)
         });
         if !has_rival {
             return None;

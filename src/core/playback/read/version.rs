@@ -9,7 +9,7 @@
 use std::fmt;
 
 use crate::{
-    crdt::{Stamp, WallTime},
+    crdt::WallTime,
     playback::{ResumePoint, Series, TitleState},
 };
 
@@ -20,12 +20,13 @@ use crate::{
 pub struct AnswerVersion {
     /// The event time of the deciding report or mark. If an erasure is later, the first time that it does not cover.
     time: WallTime,
-    /// The latest position that counts, end or mark. It decides between nodes that know the same erasure.
+    /// The latest position beyond the start, end or mark. It decides between nodes that know the same erasure.
     decided_at: WallTime,
     /// The counter of that stamp. A paused player repeats its event time.
     counter: u32,
-    /// The event time of the start. It is the answer only if no position counts.
-    started_at: WallTime,
+    /// The event time of the winning position, unless that is the latest viewing. A node that knows the place which
+    /// a glance has missed thus outranks one that knows only the glance.
+    winner_at: WallTime,
 }
 
 impl AnswerVersion {
@@ -33,10 +34,8 @@ impl AnswerVersion {
     ///
     /// `series` is the one that the player names. A node that has erased a series may never have seen this episode.
     pub fn new(title: &TitleState, point: &ResumePoint, series: Option<&Series>) -> Self {
-        let counted = point.position.as_ref().filter(|position| position.counts);
-        let start = point.position.as_ref().filter(|position| !position.counts);
-        let decided: Option<Stamp> =
-            counted.map(|position| position.stamp).max(point.end_or_mark.map(|milestone| milestone.stamp));
+        let decided = point.latest_viewing.max(point.end_or_mark.map(|milestone| milestone.stamp));
+        let winner = point.position.as_ref().map(|position| position.stamp);
         let decided_at = decided.map(|stamp| stamp.time).unwrap_or_default();
 
         let partly_erased_until = title.profile.partial_erasures.erased_until(series.or(point.series()));
@@ -45,7 +44,10 @@ impl AnswerVersion {
             time: erased_until.map_or(decided_at, |until| until.plus_ms(1).max(decided_at)),
             decided_at,
             counter: decided.map_or(0, |stamp| stamp.counter),
-            started_at: start.map(|position| position.stamp.time).unwrap_or_default(),
+            winner_at: winner
+                .filter(|_| winner != point.latest_viewing)
+                .map(|stamp| stamp.time)
+                .unwrap_or_default(),
         }
     }
 }
@@ -54,6 +56,6 @@ impl fmt::Display for AnswerVersion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Event times have 48 bits.
         write!(f, "{:012x}", self.time.as_ms())?;
-        write!(f, "{:012x}{:08x}{:012x}", self.decided_at.as_ms(), self.counter, self.started_at.as_ms())
+        write!(f, "{:012x}{:08x}{:012x}", self.decided_at.as_ms(), self.counter, self.winner_at.as_ms())
     }
 }

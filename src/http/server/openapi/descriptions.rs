@@ -62,7 +62,7 @@ const FIELDS: &[(&str, &str)] = &[
     ("confirmed", "Whether the replica has confirmed that the erasure is synced to disk."),
     ("next", "The next title's id."),
     ("positions", "The positions, newest first."),
-    ("played_ms", "Total playing time of the session."),
+    ("played_ms", "Playing time since the player last asked for the resume point."),
     ("plays", "Number of completed viewings."),
     ("position_ms", "Playhead position."),
     ("profile", "The profile's id."),
