@@ -176,6 +176,7 @@ mod tests {
             "send",
             "series",
             "server",
+            "signOut",
         ];
         assert_eq!(members(ENTRY, "Playmark"), members_of_playmark.into());
         assert_eq!(members(ENTRY, "Playmark"), members(TYPES, "Playmark"));

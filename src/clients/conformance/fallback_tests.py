@@ -6,7 +6,7 @@ import time
 from urllib.parse import quote
 
 import network
-from regions import FALLBACK_READ_S, REACTION_S, PartitionedStage, HealingStage, HealthyStage
+from regions import FALLBACK_READ_S, REACTION_S, PartitionedStage, HealingStage, HealthyStage, ServersStage
 from stage import FILM, Failure, Test
 
 TESTS = {}
@@ -77,7 +77,7 @@ def fallback_after_closing(stage, tv):
     tv.stop()
     expect_report(stage, tv.position_ms)
     stage.pass_time(REACTION_S)
-    stage.phone_stops_in("us", 3_000)
+    stage.phone_stops_in("us", 100)
     stage.set_fault("eu", network.healthy)
     if stage.wait_until(lambda: stage.point_in("us")["position_ms"] == 400_000, seconds=PAUSE_S):
         raise Failure("The film is back at a scene the viewer already left.", "the client kept asking the other region")
@@ -196,6 +196,15 @@ def fallback_named_regions(stage, tv):
     stage.open_title()
     stage.expect_fallback_to(LOST, 2_400)
     expect_no_request(stage, "ap")
+
+
+@test(ServersStage)
+def fallback_to_other_servers(stage, tv):
+    """The app has a list of servers, but does not know their regions."""
+    stage.phone_stops_in("us", 200)
+    stage.phone_stops_in("eu", 400)
+    tv.load()
+    stage.expect_fallback_to(LOST, 400)
 
 
 @test(HealthyStage)

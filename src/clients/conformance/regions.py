@@ -124,10 +124,7 @@ class RegionStage(Stage):
         self._ask("POST", "/v1/heartbeats", [sample], self.nodes[region])
 
     def ask_in(self, region, method, resource, body=None):
-        """Sends a request about the profile to a region. `resource` is the rest of its path."""
-        if method != "GET":
-            self.log(f"in {region}: {method} {resource or 'the profile'}")
-        return self._ask(method, f"/v1/profiles/{self.profile}{resource}", body, self.nodes[region])
+        return self.ask(method, resource, body, self.nodes[region])
 
     def point_in(self, region, content=FILM):
         return self.ask_in(region, "GET", f"/resume-points/{quote(content, safe='')}")
@@ -199,6 +196,19 @@ class PartitionedStage(RegionStage):
 
     def _play_step(self):
         self.tv.report("playing", self.tv.position_ms + STEP_MS)
+
+
+class ServersStage(PartitionedStage):
+    """The client gets all addresses as `servers`, and no `regions`. It finds the first the nearest."""
+
+    def __init__(self, cluster, *arguments):
+        super().__init__(cluster, *arguments)
+        self.tv.more_arguments = []
+        for region in REGIONS[1:]:
+            self.set_fault(region, lambda each: (network.offline if each.path == "/healthz" else network.healthy)(each))
+
+    def server_urls(self):
+        return self.network.urls
 
 
 class HealingStage(PartitionedStage):

@@ -25,7 +25,7 @@ PARTS_GUIDE = "docs/guides/player-parts.md"
 # The parts of a client, and their sections. Those of the core are in `GUIDE`.
 PARTS = {
     "core": ("asking-for-the-resume-point", "samples", "sending", "tokens", "sleep", "retries"),
-    "offline": ("offline-use",),
+    "offline": ("offline-use", "forgetting"),
     "regions": ("other-regions",),
     "marks": (
         "continue-watching",
@@ -128,12 +128,16 @@ class Stage:
         self._began = time.monotonic()
         self._log = []
         self.network = network.Network(cluster.addresses, self.log)
-        folder = cluster.new_folder()
-        self.folder = folder
-        self.profile = folder.name
-        credential = cluster.credential(self.profile, "play read write")
-        servers = ",".join(self.server_urls())
-        self.tv = Television(self, [*command, servers, self.profile, credential, str(folder)])
+        self.folder = cluster.new_folder()
+        self.tv = Television(self, command)
+        self.sign_in(self.folder.name)
+
+    def sign_in(self, profile):
+        """Restarts the app with a profile, which the phone uses too. The device keeps its files."""
+        self.tv.kill()
+        self.profile = profile
+        credential = self._cluster.credential(profile, "play read write")
+        self.tv.arguments = [",".join(self.server_urls()), profile, credential, str(self.folder)]
 
     def server_urls(self):
         return self.network.urls
@@ -205,13 +209,21 @@ class Stage:
 
     def phone_stops_at(self, position_s, content=FILM, event="stopped", **fields):
         """Another device of the viewer plays the title, and both nodes learn of it."""
+        self.phone_plays_offline(position_s, content, event, **fields)()
+
+    def phone_plays_offline(self, position_s, content=FILM, event="stopped", **fields):
+        """Like `phone_stops_at`, but the nodes learn of it only when the returned function is called."""
         self.log(f"the phone plays {content} to {position_s} s")
         title = {"profile": self.profile, "content": content, "device": "phone"}
         opened = self._ask("POST", "/v1/sessions", title)
         sample = {"seq": 1, "elapsed_ms": 0, "event": event, "position_ms": position_s * 1_000}
         sample |= {"token": opened["token"], "duration_ms": FILM_MS, "played_ms": 60_000} | fields
-        self._ask("POST", "/v1/heartbeats", [sample])
-        self.expect_arrival("The phone's position is lost.", position_s * 1_000, content)
+
+        def upload():
+            self._ask("POST", "/v1/heartbeats", [sample])
+            self.expect_arrival("The phone's position is lost.", position_s * 1_000, content)
+
+        return upload
 
     def import_rows(self, rows):
         """Gives the profile a history, dated now, and waits until both nodes have it."""
@@ -221,8 +233,13 @@ class Stage:
         self.expect_field("The imported history is lost.", "time_ms", common["time_ms"], rows[-1]["content"])
 
     def phone_erases(self):
-        self.log("the viewer erases the title on the phone")
-        self._ask("DELETE", f"/v1/profiles/{self.profile}/titles/{quote(FILM, safe='')}")
+        self.ask("DELETE", f"/titles/{quote(FILM, safe='')}")
+
+    def ask(self, method, resource, body=None, node=None):
+        """Sends a request about the profile. `resource` is the rest of its path."""
+        if method != "GET":
+            self.log(f"the phone sends {method} {resource or 'for the profile'}")
+        return self._ask(method, f"/v1/profiles/{self.profile}{resource}", body, node)
 
     def points(self, content=FILM):
         """The title's resume point at each node."""
@@ -297,7 +314,8 @@ class Television:
         self._clock_offset_ms = 0
         self._has_waited = False  # whether the client may have started the film without a node's answer
         self.was_starved = False  # whether that has happened although the network was healthy
-        self.more_arguments = []  # of the adapter, after the five that it always gets
+        self.arguments = []  # of the adapter, before the clock's offset
+        self.more_arguments = []  # after it
         self.moves = []  # the positions to which the client has moved the film while it played
         self.position_ms = 0
 
@@ -448,7 +466,7 @@ class Television:
 
     def _start(self):
         self._process = subprocess.Popen(
-            [*self._command, str(self._clock_offset_ms), *self.more_arguments],
+            [*self._command, *self.arguments, str(self._clock_offset_ms), *self.more_arguments],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,

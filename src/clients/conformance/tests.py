@@ -15,6 +15,8 @@ from itertools import pairwise
 import download_tests
 import fallback_tests
 import network
+import place_tests
+import privacy_tests
 from nodes import TOKEN_LIFETIME_S
 from stage import FILM, FILM_MS, TICK_MS, WAIT_S, WHILE_S, Failure, Test
 
@@ -54,6 +56,13 @@ def continue_film(stage, tv):
     tv.play(WHILE_S)
 
 
+def choose_a_scene(stage, tv):
+    """Like `continue_film`, with a seek. Only its event time can then keep a sample from replacing any place."""
+    continue_film(stage, tv)
+    tv.seek(1_100)
+    tv.play(1)
+
+
 # The longest tests are the first to start.
 @test("tokens")
 def token_expires(stage, tv):
@@ -89,12 +98,12 @@ def answer_after_a_minute(stage, tv):
     if tv.moves:
         raise Failure("The film jumps away from what the viewer has been watching.", "the client moved the playhead")
     tv.stop()
-    stage.expect_position("What the viewer watched offline is lost.", tv.position_ms)
+    stage.expect_arrival("What the viewer watched offline never reaches the nodes.", tv.position_ms)
 
 
 @test("asking-for-the-resume-point")
-def closed_during_a_long_outage(stage, tv):
-    """The viewer pauses and continues on the phone. The TV then plays briefly during a one-minute outage."""
+def unpaused_during_an_outage(stage, tv):
+    """The viewer seeks, pauses and continues on the phone. The TV then plays briefly during an outage."""
     tv.load()
     tv.seek(1_200)
     tv.pause()
@@ -103,10 +112,8 @@ def closed_during_a_long_outage(stage, tv):
     stage.network.set_all(network.failing)
     stage.pass_time(4)
     tv.unpause()
-    end = time.monotonic() + LATE_MAX_S + 1
     tv.play(WHILE_S)
     tv.stop()
-    stage.pass_time(end - time.monotonic())
     stage.go_online()
     stage.wait_for_queue()
     stage.expect_position("A few seconds at an old position replaced the viewer's place.", 2_400_000)
@@ -137,7 +144,7 @@ def clock_stops_during_sleep(stage, tv):
 @test("sleep")
 def closed_on_waking(stage, tv):
     """The TV sleeps while the viewer continues on the phone. On waking, it pauses a few frames later and closes."""
-    continue_film(stage, tv)
+    choose_a_scene(stage, tv)
     with tv.asleep():
         stage.phone_stops_at(2_400)
     tv.report("paused", tv.position_ms + TICK_MS)
@@ -201,23 +208,22 @@ def killed_after_waking(stage, tv):
     stage.go_offline()
     tv.play(2 * WHILE_S)
     with tv.asleep():
-        slept_at_ms = tv.position_ms
+        pass
     tv.play(1)
     tv.pause()
     stage.pass_time(2)
     tv.kill()
     stage.go_online()
-    stage.wait_for_queue()
-    noticed = "What the viewer watched before the TV slept is lost."
-    stage.expect_position(noticed, slept_at_ms - KILL_LOSS_MS, up_to_ms=slept_at_ms + 1_000)
+    tv.send("online")
+    stage.expect_position("What the viewer watched before and after the TV slept is lost.", tv.position_ms)
 
 
 @test("sleep")
 def background_playback(stage, tv):
     """The film plays on at double speed while the app's timers are stopped. Early on, the phone plays it briefly."""
-    continue_film(stage, tv)
+    choose_a_scene(stage, tv)
     stage.pass_time(LATER_S)
-    stage.phone_stops_at(1_010)
+    stage.phone_stops_at(3_000)
     stage.pass_time(BACKGROUND_S - LATER_S)
     reached_ms = tv.position_ms + 2 * BACKGROUND_S * 1_000
     tv.report("playing", reached_ms)
@@ -229,7 +235,7 @@ def background_playback(stage, tv):
 @test("sleep")
 def sleep_after_background_playback(stage, tv):
     """The film plays on while the app's timers are stopped. Then the TV sleeps while the phone plays."""
-    continue_film(stage, tv)
+    choose_a_scene(stage, tv)
     stage.pass_time(BACKGROUND_S)
     with tv.asleep():
         stage.phone_stops_at(2_400)
@@ -641,7 +647,7 @@ def unknown_length(stage, tv):
 @test("samples")
 def paused_television_closes(stage, tv):
     """The viewer pauses the TV and continues on the phone. Later, the TV is turned off."""
-    continue_film(stage, tv)
+    choose_a_scene(stage, tv)
     tv.pause()
     stage.expect_position("The pause is not remembered.", tv.position_ms)
     stage.phone_stops_at(2_400)
@@ -1260,7 +1266,7 @@ def erased_while_playing(stage, tv):
 @test("samples")
 def offline_then_the_phone(stage, tv):
     """The TV goes offline. The viewer stops and continues on the phone before the TV reconnects."""
-    continue_film(stage, tv)
+    choose_a_scene(stage, tv)
     stage.go_offline()
     tv.play(2)
     tv.stop()
@@ -1445,4 +1451,4 @@ def clock_is_set(stage, tv):
     stage.expect_position("What the viewer watched after the change is lost.", tv.position_ms)
 
 
-TESTS |= download_tests.TESTS | fallback_tests.TESTS
+TESTS |= place_tests.TESTS | download_tests.TESTS | privacy_tests.TESTS | fallback_tests.TESTS

@@ -13,7 +13,7 @@ import { minify } from "terser";
 import typescript from "typescript";
 
 /** Maximum size of each bundle after gzip. A page loads the SDK before its film can resume. */
-const COMPRESSED_BYTES_MAX = 15_000;
+const COMPRESSED_BYTES_MAX = 16_000;
 
 /** Prepares each module for Chromium 53, in two steps that esbuild does not do well enough. */
 const prepareModules = {

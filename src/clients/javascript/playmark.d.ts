@@ -15,10 +15,12 @@ export interface UnreachableRegion {
   since_ms: number;
 }
 
-/** Why an answer may lack recent writes. Both fields are normally absent. */
+/** What to know before trusting an answer. All fields are normally absent. */
 export interface Warnings {
   /** Whether the node may be missing recent writes from its peers. */
   stale?: boolean;
+  /** `false` while the viewer has paused recording. */
+  recording?: boolean;
   /** The regions whose latest writes the answer may lack. */
   unreachable?: UnreachableRegion[];
 }
@@ -198,7 +200,7 @@ export interface SentSample {
   seq: number;
   position_ms?: number;
   event?: PlayerEvent;
-  /** Total playback time in this session. */
+  /** Playback time of this viewing. A pause or a jump to the resume point can begin another. */
   played_ms?: number;
   /** Whether the viewer seeked and the player has not since jumped back on its own. */
   deliberate?: boolean;
@@ -252,8 +254,13 @@ export class Playmark extends EventTarget {
   dismiss(content: string, dismissed?: boolean): void;
   /** Sends all pending samples and commands now. */
   send(): Promise<void>;
-  /** Ends all sessions, flushes the queue and removes all timers and listeners. Call on logout. */
+  /** Ends all sessions, flushes the queue and removes all timers and listeners. Keeps the profile's data. */
   close(): Promise<void>;
+  /**
+   * Ends all sessions, flushes the queue, closes, and deletes the profile's data from the device. If progress
+   * remains unsent, it only ends the sessions and returns `false`, unless `discard` is set.
+   */
+  signOut(options?: { discard?: boolean }): Promise<boolean>;
 }
 
 export interface SessionEvents {

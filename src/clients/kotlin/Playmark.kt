@@ -33,6 +33,7 @@ import java.util.concurrent.atomic.AtomicReference
 import java.util.logging.Logger
 import kotlin.math.abs
 import kotlin.math.pow
+import kotlin.math.roundToLong
 import kotlin.random.Random
 import org.json.JSONArray
 import org.json.JSONException
@@ -53,6 +54,13 @@ private const val RATE_MAX = 4 // the fastest playback that can explain such a s
 private const val DRIFT_MAX_MS = 1_000 // the position of a player that stands still can change by this much
 private const val PLAYED_MIN_MS = 3_000 // a shorter viewing leaves no position, as at the nodes
 private const val COUNTS_FROM_MS = 90_000 // an earlier position replaces another only if deliberate, as at the nodes
+private const val GLANCE_MS = 600_000 // a shorter, unchosen viewing must carry on from her place, as at the nodes
+private const val COMPLETED_SHARE = 0.95 // of its length, from which a title is over, as at the nodes
+private const val CREDITS_MAX_MS = 600_000L // with more left, no title is over, as at the nodes
+private const val ENDED_REST_MS = 5_000L // with this much left, ENDED is the end of any title, as at the nodes
+private const val IDLE_MS = 3_000 // a shorter pause leaves another device no time to play
+private const val NUDGE_MS = 60_000 // a shorter seek after a pause only recaps, so another device may have her place
+private const val TITLES_MAX = 100 // in a request for resume points
 private const val TIMELINES_MAX = 64 // in the queue. One request can get tokens for all
 private const val SAMPLES_MAX = 16 // of a timeline. One request can carry all
 private const val COMMANDS_MAX = 64 // of a timeline, and of a request
@@ -86,12 +94,13 @@ data class Title(
 data class SeriesProgress(val upNext: Title?, val titles: List<Title>)
 
 /**
- * Connects one profile to the nodes. Create one for each profile, with its own [file]. The constructor reads it.
+ * Connects one profile to the nodes. Create one for each profile.
  *
  * @param servers the URLs of nodes, of which the client finds the nearest
+ * @param file which the constructor reads. If it belongs to another profile, the client uses one beside it
  * @param credential returns the viewer's current bearer token. It may block and throw
  * @param monotonicMs a clock that is never set, and preferably counts while the device sleeps
- * @param regions a URL for each region's name, in case the regions are partitioned
+ * @param regions a URL for each region's name, which is asked during a partition instead of the other servers
  * @param wallMs the milliseconds since 1970, which may be wrong
  */
 class Playmark(
@@ -105,8 +114,10 @@ class Playmark(
     private val wallMs: () -> Long = System::currentTimeMillis,
 ) {
     private val nodes = Nodes(servers, credential, monotonicMs)
-    private val regions = regions.mapValues { Region(it.value, monotonicMs) }
-    private val store = Store(file, monotonicMs)
+    private val regions = regions.map { Region(it.value, it.key, monotonicMs) }
+        .ifEmpty { servers.map { Region(it, name = null, monotonicMs) } }
+    private val store = Store(file, profile, monotonicMs)
+    @Volatile private var hasCheckedAll = false // whether this run has asked about every local position
     private val lock = Any() // for the store, the sessions and the timer. Never held during a request
     private val flushing = Any()
     @Volatile private var failures = 0 // of flushes
@@ -158,12 +169,29 @@ class Playmark(
         return synchronized(flushing) { failures == failuresBefore && sendAndAsk() }
     }
 
-    /** Tries once more to send the queue, and ends the retries. Blocks. Call it at a logout. */
+    /** Tries once more to send the queue, and ends the retries. Blocks. Call it at a change of profile. */
     fun close() {
         isClosed = true
         flush()
         synchronized(lock) { store.saveChanges() }
         store.awaitWrites()
+    }
+
+    /**
+     * Sends the queue, closes the client, and deletes the profile's data from the device. Blocks.
+     *
+     * If progress remains unsent, it changes nothing and returns false, unless [discard] is set.
+     */
+    fun signOut(discard: Boolean = false): Boolean {
+        flush()
+        synchronized(lock) {
+            if (store.hasUnsent && !discard) return false
+            isClosed = true
+            cancelTimer()
+            store.delete()
+        }
+        store.awaitWrites()
+        return true
     }
 
     /** One load of one title. */
@@ -189,20 +217,28 @@ class Playmark(
         private var question: Question? = null // the latest one
         private var version = "" // of the latest answer
         private var moveMs: Long? = null // where the player must seek, until the app has been told
+        private var isAtRest = true // whether the player has paused, or has not played yet
         private var isRewound = false // whether the player has seeked to 0, and has not played from there
         private var ownState: String? = null // the app's text
         private var storedState = local.state // the title's text in the latest answer
         private var awakeMs = monotonicMs() // when the player was last known to be awake
         private var awakeWallMs = wallMs()
+        private val idleMs get() = maxOf(monotonicMs() - awakeMs, wallMs() - awakeWallMs)
+        private val isAsking get() = question?.isWaiting == true
 
         /**
          * Up to 1 KiB of text, such as the audio and the subtitles. See "Audio and subtitles".
          *
-         * After [open], this is the title's stored text. The next sample stores a new one, and "" clears it.
+         * After [open], this is the title's stored text. Set it to store a new one, or to "" to clear it.
          */
         var state: String?
             get() = synchronized(lock) { ownState ?: storedState }
-            set(text) = synchronized(lock) { ownState = text }
+            set(text) = synchronized(lock) {
+                val isChanged = text != null && text != state.orEmpty()
+                ownState = text
+                // No further report may follow.
+                if (isChanged && question != null && isAtRest) takeSample(Event.PAUSED, lastPositionMs)
+            }
 
         /**
          * Returns the position at which to start. Blocks for up to 2 s, and also works without a network.
@@ -234,9 +270,14 @@ class Playmark(
                 val actualEvent = if (isRewound && event == Event.PLAYING) Event.SEEKED else event
                 isRewound = isRewound && event in setOf(Event.PAUSED, Event.STOPPED, Event.FAILED)
                 val placeMs = if (isRewound) lastPositionMs else positionMs
-                if (actualEvent in setOf(Event.SEEKED, Event.RESTARTED, Event.ENDED)) keepPosition()
                 isLive = live
                 lengthMs = if (live) null else fullLength(placeMs, durationMs)
+                if (event != Event.SEEKED && event != Event.RESTARTED) isAtRest = event == Event.PAUSED
+                if (event == Event.SEEKED && isNudge(positionMs)) {
+                    if (moveMs == null) nudge(positionMs)
+                    return takeMove()
+                }
+                if (actualEvent in setOf(Event.SEEKED, Event.RESTARTED, Event.ENDED)) keepPosition()
                 // The place that the player is about to leave must not be stored.
                 takeSample(actualEvent, moveMs ?: placeMs)
                 takeMove()
@@ -258,10 +299,13 @@ class Playmark(
             return synchronized(lock) { takeMove() }
         }
 
-        private fun openQuestion(homeMs: Long): Question {
-            if (question?.isWaiting == false) question?.close()
+        private fun openQuestion(homeMs: Long, placeMs: Long = lastPositionMs): Question {
+            if (!isAsking) {
+                question?.close()
+                if (deliberate || playedMs >= GLANCE_MS) beginViewing()
+            }
             val current = question?.takeIf { it.isOpen }
-                ?: Question(seq, playedMs, store.position(content).timeMs, homeMs, lastPositionMs)
+                ?: Question(seq, playedMs, store.position(content).timeMs, homeMs, placeMs)
             question = current
             asking[current] = this
             if (asking.size > QUESTIONS_MAX) asking -= asking.keys.first().apply { close() }
@@ -270,10 +314,33 @@ class Playmark(
             return current
         }
 
+        /** Makes what follows a glance, which cannot replace what another device has played meanwhile. */
+        private fun beginViewing() {
+            playedMs = playedMs.coerceAtMost(PLAYED_MIN_MS.toLong())
+            deliberate = false
+        }
+
+        /** Whether a seek is a short one, on a screen whose place another device may have overtaken. */
+        private fun isNudge(positionMs: Long): Boolean {
+            val pending = question?.takeIf { it.isWaiting || moveMs != null }
+            val originMs = pending?.originMs ?: lastPositionMs
+            val mayBeOvertaken = if (pending != null) originMs > 0 else idleMs > IDLE_MS
+            return isAtRest && mayBeOvertaken && abs(positionMs - originMs) <= NUDGE_MS
+        }
+
+        /** Dates a seek at the pause, so that it loses to any later progress, and asks for that. */
+        private fun nudge(positionMs: Long) {
+            val originMs = lastPositionMs
+            if (seq == 0) timeline = timeline.successor ?: timeline
+            deliberate = !isAsking
+            addSample(Event.SEEKED, positionMs, isActivity = true)
+            openQuestion(originMs, originMs)
+        }
+
         /** Asks again, without waiting, after a gap in the reports that playback does not explain. See "Sleep". */
         private fun askAfterSleep(positionMs: Long, playedStepMs: Long) {
             // What played in the background keeps the time from before the gap. It then cannot overwrite what another
-            // device has played since, and need not wait for the answer.
+            // device has played since.
             if (playedStepMs > 0) addSample(Event.PLAYING, positionMs, isActivity = true)
             openQuestion(lastPositionMs)
         }
@@ -295,15 +362,12 @@ class Playmark(
         internal fun askNodes(asked: Question) {
             val title = JSONObject().put("profile", profile).put("content", content).put("device", device)
             title.put("series", series)
-            val reply = nodes.request("/v1/sessions", "token") { title }
+            val reply = request("/v1/sessions", "token") { title }
             synchronized(lock) {
-                if (reply.status == 410) { // the account is closed
-                    store.forget(content)
-                    store.saveChanges()
-                }
                 if (reply.isRefused) return asked.close()
                 nodes.intervalMs = reply.body.getLong("heartbeat_interval_ms")
                 store.serverTimeMs = reply.body.getLong("anchor_ms")
+                store.isRecording = reply.isRecording
                 handleAnswer(asked, reply)
                 asked.isAnswered = true
                 asked.mayPlay?.countDown()
@@ -314,7 +378,8 @@ class Playmark(
 
         /** Repeats a question in the regions that its node cannot reach. See "Other regions". */
         private fun askRegions(asked: Question, title: String, first: Reply) {
-            var silent = first.body.objects("unreachable").mapNotNull { regions[it.getString("region")] }
+            val named = first.body.objects("unreachable").map { it.getString("region") }
+            var silent = regions.filter { if (it.name == null) it.url != first.server else it.name in named }
             while (silent.isNotEmpty() && asked.isOpen && monotonicMs() - first.sentMs < QUESTION_MS) {
                 val attempts = silent.associateWith { background.submit(Callable { it.ask(title, first.bearer) }) }
                 // All together, because the erasure of a slow region may beat the position of a fast one.
@@ -350,7 +415,6 @@ class Playmark(
             val targetMs = if (point.isNull("position_ms")) asked.homeMs else point.getLong("resume_position_ms")
             if (!isNews) return
             asked.knownMs = 0
-            if (targetMs != asked.placeMs) store.removeHeld(asked)
             // If another region's answer is later than the first and has no position, the viewer has erased the title.
             store.learn(content, point, reply.isCurrent || asked.isAnswered, isOpened = true)
             if (targetMs == asked.placeMs) return
@@ -359,14 +423,14 @@ class Playmark(
             moveMs = targetMs
             isRewound = false
             lastPositionMs = targetMs
-            deliberate = false
+            beginViewing()
+            asked.playedMs = playedMs
             timeline = offered
             elapsedMs = monotonicMs() - reply.sentMs
-            // Samples do not wait for another region. After a pause or a stop, none would follow the wrong ones.
-            if (asked.isAnswered && seq > asked.seq) {
-                store.remember(content, targetMs, state)
-                takeSample(lastEvent, targetMs)
-            }
+            if (seq == asked.seq) return
+            store.remember(content, targetMs, state) // the device has remembered the wrong place
+            // Its node knows no better, if another region has answered. After a pause, no sample would tell it.
+            if (asked.isAnswered) takeSample(if (lastEvent == Event.SEEKED) Event.PAUSED else lastEvent, targetMs)
         }
 
         private fun takeMove(): Long? = moveMs.also { moveMs = null }
@@ -398,7 +462,7 @@ class Playmark(
                 stepMs < -DRIFT_MAX_MS -> deliberate = false // the player has fallen back, for example to 0
             }
             // With the screen off, a title may play for hours without a report.
-            val gapMs = maxOf(monotonicMs() - awakeMs, wallMs() - awakeWallMs)
+            val gapMs = idleMs
             val playedStepMs = if (stepMs in 1..maxOf(STEP_MAX_MS, RATE_MAX * gapMs) && !isChoice) stepMs else 0
             playedMs += playedStepMs
             question?.takeIf { playedMs - it.playedMs >= QUESTION_MS }?.close()
@@ -423,10 +487,12 @@ class Playmark(
             lastPositionMs = positionMs
             lastEvent = event
 
+            // Nodes take a short title for an advertisement, unless its credits lie within it.
+            val shortMs = lengthMs?.takeIf { greatestMs < COUNTS_FROM_MS }
+            val markerMs = creditsMs ?: shortMs?.let { (it * COMPLETED_SHARE).roundToLong() }
             val sample = Sample(
-                ++seq, elapsedMs, event, positionMs, lengthMs, isLive, playedMs, deliberate, series, next, creditsMs,
+                ++seq, elapsedMs, event, positionMs, lengthMs, isLive, playedMs, deliberate, series, next, markerMs,
             )
-            timeline.question = question
             timeline.state = ownState
             store.add(timeline, sample, isActivity)
             planRequest(event)
@@ -468,17 +534,45 @@ class Playmark(
     private fun read(resource: String): JSONObject? {
         if (!flush()) return null
         val reply = try {
-            nodes.request("$profilePath/$resource", "titles")
+            request("$profilePath/$resource", "titles")
         } catch (_: Unavailable) {
             return null
         }
         if (reply.isRefused) return null
-        synchronized(lock) {
-            for (title in reply.body.objects("titles")) store.learn(title.getString("content"), title, reply.isCurrent)
-            store.saveChanges()
-        }
+        val titles = reply.body.objects("titles")
+        learn(titles, reply)
+        if (reply.isCurrent) checkUnlisted(titles.map { it.getString("content") }.toSet())
         return reply.body
     }
+
+    /** Asks about the local positions that a list lacks. The viewer may have finished or erased those titles. */
+    private fun checkUnlisted(listed: Set<String>) {
+        val unlisted = synchronized(lock) { store.contents(onlyBegun = hasCheckedAll) } - listed
+        for (contents in unlisted.chunked(TITLES_MAX)) {
+            val body = JSONObject().put("contents", JSONArray(contents))
+            val reply = try {
+                request("$profilePath/resume-points:batchGet", "resume_points") { body }
+            } catch (_: Unavailable) {
+                return
+            }
+            if (reply.isRefused) return
+            val points = reply.body.objects("resume_points").associateBy { it.getString("content") }
+            learn(contents.map { points[it] ?: JSONObject().put("content", it) }, reply)
+        }
+        hasCheckedAll = true
+    }
+
+    private fun learn(titles: List<JSONObject>, reply: Reply): Unit = synchronized(lock) {
+        store.isRecording = reply.isRecording
+        for (title in titles) store.learn(title.getString("content"), title, reply.isCurrent)
+        store.saveChanges()
+    }
+
+    /** Sends a request with the credential. If the account is closed, the device forgets it. */
+    private fun request(path: String, field: String, alsoFinal: Set<Int> = emptySet(), body: (() -> Any)? = null) =
+        nodes.request(path, field, alsoFinal, body = body).also {
+            if (it.status == 410) synchronized(lock) { store.clear() }
+        }
 
     /** Starts a timeline. [grant] is the response or result with its token, if it has one. */
     private fun newTimeline(content: String, session: String, startMs: Long, grant: JSONObject? = null) =
@@ -506,10 +600,7 @@ class Playmark(
         nodes.findNearest()
         try {
             sendQueue() // without it, an answer would be out of date
-            for ((question, session) in questions) {
-                session.askNodes(question)
-                sendQueue() // the samples that have waited for the answer
-            }
+            for ((question, session) in questions) session.askNodes(question)
             return true
         } catch (_: Unavailable) {
             synchronized(lock) {
@@ -531,7 +622,7 @@ class Playmark(
 
     private fun sendSamples() {
         val batches = synchronized(lock) {
-            store.timelines.filter { it.token != null && it.sendable.isNotEmpty() }.associateWith { it.sendable }
+            store.timelines.filter { it.token != null && it.samples.isNotEmpty() }.associateWith { it.samples.toList() }
         }
         for ((timeline, samples) in batches) send(timeline, samples)
     }
@@ -587,7 +678,7 @@ class Playmark(
         // Copies, because another thread may be writing the originals to the file.
         val items = batch.map { (timeline, command) -> JSONObject(command.toString()).put("token", timeline.token) }
         // A credential without the scope `write` gets 403. Its commands must not hold up the films.
-        val reply = nodes.request("/v1/sync", "commands", setOf(403)) {
+        val reply = request("/v1/sync", "commands", setOf(403)) {
             JSONObject().put("profile", profile).put("commands", JSONArray(items))
         }
         synchronized(lock) {
@@ -607,10 +698,10 @@ class Playmark(
     /** Gets tokens for the timelines that have none, and sends what they have. See "Tokens". */
     private fun requestTokens() {
         val timelines = synchronized(lock) {
-            store.timelines.filter { it.token == null && (it.sendable.isNotEmpty() || it.commands.isNotEmpty()) }
+            store.timelines.filter { it.token == null && (it.samples.isNotEmpty() || it.commands.isNotEmpty()) }
         }
         if (timelines.isEmpty()) return
-        val reply = nodes.request("/v1/sync", "sessions") {
+        val reply = request("/v1/sync", "sessions") {
             val sessions = synchronized(lock) { timelines.map(::describe) }
             JSONObject().put("profile", profile).put("sessions", JSONArray(sessions))
         }.takeUnless { it.isRefused }
@@ -656,12 +747,13 @@ private fun toTitle(json: JSONObject) = Title(
 
 /** A request for the resume point. It stays open for late answers, until the viewer chooses a position. */
 internal class Question(
-    val seq: Int, // later samples wait for the first answer. At a node, they would replace it
-    val playedMs: Long, // of the session, when it asked
+    val seq: Int, // of the latest sample before it
+    var playedMs: Long, // of the session, when it asked
     var knownMs: Long, // the event time of the local position, until an answer has taken over
     val homeMs: Long, // where an answer without a position puts the film
     var placeMs: Long, // where the film has started, or where the latest answer has put it
 ) {
+    val originMs = placeMs // where the player was when it asked
     var mayPlay: CountDownLatch? = null // counts down after an answer or a failure
     var isAnswered = false
     @Volatile var isOpen = true
@@ -688,15 +780,26 @@ private data class Sample(
     val creditsMs: Long?,
 ) {
     val isViewing get() = deliberate || playedMs >= PLAYED_MIN_MS
+    val isGlance get() = !deliberate && playedMs < GLANCE_MS
 
-    /** Whether this sample replaces the resume point at a node. */
-    val counts get() = event == Event.ENDED || (isViewing && (deliberate || positionMs >= COUNTS_FROM_MS))
+    /** Whether the title has played to its end. Players also say ENDED when their stream breaks off. */
+    val isEnd: Boolean
+        get() {
+            val lengthMs = durationMs ?: 0
+            val restMs = (lengthMs * (1 - COMPLETED_SHARE)).roundToLong().coerceIn(ENDED_REST_MS, CREDITS_MAX_MS)
+            val endMs = minOf(lengthMs - restMs, creditsMs ?: lengthMs)
+            return event == Event.ENDED && positionMs !in DRIFT_MAX_MS until endMs // some players rewind first
+        }
+
+    /** Whether this sample can replace any resume point at a node. */
+    val counts get() = isEnd || (isViewing && (deliberate || positionMs >= COUNTS_FROM_MS))
 
     /** Whether this sample makes the [previous] one of its timeline needless. */
     fun continues(previous: Sample): Boolean {
         val isPlaying = event == Event.PLAYING && previous.event == Event.PLAYING
+        val isAsCertain = previous.isGlance || !isGlance
         // If the player has fallen back to 0, only the previous sample has the viewer's place, or the end.
-        return isPlaying && positionMs >= previous.positionMs
+        return isPlaying && isAsCertain && positionMs >= previous.positionMs
     }
 
     constructor(json: JSONObject) : this(
@@ -741,12 +844,9 @@ private class Timeline(
     var state: String? = null // the app's text at the latest sample
     var sentState: String? = null // the latest one that a node has accepted
     var successor: Timeline? = null // for the samples after the next movement
-    var question: Question? = null // the session's question at the latest sample
     val isRestored get() = startMs == null // whether it is from an earlier run
     val isWorthKeeping get() = commands.isNotEmpty() || samples.any(Sample::isViewing)
-
-    /** The samples that wait for no answer. */
-    val sendable: List<Sample> get() = samples.filterNot(::holds)
+    val hasNews get() = isWorthKeeping || state != sentState
 
     constructor(json: JSONObject) : this(
         content = json.getString("content"),
@@ -766,20 +866,17 @@ private class Timeline(
         serverTimeMs = grant.getLong("anchor_ms")
     }
 
-    fun holds(sample: Sample): Boolean = question?.let { it.isWaiting && sample.seq > it.seq } ?: false
-
     fun elapsedMs(nowMs: Long): Long? = startMs?.let { nowMs - it }
 
-    fun toJson(): JSONObject = JSONObject()
+    fun toJson(isRecording: Boolean): JSONObject = JSONObject()
         .put("content", content)
         .put("session", session)
         .put("token", token)
         .put("wall_start_ms", wallStartMs)
         .put("server_time_ms", serverTimeMs)
-        // Without those that wait for an answer. The next run could not tell if they are from a wrong place.
-        .put("samples", JSONArray(sendable.map(Sample::toJson)))
+        .put("samples", JSONArray(samples.filter { isRecording }.map(Sample::toJson)))
         .put("commands", JSONArray(commands))
-        .put("state", state)
+        .put("state", state.takeIf { isRecording })
 }
 
 /** Where a title starts if no node answers. See "Offline use". */
@@ -808,40 +905,57 @@ private fun isDatedByProgress(title: JSONObject): Boolean {
 }
 
 /** What survives the app: the queue, the latest positions, and the latest time of a node. */
-private class Store(private val file: File, private val monotonicMs: () -> Long) {
+private class Store(preferred: File, private val profile: String, private val monotonicMs: () -> Long) {
+    private val file = File("$preferred.${UUID.nameUUIDFromBytes(profile.toByteArray())}")
+        .takeIf { it.exists() || (readFile(preferred).text("profile") ?: profile) != profile } ?: preferred
     val timelines = mutableListOf<Timeline>()
     private val positions = LinkedHashMap<String, Position>() // the least recent first
     @Volatile var serverTimeMs: Long? = null
     private var savedMs = monotonicMs()
     private var hasChanges = false // whether any changes are not in the file yet
+    private var isDeleted = false
     private val unwritten = AtomicReference<JSONObject?>() // only the latest state, in case the disk is slow
+    val hasUnsent get() = timelines.any { it.hasNews }
+
+    /** While the viewer has paused recording, the device keeps no samples either. */
+    var isRecording = true
+        set(value) {
+            hasChanges = hasChanges || value != field
+            field = value
+        }
 
     init {
+        val saved = readFile(file)
         runCatching {
-            val saved = JSONObject(file.readText())
             saved.objects("timelines").mapTo(timelines, ::Timeline)
             for (each in saved.objects("positions")) positions[each.getString("content")] = Position(each)
             serverTimeMs = saved.long("server_time_ms")
+            isRecording = saved.optBoolean("recording", true)
         }.onFailure { if (file.exists()) log.warning("cannot read the queue: $it") }
+        if (!saved.has("profile")) write(toJson()) // before another profile takes the file
     }
 
     fun add(timeline: Timeline, sample: Sample, isActivity: Boolean) {
         val samples = timeline.samples
         // Nodes keep only the latest position, so hours offline need little space.
-        val previous = samples.lastOrNull()?.takeIf(sample::continues)
-        // A held sample may yet be dropped, so it must not replace one from before the question.
-        if (previous != null && timeline.holds(sample) == timeline.holds(previous)) samples -= previous
-        // An end stays if possible, because it makes the title watched.
-        if (samples.size == SAMPLES_MAX) samples -= samples.find { it.event != Event.ENDED } ?: samples[0]
+        samples.lastOrNull()?.takeIf(sample::continues)?.let(samples::remove)
+        if (samples.size == SAMPLES_MAX) {
+            // An end makes the title watched, and the glances depend on the last sample that is none.
+            val place = samples.findLast { !it.isGlance }
+            samples -= samples.find { it.event != Event.ENDED && it !== place } ?: samples[0]
+        }
         samples += sample
         insert(timeline)
+        if (!isRecording) return
 
         val content = timeline.content
         val state = timeline.state
+        val carriesOn = sample.isViewing && position(content).positionMs in 1..sample.positionMs
         when {
-            sample.event == Event.ENDED -> remember(content, 0, state)
-            isActivity && sample.counts -> remember(content, sample.positionMs, state) // not a STOPPED after an end
-            sample.isViewing && state != timeline.sentState -> remember(content, state = state)
+            sample.isEnd -> remember(content, 0, state)
+            // The STOPPED after an end is no activity.
+            isActivity && (sample.counts || carriesOn) -> remember(content, sample.positionMs, state)
+            state != timeline.sentState -> remember(content, state = state)
         }
         hasChanges = true
         if (monotonicMs() - savedMs >= SAVE_INTERVAL_MS) save()
@@ -860,12 +974,6 @@ private class Store(private val file: File, private val monotonicMs: () -> Long)
         removeEmpty()
     }
 
-    /** Removes the samples that wait for this question. They are from a wrong place. */
-    fun removeHeld(question: Question) {
-        for (timeline in timelines.filter { it.question === question }) timeline.samples.retainAll(timeline.sendable)
-        removeEmpty()
-    }
-
     fun remove(timeline: Timeline, samples: List<Sample>) {
         timeline.samples -= samples.toSet()
         removeEmpty()
@@ -875,6 +983,8 @@ private class Store(private val file: File, private val monotonicMs: () -> Long)
     }
 
     fun position(content: String): Position = positions[content] ?: Position()
+
+    fun contents(onlyBegun: Boolean) = positions.filterValues { it.positionMs > 0 || !onlyBegun }.keys
 
     /** Stores this device's progress. As at the nodes, null keeps the state, and "" clears it. */
     fun remember(content: String, positionMs: Long = position(content).positionMs, state: String? = null) {
@@ -908,6 +1018,20 @@ private class Store(private val file: File, private val monotonicMs: () -> Long)
         if (positions.remove(content) != null) hasChanges = true
     }
 
+    /** Forgets everything, and records nothing more. */
+    fun clear() {
+        timelines.clear()
+        positions.clear()
+        isRecording = false
+        save()
+    }
+
+    fun delete() {
+        clear()
+        isDeleted = true
+        writer.execute { file.delete() }
+    }
+
     fun saveChanges() {
         if (hasChanges) save()
     }
@@ -915,18 +1039,25 @@ private class Store(private val file: File, private val monotonicMs: () -> Long)
     fun save() {
         savedMs = monotonicMs()
         hasChanges = false
-        val titles = positions.map { (content, position) -> position.toJson().put("content", content) }
-        val saved = JSONObject()
-            .put("timelines", JSONArray(timelines.map(Timeline::toJson)))
-            .put("positions", JSONArray(titles))
-            .put("server_time_ms", serverTimeMs)
-        unwritten.set(saved)
+        if (isDeleted) return
+        unwritten.set(toJson())
         writer.execute { unwritten.getAndSet(null)?.let(::write) }
     }
 
     /** Blocks until the file has all that was saved. */
     fun awaitWrites() {
         writer.submit(Runnable {}).get()
+    }
+
+    private fun toJson(): JSONObject {
+        val kept = timelines.filter { isRecording || it.commands.isNotEmpty() }
+        val titles = positions.map { (content, position) -> position.toJson().put("content", content) }
+        return JSONObject()
+            .put("profile", profile)
+            .put("recording", isRecording)
+            .put("timelines", JSONArray(kept.map { it.toJson(isRecording) }))
+            .put("positions", JSONArray(titles))
+            .put("server_time_ms", serverTimeMs)
     }
 
     private fun put(content: String, position: Position) {
@@ -940,7 +1071,7 @@ private class Store(private val file: File, private val monotonicMs: () -> Long)
     }
 
     /** Returns the title's timelines that have unsent progress or commands. */
-    private fun withProgress(content: String) = timelines.filter { it.content == content && it.isWorthKeeping }
+    private fun withProgress(content: String) = timelines.filter { it.content == content && it.hasNews }
 
     private fun insert(timeline: Timeline) {
         if (timeline !in timelines) timelines += timeline
@@ -965,6 +1096,8 @@ private class Store(private val file: File, private val monotonicMs: () -> Long)
     }
 }
 
+private fun readFile(file: File) = parseObject(runCatching { file.readText() }.getOrDefault(""))
+
 /** No node has answered. A retry may succeed. */
 private class Unavailable(cause: Throwable? = null) : Exception(cause)
 
@@ -976,10 +1109,12 @@ private data class Reply(
     val body: JSONObject = JSONObject(), // empty if it is no JSON object
     val retryAfterMs: Long = 0,
     val intervalMs: Long? = null,
+    val server: String? = null, // the node that has answered
 ) {
     /** Whether the body is the error of a node, and not that of a gateway. */
     val isRefused get() = body.optString("type").startsWith("/problems/")
     val version: String get() = body.optString("version")
+    val isRecording get() = body.optBoolean("recording", true)
 
     /** Whether the node knows of no reason why it could lack recent writes. */
     val isCurrent get() = !body.optBoolean("stale") && !body.has("unreachable")
@@ -993,7 +1128,7 @@ private data class Reply(
 }
 
 /** The address of a region, which is asked less often after each failure. */
-private class Region(private val url: String, private val monotonicMs: () -> Long) {
+private class Region(val url: String, val name: String?, private val monotonicMs: () -> Long) {
     @Volatile private var failures = 0
     @Volatile private var dueMs = monotonicMs() // the region gets no request before this time
 
@@ -1079,7 +1214,7 @@ private class Nodes(
                     hasFailedOver = true
                 }
                 failures = 0
-                return reply
+                return reply.copy(server = server)
             }
             log.warning("$server$path: status ${reply.status} ${reply.body.optString("detail")}")
             if (reply.isRefused && reply.status in FINAL_STATUSES + alsoFinal) return reply

@@ -13,6 +13,7 @@ sends them. docs/guides/players.md and player-parts.md explain each step, under 
 comments name.
 """
 
+import hashlib
 import json
 import logging
 import os
@@ -23,7 +24,7 @@ import uuid
 from collections.abc import Callable
 from concurrent.futures import Future, as_completed
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from http.client import HTTPException
 from pathlib import Path
 from typing import Literal
@@ -48,6 +49,13 @@ RATE_MAX = 4  # the fastest playback that can explain such a step
 DRIFT_MAX_MS = 1_000  # the position of a player that stands still can change by this much
 PLAYED_MIN_MS = 3_000  # a shorter viewing leaves no position, as at the nodes
 COUNTS_FROM_MS = 90_000  # an earlier position replaces no other unless the viewer chose it, as at the nodes
+GLANCE_MS = 600_000  # a shorter viewing that the viewer did not choose must carry on from her place, as at the nodes
+COMPLETED_SHARE = 0.95  # of its length, from which a title is over, as at the nodes
+CREDITS_MAX_MS = 600_000  # with more left, no title is over, as at the nodes
+ENDED_REST_MS = 5_000  # with this much left, `ended` is the end of any title, as at the nodes
+IDLE_MS = 3_000  # a shorter pause leaves another device no time to play
+NUDGE_MS = 60_000  # a shorter seek after a pause only recaps, so another device may still have the viewer's place
+TITLES_MAX = 100  # in a request for resume points
 TIMELINES_MAX = 64  # in the queue. One request can get tokens for all
 SAMPLES_MAX = 16  # of a timeline. One request can carry all
 COMMANDS_MAX = 64  # of a timeline, and of a request
@@ -65,11 +73,12 @@ def monotonic_ms() -> int:
 
 
 class Playmark:
-    """Connects one profile to the nodes. Create one for each profile, with its own file.
+    """Connects one profile to the nodes. Create one for each profile.
 
     `servers` are the URLs of nodes, of which the client finds the nearest. `credential` returns the
-    viewer's current bearer token. `regions` has a URL for each region's name, in case the regions are
-    partitioned. `wall_clock` returns the seconds since 1970, and may be wrong.
+    viewer's current bearer token. If `file` belongs to another profile, the client uses one beside it.
+    `regions` has a URL for each region's name, which is asked during a partition instead of the other
+    servers. `wall_clock` returns the seconds since 1970, and may be wrong.
     """
 
     def __init__(
@@ -86,8 +95,10 @@ class Playmark:
         self._device = device
         self._wall_clock = wall_clock
         self._nodes = _Nodes(servers, credential)
-        self._regions = {name: _Region(url) for name, url in (regions or {}).items()}
-        self._store = _Store(file)
+        named = [_Region(url, name) for name, url in (regions or {}).items()]
+        self._regions = named or [_Region(url) for url in servers]
+        self._store = _Store(file, profile)
+        self._has_checked_all = False  # whether this run has asked about every local position
         self._lock = threading.RLock()  # for the store, the sessions and the timer. Never held during a request
         self._flushing = threading.Lock()
         self._failures = 0  # of flushes
@@ -147,7 +158,6 @@ class Playmark:
                 self._send_queue()  # without it, an answer would be out of date
                 for question in questions:
                     self._ask_nodes(question)
-                    self._send_queue()  # the samples that have waited for the answer
             except _Unavailable:
                 with self._lock:
                     self._store.save()  # no further sample may follow, for example after a drag
@@ -159,11 +169,25 @@ class Playmark:
             return True
 
     def close(self) -> None:
-        """Tries once more to send the queue, and ends the retries. Call it at a logout, and before an exit."""
+        """Tries once more to send the queue, and ends the retries. Call it before an exit, or a change of profile."""
         self._is_closed = True
         self.flush()
         with self._lock:
             self._store.save_changes()
+
+    def sign_out(self, discard: bool = False) -> bool:
+        """Sends the queue, closes the client, and deletes the profile's data from the device.
+
+        If progress remains unsent, it changes nothing and returns `False`, unless `discard` is set.
+        """
+        self.flush()
+        with self._lock:
+            if self._store.has_unsent and not discard:
+                return False
+            self._is_closed = True
+            self._cancel_timer()
+            self._store.delete()
+            return True
 
     def _send_soon(self) -> None:
         with self._lock:
@@ -175,15 +199,43 @@ class Playmark:
         """Gets a list of titles, after a node has got the queue. Without that, it would be out of date."""
         if not self.flush():
             return None
+        path = f"/v1/profiles/{quote(self._profile, safe='')}"
         try:
-            reply = self._nodes.request(f"/v1/profiles/{quote(self._profile, safe='')}/{resource}", "titles")
+            reply = self._request(f"{path}/{resource}", "titles")
         except (_Unavailable, _Refused):
             return None
+        self._learn(reply.body["titles"], reply)
+        if reply.is_current:
+            with suppress(_Unavailable, _Refused):
+                self._check_unlisted(path, {title["content"] for title in reply.body["titles"]})
+        return reply.body
+
+    def _check_unlisted(self, path: str, listed: set[str]) -> None:
+        """Asks about the local positions that a list lacks. The viewer may have finished or erased those titles."""
         with self._lock:
-            for title in reply.body["titles"]:
+            contents = [each for each in self._store.contents(only_begun=self._has_checked_all) if each not in listed]
+        for start in range(0, len(contents), TITLES_MAX):
+            body = {"contents": contents[start : start + TITLES_MAX]}
+            reply = self._request(f"{path}/resume-points:batchGet", "resume_points", body.copy)
+            self._learn(reply.body["resume_points"] + [{"content": each} for each in reply.body["missing"]], reply)
+        self._has_checked_all = True
+
+    def _learn(self, titles: list[dict], reply: "_Reply") -> None:
+        with self._lock:
+            self._store.set_recording(reply.body.get("recording", True))
+            for title in titles:
                 self._store.learn(title["content"], title, reply.is_current)
             self._store.save_changes()
-        return reply.body
+
+    def _request(self, path: str, field_name: str, body: Callable | None = None, also_final: tuple = ()) -> "_Reply":
+        """Sends a request with the credential. If the account is closed, the device forgets it."""
+        try:
+            return self._nodes.request(path, field_name, body, also_final)
+        except _Refused as refusal:
+            if refusal.reply.status == 410:
+                with self._lock:
+                    self._store.clear()
+            raise
 
     def _add_question(self, question: "_Question") -> None:
         self._questions.append(question)
@@ -196,17 +248,14 @@ class Playmark:
         title = {"profile": self._profile, "content": session._content, "device": self._device}
         title["series"] = session._details["series"]
         try:
-            reply = self._nodes.request("/v1/sessions", "token", lambda: title)
-        except _Refused as refusal:
-            with self._lock:
-                if refusal.reply.status == 410:  # the account is closed
-                    self._store.forget(session._content)
-                    self._store.save_changes()
+            reply = self._request("/v1/sessions", "token", lambda: title)
+        except _Refused:
             question.close()
             return
         with self._lock:
             self._nodes.interval_ms = reply.body["heartbeat_interval_ms"]
             self._store.server_time_ms = reply.body["anchor_ms"]
+            self._store.set_recording(reply.body.get("recording", True))
             session._handle_answer(question, reply)
             question.is_answered = True
             question.may_play.set()
@@ -217,7 +266,7 @@ class Playmark:
     def _ask_regions(self, question: "_Question", title: dict, first: "_Reply") -> None:
         """Repeats a question in the regions that its node cannot reach. See "Other regions"."""
         named = {each["region"] for each in first.body["unreachable"]}
-        silent = [region for name, region in self._regions.items() if name in named]
+        silent = [each for each in self._regions if (each.name in named if each.name else each.url != first.server)]
         while silent and question.is_open and monotonic_ms() - first.sent_ms < QUESTION_MS:
             attempts = {region: _in_background(region.ask, title, first.bearer) for region in silent}
             # All together, because the erasure of a slow region may beat the position of a fast one.
@@ -297,7 +346,7 @@ class Playmark:
 
     def _send_samples(self) -> None:
         with self._lock:
-            batches = [(each, each.sendable) for each in self._store.timelines if each.token and each.sendable]
+            batches = [(each, list(each.samples)) for each in self._store.timelines if each.token and each.samples]
         for timeline, samples in batches:
             self._send(timeline, samples)
 
@@ -353,7 +402,7 @@ class Playmark:
         body = {"profile": self._profile, "commands": [command | {"token": each.token} for each, command in batch]}
         try:
             # A credential without the scope `write` gets 403. Its commands must not hold up the films.
-            results = self._nodes.request("/v1/sync", "commands", lambda: body, (403,)).body["commands"]
+            results = self._request("/v1/sync", "commands", lambda: body, (403,)).body["commands"]
         except _Refused as refusal:
             results = [{"problem": refusal.reply.body}] * len(batch)
         with self._lock:
@@ -371,7 +420,7 @@ class Playmark:
     def _request_tokens(self) -> None:
         """Gets tokens for the timelines that have none, and sends what they have. See "Tokens"."""
         with self._lock:
-            timelines = [each for each in self._store.timelines if not each.token and (each.sendable or each.commands)]
+            timelines = [each for each in self._store.timelines if not each.token and (each.samples or each.commands)]
         if not timelines:
             return
 
@@ -391,7 +440,7 @@ class Playmark:
                 return {"profile": self._profile, "sessions": [describe(each) for each in timelines]}
 
         try:
-            reply = self._nodes.request("/v1/sync", "sessions", body)
+            reply = self._request("/v1/sync", "sessions", body)
             grants = reply.body["sessions"]
             self._store.server_time_ms = reply.body["now_ms"]
         except _Refused:
@@ -430,6 +479,7 @@ class Session:
         self._question: _Question | None = None  # the latest one
         self._version = ""  # of the latest answer
         self._move_ms: int | None = None  # where the player must seek, until the app has been told
+        self._is_at_rest = True  # whether the player has paused, or has not played yet
         self._is_rewound = False  # whether the player has seeked to 0, and has not played from there
         self._state: str | None = None  # the app's text
         self._stored_state = local.state  # the title's text in the latest answer
@@ -439,13 +489,17 @@ class Session:
     def state(self) -> str | None:
         """Up to 1 KiB of text, such as the audio and the subtitles. See "Audio and subtitles".
 
-        After `open`, this is the title's stored text. The next sample stores a new one, and "" clears it.
+        After `open`, this is the title's stored text. Set it to store a new one, or to "" to clear it.
         """
         return self._stored_state if self._state is None else self._state
 
     @state.setter
     def state(self, text: str | None) -> None:
-        self._state = text
+        with self._playmark._lock:
+            is_changed = text is not None and text != (self.state or "")
+            self._state = text
+            if is_changed and self._question and self._is_at_rest:  # no further report may follow
+                self._take_sample("paused", self._position_ms)
 
     def open(self) -> int:
         """Returns the position at which to start. Waits up to 2 s for a node, and also works without one.
@@ -475,11 +529,17 @@ class Session:
                 position_ms = self._position_ms
             elif self._is_rewound:
                 self._is_rewound = False
+                self._is_at_rest = False
                 event = "seeked" if event == "playing" else event
-            if event in ("seeked", "restarted", "ended"):
-                self._keep_position()
             self._live = live
             self._duration_ms = None if live else self._full_length(position_ms, duration_ms)
+            if event == "seeked" and self._is_nudge(position_ms):
+                self._nudge(position_ms)
+                return self._take_move()
+            if event in ("seeked", "restarted", "ended"):
+                self._keep_position()
+            if event not in ("seeked", "restarted"):
+                self._is_at_rest = event == "paused"
             # The place that the player is about to leave must not be stored.
             self._take_sample(event, position_ms if self._move_ms is None else self._move_ms)
             return self._take_move()
@@ -497,30 +557,61 @@ class Session:
 
     def _ask(self, home_ms: int) -> int | None:
         with self._playmark._lock:
-            self._open_question(home_ms)
+            self._open_question(home_ms, self._position_ms)
             may_play = self._question.may_play
             may_play.clear()
         may_play.wait(WAIT_MAX_S)
         with self._playmark._lock:
             return self._take_move()
 
-    def _open_question(self, home_ms: int) -> None:
-        if not (self._question and self._question.is_waiting):
+    def _open_question(self, home_ms: int, place_ms: int) -> None:
+        if not self._is_asking:
             if self._question:
                 self._question.close()
+            if self._deliberate or self._played_ms >= GLANCE_MS:
+                self._begin_viewing()
             known_ms = self._playmark._store.position(self._content).time_ms
-            self._question = _Question(self, self._seq, self._played_ms, known_ms, home_ms, self._position_ms)
+            self._question = _Question(self, self._seq, self._played_ms, known_ms, home_ms, place_ms)
             self._playmark._add_question(self._question)
         self._note_awake()
         self._playmark._send_soon()
 
+    @property
+    def _is_asking(self) -> bool:
+        return self._question is not None and self._question.is_waiting
+
+    def _begin_viewing(self) -> None:
+        """Makes what follows a glance, which cannot replace what another device has played meanwhile."""
+        self._played_ms = min(self._played_ms, PLAYED_MIN_MS)
+        self._deliberate = False
+
+    def _is_nudge(self, position_ms: int) -> bool:
+        """Whether a seek is a short one, on a screen whose place another device may have overtaken."""
+        question = self._question
+        is_pending = self._is_asking or self._move_ms is not None
+        is_idle = self._playmark._age_ms(self._awake_ms, self._awake_wall_ms) > IDLE_MS
+        origin_ms = question.origin_ms if question and is_pending else self._position_ms
+        may_be_overtaken = origin_ms > 0 if is_pending else is_idle
+        return self._is_at_rest and may_be_overtaken and abs(position_ms - origin_ms) <= NUDGE_MS
+
+    def _nudge(self, position_ms: int) -> None:
+        """Dates a seek at the pause, so that it loses to any later progress, and asks for that."""
+        if self._move_ms is not None:
+            return
+        origin_ms = self._position_ms
+        if self._seq == 0:
+            self._timeline = self._timeline.successor or self._timeline
+        self._deliberate = not self._is_asking
+        self._add_sample("seeked", position_ms, is_activity=True)
+        self._open_question(origin_ms, origin_ms)
+
     def _ask_after_sleep(self, position_ms: int, played_ms: int) -> None:
         """Asks again, without waiting, after a gap in the reports that playback does not explain. See "Sleep"."""
         # What played in the background keeps the time from before the gap. It then cannot overwrite what another
-        # device has played since, and need not wait for the answer.
+        # device has played since.
         if played_ms:
             self._add_sample("playing", position_ms, is_activity=True)
-        self._open_question(self._position_ms)
+        self._open_question(self._position_ms, self._position_ms)
 
     def _note_awake(self) -> None:
         self._awake_ms = monotonic_ms()
@@ -558,8 +649,6 @@ class Session:
         if not is_news:
             return
         question.known_ms = 0
-        if target_ms != question.place_ms:
-            self._playmark._store.remove_held(question)
         # If another region's answer is later than the first and has no position, the viewer has erased the title.
         self._playmark._store.learn(self._content, point, reply.is_current or question.is_answered, is_opened=True)
         if target_ms == question.place_ms:
@@ -569,13 +658,15 @@ class Session:
         self._move_ms = target_ms
         self._is_rewound = False
         self._position_ms = target_ms
-        self._deliberate = False
+        self._begin_viewing()
+        question.played_ms = self._played_ms
         self._timeline = timeline
         self._elapsed_ms = timeline.elapsed_ms
-        # Samples do not wait for another region. After a pause or a stop, none would follow the wrong ones.
-        if question.is_answered and self._seq > question.seq:
+        if self._seq > question.seq:  # the device has remembered the wrong place
             self._playmark._store.remember(self._content, target_ms, self.state)
-            self._take_sample(self._event, target_ms)
+            # Its node knows no better, if another region has answered. After a pause, no sample would tell it.
+            if question.is_answered:
+                self._take_sample("paused" if self._event == "seeked" else self._event, target_ms)
 
     def _take_move(self) -> int | None:
         move_ms = self._move_ms
@@ -642,7 +733,9 @@ class Session:
             "played_ms": self._played_ms,
             "deliberate": self._deliberate,
         }
-        self._timeline.question = self._question
+        # Nodes take a short title for an advertisement, unless its credits lie within it.
+        if sample["credits_ms"] is None and self._duration_ms and self._greatest_ms < COUNTS_FROM_MS:
+            sample["credits_ms"] = round(self._duration_ms * COMPLETED_SHARE)
         self._timeline.state = self._state
         self._playmark._enqueue(self._timeline, sample, is_activity)
 
@@ -652,7 +745,7 @@ class _Question:
     """A request for the resume point. It stays open for late answers, until the viewer chooses a position."""
 
     session: Session
-    seq: int  # later samples wait for the first answer. At a node, they would replace it
+    seq: int  # of the latest sample before it
     played_ms: int  # of the session, when it asked
     known_ms: int  # the event time of the local position, until an answer has taken over
     home_ms: int  # where an answer without a position puts the film
@@ -660,6 +753,9 @@ class _Question:
     is_answered: bool = False
     is_closed: bool = False
     may_play: threading.Event = field(default_factory=threading.Event)  # after an answer or a failure
+
+    def __post_init__(self) -> None:
+        self.origin_ms = self.place_ms  # where the player was when it asked
 
     @property
     def is_open(self) -> bool:
@@ -678,10 +774,23 @@ def _is_viewing(sample: dict) -> bool:
     return sample["deliberate"] or sample["played_ms"] >= PLAYED_MIN_MS
 
 
+def _is_glance(sample: dict) -> bool:
+    return not sample["deliberate"] and sample["played_ms"] < GLANCE_MS
+
+
+def _is_end(sample: dict) -> bool:
+    """Whether the title has played to its end. Players also say `ended` when their stream breaks off."""
+    length_ms = sample["duration_ms"] or 0
+    rest_ms = max(ENDED_REST_MS, min(length_ms * (1 - COMPLETED_SHARE), CREDITS_MAX_MS))
+    end_ms = min(length_ms - rest_ms, sample["credits_ms"] or length_ms)
+    # Some players rewind first.
+    return sample["event"] == "ended" and not DRIFT_MAX_MS <= sample["position_ms"] < end_ms
+
+
 def _counts(sample: dict) -> bool:
-    """Whether a sample replaces the resume point at a node."""
+    """Whether a sample can replace any resume point at a node."""
     is_far_enough = sample["deliberate"] or sample["position_ms"] >= COUNTS_FROM_MS
-    return sample["event"] == "ended" or (_is_viewing(sample) and is_far_enough)
+    return _is_end(sample) or (_is_viewing(sample) and is_far_enough)
 
 
 def _is_dated_by_progress(title: dict) -> bool:
@@ -693,8 +802,9 @@ def _is_dated_by_progress(title: dict) -> bool:
 def _continues(sample: dict, previous: dict) -> bool:
     """Whether a sample makes the previous one of its timeline needless."""
     is_playing = previous["event"] == sample["event"] == "playing"
+    is_as_certain = _is_glance(previous) or not _is_glance(sample)
     # If the player has fallen back to 0, only the previous sample has the viewer's place, or the end.
-    return is_playing and sample["position_ms"] >= previous["position_ms"]
+    return is_playing and is_as_certain and sample["position_ms"] >= previous["position_ms"]
 
 
 @dataclass(eq=False)
@@ -712,28 +822,23 @@ class _Timeline:
     sent_state: str | None = None  # the latest one that a node has accepted
     start_ms: int | None = None  # by the monotonic clock, which means nothing to a later run
     successor: "_Timeline | None" = None  # for the samples after the next movement
-    question: _Question | None = None  # the session's question at the latest sample
 
     @property
     def elapsed_ms(self) -> int | None:
         return None if self.start_ms is None else monotonic_ms() - self.start_ms
-
-    @property
-    def sendable(self) -> list[dict]:
-        """The samples that wait for no answer."""
-        return [each for each in self.samples if not self.holds(each)]
 
     def take_token(self, grant: dict) -> None:
         if grant.get("token"):
             self.token = grant["token"]
             self.server_time_ms = grant["anchor_ms"]
 
-    def holds(self, sample: dict) -> bool:
-        return self.question is not None and self.question.is_waiting and sample["seq"] > self.question.seq
-
     @property
     def is_worth_keeping(self) -> bool:
         return bool(self.commands) or any(map(_is_viewing, self.samples))
+
+    @property
+    def has_news(self) -> bool:
+        return self.is_worth_keeping or self.state != self.sent_state
 
 
 @dataclass
@@ -751,37 +856,62 @@ def _read_position(saved: dict | int) -> _Position:
     return _Position(saved, is_opened=True) if isinstance(saved, int) else _Position(**saved)
 
 
+def _read_timeline(saved: dict) -> _Timeline:
+    """Reads a timeline from the file. Earlier formats have further fields."""
+    return _Timeline(**{each.name: saved[each.name] for each in fields(_Timeline)})
+
+
+def _read_file(file: Path) -> dict:
+    try:
+        return json.loads(file.read_text())
+    except (OSError, ValueError):
+        return {}
+
+
 class _Store:
     """What survives the app: the queue, the latest positions, and the latest time of a node."""
 
-    def __init__(self, file: Path):
-        self._file = file
-        try:
-            saved = json.loads(file.read_text())
-        except (OSError, ValueError):
-            saved = {}
-        self.timelines = [_Timeline(**timeline) for timeline in saved.get("timelines", [])]
+    def __init__(self, file: Path, profile: str):
+        self._profile = profile
+        own_file = file.with_stem(f"{file.stem}-{hashlib.sha256(profile.encode()).hexdigest()[:16]}")
+        saved = _read_file(file)
+        if own_file.exists() or saved.get("profile", profile) != profile:
+            file = own_file
+            saved = _read_file(file)
+        self._file: Path | None = file  # until the viewer signs out
+        self.timelines = [_read_timeline(timeline) for timeline in saved.get("timelines", [])]
         self._positions = {content: _read_position(each) for content, each in saved.get("positions", {}).items()}
         self.server_time_ms: int | None = saved.get("server_time_ms")
+        self._is_recording: bool = saved.get("recording", True)
         self._saved_ms = monotonic_ms()
         self._has_changes = False  # whether any changes are not in the file yet
+        if "profile" not in saved:
+            self.save()  # before another profile takes the file
+
+    @property
+    def has_unsent(self) -> bool:
+        return any(each.has_news for each in self.timelines)
 
     def add(self, timeline: _Timeline, sample: dict, is_activity: bool) -> None:
         samples = timeline.samples
-        # A held sample may yet be dropped, so it must not replace one from before the question.
-        if samples and _continues(sample, samples[-1]) and timeline.holds(sample) == timeline.holds(samples[-1]):
+        if samples and _continues(sample, samples[-1]):
             samples.pop()  # nodes keep only the latest position, so hours offline need little space
         samples.append(sample)
         if len(samples) > SAMPLES_MAX:
-            # An end stays if possible, because it makes the title watched.
-            samples.remove(next((each for each in samples[:-1] if each["event"] != "ended"), samples[0]))
+            # An end makes the title watched, and the glances depend on the last sample that is none.
+            place = next((each for each in reversed(samples) if not _is_glance(each)), None)
+            spare = (each for each in samples[:-1] if each["event"] != "ended" and each is not place)
+            samples.remove(next(spare, samples[0]))
         self._insert(timeline)
+        if not self._is_recording:
+            return
 
-        if sample["event"] == "ended":
+        carries_on = _is_viewing(sample) and 0 < self.position(timeline.content).position_ms <= sample["position_ms"]
+        if _is_end(sample):
             self.remember(timeline.content, 0, timeline.state)
-        elif is_activity and _counts(sample):  # the `stopped` after an end is no activity
+        elif is_activity and (_counts(sample) or carries_on):  # the `stopped` after an end is no activity
             self.remember(timeline.content, sample["position_ms"], timeline.state)
-        elif _is_viewing(sample) and timeline.state != timeline.sent_state:
+        elif timeline.state != timeline.sent_state:
             self.remember(timeline.content, state=timeline.state)
         self._has_changes = True
         if monotonic_ms() - self._saved_ms >= SAVE_INTERVAL_MS:
@@ -798,13 +928,6 @@ class _Store:
         timeline.commands = [each for each in timeline.commands if each is not command]
         self._remove_empty()
 
-    def remove_held(self, question: _Question) -> None:
-        """Removes the samples that wait for this question. They are from a wrong place."""
-        for timeline in self.timelines:
-            if timeline.question is question:
-                timeline.samples = timeline.sendable
-        self._remove_empty()
-
     def remove(self, timeline: _Timeline, samples: list[dict]) -> None:
         timeline.samples = [each for each in timeline.samples if each not in samples]
         self._remove_empty()
@@ -815,6 +938,14 @@ class _Store:
 
     def position(self, content: str) -> _Position:
         return self._positions.get(content, _Position())
+
+    def contents(self, only_begun: bool) -> list[str]:
+        return [content for content, each in self._positions.items() if each.position_ms or not only_begun]
+
+    def set_recording(self, is_recording: bool) -> None:
+        """While the viewer has paused recording, the device keeps no samples either."""
+        self._has_changes |= is_recording != self._is_recording
+        self._is_recording = is_recording
 
     def remember(self, content: str, position_ms: int | None = None, state: str | None = None) -> None:
         """Stores this device's progress. As at the nodes, `None` keeps a value, and "" clears the state."""
@@ -852,6 +983,19 @@ class _Store:
         if self._positions.pop(content, None):
             self._has_changes = True
 
+    def clear(self) -> None:
+        """Forgets everything, and records nothing more."""
+        self.timelines = []
+        self._positions = {}
+        self._is_recording = False
+        self.save()
+
+    def delete(self) -> None:
+        self.clear()
+        if self._file:
+            self._file.unlink(missing_ok=True)
+        self._file = None
+
     def save_changes(self) -> None:
         if self._has_changes:
             self.save()
@@ -859,11 +1003,19 @@ class _Store:
     def save(self) -> None:
         self._saved_ms = monotonic_ms()
         self._has_changes = False
-        in_memory = {"start_ms": None, "successor": None, "question": None}
-        # Without the samples that wait for an answer. The next run could not tell if they are from a wrong place.
-        timelines = [vars(each) | in_memory | {"samples": each.sendable} for each in self.timelines]
-        positions = {content: vars(each) for content, each in self._positions.items()}
-        saved = {"timelines": timelines, "positions": positions, "server_time_ms": self.server_time_ms}
+        if not self._file:
+            return
+        in_memory: dict = {"start_ms": None, "successor": None}
+        if not self._is_recording:
+            in_memory |= {"samples": [], "state": None}
+        timelines = [vars(each) | in_memory for each in self.timelines if self._is_recording or each.commands]
+        saved = {
+            "profile": self._profile,
+            "recording": self._is_recording,
+            "timelines": timelines,
+            "positions": {content: vars(each) for content, each in self._positions.items()},
+            "server_time_ms": self.server_time_ms,
+        }
         try:
             # By a sync and a rename, so that neither a kill nor a power cut leaves half a file.
             draft = self._file.with_name(f"{self._file.name}.new")
@@ -889,7 +1041,7 @@ class _Store:
 
     def _with_progress(self, content: str) -> list[_Timeline]:
         """Returns the title's timelines that have unsent progress or commands."""
-        return [each for each in self.timelines if each.content == content and each.is_worth_keeping]
+        return [each for each in self.timelines if each.content == content and each.has_news]
 
     def _insert(self, timeline: _Timeline) -> None:
         if timeline not in self.timelines:
@@ -920,6 +1072,7 @@ class _Reply:
     sent_ms: int  # by the monotonic clock. A token in the body counts from here
     status: int = 0  # without a response, 0
     bearer: str | None = None  # of the request
+    server: str | None = None  # the node that has answered
     retry_after_ms: int = 0
     interval_ms: int | None = None
 
@@ -939,6 +1092,7 @@ class _Region:
     """The address of a region, which is asked less often after each failure."""
 
     url: str
+    name: str | None = None  # a server may be in any region
     failures: int = 0
     due_ms: float = 0  # the region gets no request before this time
 
@@ -1020,6 +1174,7 @@ class _Nodes:
                     self._servers = servers[index:] + servers[:index]
                     self._has_failed_over = True
                 self._failures = 0
+                reply.server = server
                 return reply
             log.warning("%s%s: status %s %s", server, path, reply.status, reply.body.get("detail", ""))
             if reply.is_problem and reply.status in FINAL_STATUSES + also_final:

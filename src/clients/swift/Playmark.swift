@@ -21,7 +21,7 @@ import Foundation
     import FoundationNetworking
 #endif
 
-/// Connects one profile to the nodes. Create one for each profile, with its own file.
+/// Connects one profile to the nodes. Create one for each profile.
 /// It stops retrying when the app has released it and its sessions, and none waits for an answer.
 @MainActor
 public final class Playmark {
@@ -61,8 +61,10 @@ public final class Playmark {
     private let device: String
     private let wallClock: () -> Date
     private let nodes: Nodes
-    private let regions: [String: Region]
+    private let regions: [Region]
     private let store: Store
+    private var hasCheckedAll = false  // whether this run has asked about every local position
+    private var hasSignedOut = false
     private var latestFlush: Task<Bool, Never>?
     private var failures = 0  // of flushes
     private var timer: Task<Void, Never>?  // until its flush begins, so that no second one piles up
@@ -73,8 +75,9 @@ public final class Playmark {
 
     /// - Parameters:
     ///   - servers: The URLs of nodes, of which the client finds the nearest.
+    ///   - file: If it belongs to another profile, the client uses one beside it.
     ///   - credential: Returns the viewer's current bearer token.
-    ///   - regions: A URL for each region's name, in case the regions are partitioned.
+    ///   - regions: A URL for each region's name, which is asked during a partition instead of the other servers.
     ///   - wallClock: The time of day, which may be wrong.
     public init(
         servers: [String], profile: String, device: String, file: URL,
@@ -85,8 +88,8 @@ public final class Playmark {
         self.device = device
         self.wallClock = wallClock
         nodes = Nodes(servers: servers, credential: credential)
-        self.regions = regions.mapValues { Region(url: $0) }
-        store = Store(file: file)
+        self.regions = regions.isEmpty ? servers.map { Region(url: $0) } : regions.map { Region(url: $1, name: $0) }
+        store = Store(file: file, profile: profile)
         sendSoon()  // what an earlier run has left
     }
 
@@ -136,6 +139,19 @@ public final class Playmark {
         return hasAnswer
     }
 
+    /// Sends the queue, and deletes the profile's data from the device. The client then sends and stores nothing.
+    ///
+    /// If progress remains unsent, it changes nothing and returns `false`, unless `discard` is set.
+    public func signOut(discard: Bool = false) async -> Bool {
+        await flush()
+        guard discard || !store.hasUnsent else { return false }
+        hasSignedOut = true
+        timer?.cancel()
+        store.delete()
+        await store.awaitWrites()
+        return true
+    }
+
     private func sendSoon() {
         if !isUrgent { schedule(after: .zero) }
         isUrgent = true
@@ -154,10 +170,7 @@ public final class Playmark {
             await nodes.findNearest()
             do {
                 try await sendQueue()  // without it, an answer would be out of date
-                for (session, question) in questions {
-                    try await session.askNodes(question)
-                    try await sendQueue()  // the samples that have waited for the answer
-                }
+                for (session, question) in questions { try await session.askNodes(question) }
                 return true
             } catch {
                 store.save()  // no further sample may follow, for example after a drag
@@ -183,6 +196,7 @@ public final class Playmark {
         private var question: Question?  // the latest one
         private var version = ""  // of the latest answer
         private var moveMs: Int64?  // where the player must seek, until the app has been told
+        private var isAtRest = true  // whether the player has paused, or has not played yet
         private var isRewound = false  // whether the player has seeked to 0, and has not played from there
         private var ownState: String?  // the app's text
         private var storedState: String?  // the title's text in the latest answer
@@ -190,10 +204,15 @@ public final class Playmark {
 
         /// Up to 1 KiB of text, such as the audio and the subtitles. See "Audio and subtitles".
         ///
-        /// After `open`, this is the title's stored text. The next sample stores a new one, and "" clears it.
+        /// After `open`, this is the title's stored text. Set it to store a new one, or to "" to clear it.
         public var state: String? {
             get { ownState ?? storedState }
-            set { ownState = newValue }
+            set {
+                let isChanged = newValue != nil && newValue != state ?? ""
+                ownState = newValue
+                // No further report may follow.
+                if isChanged, question != nil, isAtRest { takeSample(.paused, positionMs: sample.positionMs) }
+            }
         }
 
         fileprivate init(playmark: Playmark, content: String, sample: Sample, state: String?) {
@@ -228,12 +247,17 @@ public final class Playmark {
                 isRewound = true
                 return nil
             }
+            if event != .seeked, event != .restarted { isAtRest = event == .paused }
             let event = isRewound && event == .playing ? .seeked : event
             isRewound = isRewound && [.paused, .stopped, .failed].contains(event)
             let positionMs = isRewound ? sample.positionMs : positionMs
-            if [.seeked, .restarted, .ended].contains(event) { keepPosition() }
             sample.live = live ? true : nil
             sample.durationMs = live ? nil : fullLength(positionMs: positionMs, durationMs: durationMs)
+            if event == .seeked, isNudge(to: positionMs) {
+                if moveMs == nil { nudge(to: positionMs) }
+                return takeMove()
+            }
+            if [.seeked, .restarted, .ended].contains(event) { keepPosition() }
             // The place that the player is about to leave must not be stored.
             takeSample(event, positionMs: moveMs ?? positionMs)
             return takeMove()
@@ -255,11 +279,13 @@ public final class Playmark {
             return takeMove()
         }
 
-        private func openQuestion(homeMs: Int64) {
+        private func openQuestion(homeMs: Int64, placeMs: Int64? = nil) {
             if question?.isWaiting != true {
                 question?.close()
+                if !sample.isGlance { beginViewing() }
                 let knownMs = playmark.store.position(of: content).timeMs
-                let asked = Question(after: sample, knownMs: knownMs, homeMs: homeMs)
+                let asked = Question(
+                    after: sample, knownMs: knownMs, homeMs: homeMs, placeMs: placeMs ?? sample.positionMs)
                 question = asked
                 playmark.asking.append((self, asked))
                 if playmark.asking.count > Limit.questions { playmark.asking.removeFirst().question.close() }
@@ -268,10 +294,33 @@ public final class Playmark {
             playmark.sendSoon()
         }
 
+        /// Makes what follows a glance, which cannot replace what another device has played meanwhile.
+        private func beginViewing() {
+            sample.playedMs = min(sample.playedMs, Limit.playedMs)
+            sample.deliberate = false
+        }
+
+        /// Whether a seek is a short one, on a screen whose place another device may have overtaken.
+        private func isNudge(to positionMs: Int64) -> Bool {
+            let pending = question?.isWaiting == true || moveMs != nil ? question : nil
+            let originMs = pending?.originMs ?? sample.positionMs
+            let mayBeOvertaken = pending != nil ? originMs > 0 : awake.millisecondsAgo > Limit.idleMs
+            return isAtRest && mayBeOvertaken && abs(positionMs - originMs) <= Limit.nudgeMs
+        }
+
+        /// Dates a seek at the pause, so that it loses to any later progress, and asks for that.
+        private func nudge(to positionMs: Int64) {
+            let originMs = sample.positionMs
+            if sample.seq == 0 { timeline = timeline.successor ?? timeline }
+            sample.deliberate = question?.isWaiting != true
+            addSample(.seeked, positionMs: positionMs, isActivity: true)
+            openQuestion(homeMs: originMs, placeMs: originMs)
+        }
+
         /// Asks again, without waiting, after a gap in the reports that playback does not explain. See "Sleep".
         private func askAfterSleep(positionMs: Int64, playedMs: Int64) {
             // What played in the background keeps the time from before the gap. It then cannot overwrite what another
-            // device has played since, and need not wait for the answer.
+            // device has played since.
             if playedMs > 0 { addSample(.playing, positionMs: positionMs, isActivity: true) }
             openQuestion(homeMs: sample.positionMs)
         }
@@ -282,16 +331,13 @@ public final class Playmark {
             title["series"] = sample.series
             let reply: Reply<OpenedSession>
             do {
-                reply = try await playmark.nodes.request(OpenedSession.self, "/v1/sessions") { title }
-            } catch let refusal as Nodes.Refused {
-                if refusal.problem.status == 410 {  // the account is closed
-                    playmark.store.forget(content)
-                    playmark.store.saveChanges()
-                }
+                reply = try await playmark.request(OpenedSession.self, "/v1/sessions") { title }
+            } catch is Nodes.Refused {
                 return asked.close()
             }
             playmark.nodes.interval = .milliseconds(reply.body.heartbeatIntervalMs)
             playmark.store.serverTimeMs = reply.body.anchorMs
+            playmark.store.isRecording = reply.body.recording ?? true
             handleAnswer(reply, to: asked)
             asked.isAnswered = true
             asked.mayPlay.fire()
@@ -301,7 +347,10 @@ public final class Playmark {
 
         /// Repeats a question in the regions that its node cannot reach. See "Other regions".
         private func askRegions(_ asked: Question, title: [String: String], after first: Reply<OpenedSession>) async {
-            var silent = (first.body.unreachable ?? []).compactMap { playmark.regions[$0.region] }
+            guard let named = first.body.unreachable?.map(\.region) else { return }
+            var silent = playmark.regions.filter { region in
+                region.name.map(named.contains) ?? (region.url != first.server)
+            }
             while !silent.isEmpty, asked.isOpen, first.sent.millisecondsAgo < Limit.questionMs {
                 let attempts = silent.map { region in (region, Task { await region.ask(title, bearer: first.bearer) }) }
                 // All together, because the erasure of a slow region may beat the position of a fast one.
@@ -344,7 +393,6 @@ public final class Playmark {
             if let point = answer.resume, point.positionMs != nil { targetMs = point.resumePositionMs }
             guard isNews else { return }
             asked.knownMs = 0
-            if targetMs != asked.placeMs { playmark.store.removeHeld(by: asked) }
             // If another region's answer is later than the first and has no position, the viewer has erased the title.
             let isCurrent = answer.isCurrent || asked.isAnswered
             playmark.store.learn(content, from: answer.resume, isCurrent: isCurrent, isOpened: true)
@@ -355,13 +403,13 @@ public final class Playmark {
             isRewound = false
             timeline = offered
             sample.positionMs = targetMs
-            sample.deliberate = false
             sample.elapsedMs = reply.sent.millisecondsAgo
-            // Samples do not wait for another region. After a pause or a stop, none would follow the wrong ones.
-            if asked.isAnswered, sample.seq > asked.seq {
-                playmark.store.remember(content, positionMs: targetMs, state: state)
-                takeSample(sample.event, positionMs: targetMs)
-            }
+            beginViewing()
+            asked.playedMs = sample.playedMs
+            guard sample.seq > asked.seq else { return }
+            playmark.store.remember(content, positionMs: targetMs, state: state)  // it has remembered the wrong place
+            // Its node knows no better, if another region has answered. After a pause, no sample would tell it.
+            if asked.isAnswered { takeSample(sample.event == .seeked ? .paused : sample.event, positionMs: targetMs) }
         }
 
         private func takeMove() -> Int64? {
@@ -424,9 +472,13 @@ public final class Playmark {
             sample.event = event
             sample.positionMs = positionMs
 
-            timeline.question = question
+            var queued = sample
+            // Nodes take a short title for an advertisement, unless its credits lie within it.
+            if queued.creditsMs == nil, let lengthMs = sample.durationMs, greatestMs ?? 0 < Limit.countsFromMs {
+                queued.creditsMs = lengthMs * Limit.completedPercent / 100
+            }
             timeline.state = ownState
-            playmark.store.add(sample, to: timeline, isActivity: isActivity)
+            playmark.store.add(queued, to: timeline, isActivity: isActivity)
             playmark.planRequest(for: event)
         }
     }
@@ -435,13 +487,42 @@ public final class Playmark {
 
     /// Gets a list of titles, after a node has got the queue. Without that, it would be out of date.
     private func read(_ resource: String) async -> TitleList? {
-        let path = "/v1/profiles/\(encoded(profile))/\(resource)"
-        guard await flush(), let list = try? await nodes.request(TitleList.self, path, body: nil).body else {
+        guard await flush(), let list = try? await request(TitleList.self, "\(path)/\(resource)", body: nil).body else {
             return nil
         }
+        store.isRecording = list.recording ?? true
         for title in list.titles { store.learn(title.content, from: title, isCurrent: list.isCurrent) }
+        if list.isCurrent { try? await checkUnlisted(Set(list.titles.map(\.content))) }
         store.saveChanges()
         return list
+    }
+
+    private var path: String { "/v1/profiles/\(encoded(profile))" }
+
+    /// Asks about the local positions that a list lacks. The viewer may have finished or erased those titles.
+    private func checkUnlisted(_ listed: Set<String>) async throws {
+        let unlisted = store.contents(onlyBegun: hasCheckedAll).filter { !listed.contains($0) }
+        for start in stride(from: 0, to: unlisted.count, by: Limit.titles) {
+            let contents = Array(unlisted[start...].prefix(Limit.titles))
+            let reply = try await request(ResumePoints.self, "\(path)/resume-points:batchGet") { ["contents": contents] }
+            for content in contents {
+                let point = reply.body.resumePoints.first { $0.content == content }
+                store.learn(content, from: point, isCurrent: reply.body.isCurrent)
+            }
+        }
+        hasCheckedAll = true
+    }
+
+    /// Sends a request with the credential. If the account is closed, the device forgets it.
+    private func request<Body: Decodable & Sendable>(
+        _ type: Body.Type, _ path: String, alsoFinal: [Int] = [], body: (() -> any Encodable)?
+    ) async throws -> Reply<Body> {
+        do {
+            return try await nodes.request(type, path, alsoFinal: alsoFinal, body: body)
+        } catch let refusal as Nodes.Refused where refusal.problem.status == 410 {
+            store.clear()
+            throw refusal
+        }
     }
 
     private func add(_ command: Command, for content: String) {
@@ -484,6 +565,7 @@ public final class Playmark {
 
     private func schedule(after delay: Duration) {
         timer?.cancel()
+        guard !hasSignedOut else { return }
         timer = Task { [weak self] in
             try? await Task.sleep(for: max(delay, .zero))
             guard !Task.isCancelled else { return }
@@ -499,8 +581,8 @@ public final class Playmark {
     }
 
     private func sendSamples() async throws {
-        for timeline in store.timelines where timeline.token != nil && !timeline.sendable.isEmpty {
-            try await send(timeline.sendable, of: timeline)
+        for timeline in store.timelines where timeline.token != nil && !timeline.samples.isEmpty {
+            try await send(timeline.samples, of: timeline)
         }
     }
 
@@ -561,11 +643,11 @@ public final class Playmark {
 
     private func send(_ batch: [(timeline: Timeline, command: Command)]) async throws {
         let commands = batch.map { $0.command.with(token: $0.timeline.token) }
-        let request = CommandRequest(profile: profile, commands: commands)
+        let body = CommandRequest(profile: profile, commands: commands)
         let results: [ItemResult]
         do {
             // A credential without the scope `write` gets 403. Its commands must not hold up the films.
-            let reply = try await nodes.request(CommandResults.self, "/v1/sync", alsoFinal: [403]) { request }
+            let reply = try await request(CommandResults.self, "/v1/sync", alsoFinal: [403]) { body }
             results = reply.body.commands
         } catch let refusal as Nodes.Refused {
             results = refusal.results(count: batch.count)
@@ -584,11 +666,11 @@ public final class Playmark {
 
     /// Gets tokens for the timelines that have none, and sends what they have. See "Tokens".
     private func requestTokens() async throws {
-        let timelines = store.timelines.filter { $0.token == nil && !($0.sendable.isEmpty && $0.commands.isEmpty) }
+        let timelines = store.timelines.filter { $0.token == nil && !($0.samples.isEmpty && $0.commands.isEmpty) }
         guard !timelines.isEmpty else { return }
         let reply: Reply<SyncResult>?
         do {
-            reply = try await nodes.request(SyncResult.self, "/v1/sync") { [self] in
+            reply = try await request(SyncResult.self, "/v1/sync") { [self] in
                 SyncRequest(profile: profile, sessions: timelines.map(describe))
             }
         } catch is Nodes.Refused {
@@ -633,6 +715,13 @@ private enum Limit {
     static let driftMs: Int64 = 1_000  // the position of a player that stands still can change by this much
     static let playedMs: Int64 = 3_000  // a shorter viewing leaves no position, as at the nodes
     static let countsFromMs: Int64 = 90_000  // an earlier position replaces another only if deliberate
+    static let glanceMs: Int64 = 600_000  // a shorter, unchosen viewing must carry on from her place, as at the nodes
+    static let completedPercent: Int64 = 95  // of its length, from which a title is over, as at the nodes
+    static let creditsMs: Int64 = 600_000  // with more left, no title is over, as at the nodes
+    static let endedRestMs: Int64 = 5_000  // with this much left, `ended` is the end of any title, as at the nodes
+    static let idleMs: Int64 = 3_000  // a shorter pause leaves another device no time to play
+    static let nudgeMs: Int64 = 60_000  // a shorter seek after a pause only recaps, so another device may be further
+    static let titles = 100  // in a request for resume points
     static let timelines = 64  // in the queue. One request can get tokens for all
     static let samples = 16  // of a timeline. One request can carry all
     static let commands = 64  // of a timeline, and of a request
@@ -641,8 +730,9 @@ private enum Limit {
 
 /// A request for the resume point. It stays open for late answers, until the viewer chooses a position.
 private final class Question {
-    let seq: Int  // later samples wait for the first answer. At a node, they would replace it
-    let playedMs: Int64  // of the session, when it asked
+    let seq: Int  // of the latest sample before it
+    let originMs: Int64  // where the player was when it asked
+    var playedMs: Int64  // of the session, when it asked
     var knownMs: Int64  // the event time of the local position, until an answer has taken over
     let homeMs: Int64  // where an answer without a position puts the film
     var placeMs: Int64  // where the film has started, or where the latest answer has put it
@@ -650,12 +740,13 @@ private final class Question {
     let mayPlay: Signal  // fires after an answer or a failure
     private(set) var isOpen = true
 
-    @MainActor init(after sample: Sample, knownMs: Int64, homeMs: Int64) {
+    @MainActor init(after sample: Sample, knownMs: Int64, homeMs: Int64, placeMs: Int64) {
         seq = sample.seq
+        originMs = placeMs
         playedMs = sample.playedMs
         self.knownMs = knownMs
         self.homeMs = homeMs
-        placeMs = sample.positionMs
+        self.placeMs = placeMs
         mayPlay = Signal()
     }
 
@@ -687,15 +778,25 @@ private struct Sample: Codable, Equatable {
     var state: String?
 
     var isViewing: Bool { deliberate || playedMs >= Limit.playedMs }
+    var isGlance: Bool { !deliberate && playedMs < Limit.glanceMs }
 
-    /// Whether this sample replaces the resume point at a node.
-    var counts: Bool { event == .ended || (isViewing && (deliberate || positionMs >= Limit.countsFromMs)) }
+    /// Whether the title has played to its end. Players also say `ended` when their stream breaks off.
+    var isEnd: Bool {
+        let lengthMs = durationMs ?? 0
+        let restMs = max(Limit.endedRestMs, min(lengthMs * (100 - Limit.completedPercent) / 100, Limit.creditsMs))
+        let hasRewound = positionMs < Limit.driftMs  // some players do that first
+        return event == .ended && (hasRewound || positionMs >= min(lengthMs - restMs, creditsMs ?? lengthMs))
+    }
+
+    /// Whether this sample can replace any resume point at a node.
+    var counts: Bool { isEnd || (isViewing && (deliberate || positionMs >= Limit.countsFromMs)) }
 
     /// Whether this sample makes the previous one of its timeline needless.
     func continues(_ previous: Sample) -> Bool {
         let isPlaying = event == .playing && previous.event == .playing
+        let isAsCertain = previous.isGlance || !isGlance
         // If the player has fallen back to 0, only the previous sample has the viewer's place, or the end.
-        return isPlaying && positionMs >= previous.positionMs
+        return isPlaying && isAsCertain && positionMs >= previous.positionMs
     }
 
     /// Returns the sample as it is sent now.
@@ -736,7 +837,6 @@ private final class Timeline: Codable {
     var commands: [Command] = []
     var state: String?  // the app's text at the latest sample
     var sentState: String?  // the latest one that a node has accepted
-    var question: Question?  // the session's question at the latest sample
     var successor: Timeline?  // for the samples after the next movement
     private var start: ContinuousClock.Instant?
 
@@ -764,8 +864,7 @@ private final class Timeline: Codable {
 
     var isWorthKeeping: Bool { !commands.isEmpty || samples.contains(where: \.isViewing) }
 
-    /// The samples that wait for no answer.
-    var sendable: [Sample] { samples.filter { !holds($0) } }
+    var hasNews: Bool { isWorthKeeping || state != sentState }
 
     func take(token: String?, anchorMs: Int64?) {
         guard let token else { return }
@@ -773,19 +872,13 @@ private final class Timeline: Codable {
         serverTimeMs = anchorMs
     }
 
-    func holds(_ sample: Sample) -> Bool {
-        guard let question else { return false }
-        return question.isWaiting && sample.seq > question.seq
-    }
-
-    /// A copy without the samples that wait. The next run could not tell if they are from a wrong place.
-    var saved: Timeline {
+    /// A copy with only the commands, if it has any.
+    var withoutSamples: Timeline? {
+        guard !commands.isEmpty else { return nil }
         let copy = Timeline(
             content: content, session: session, token: token, start: .now,
             wallStartMs: wallStartMs, serverTimeMs: serverTimeMs)
-        copy.samples = sendable
         copy.commands = commands
-        copy.state = state
         return copy
     }
 }
@@ -815,44 +908,69 @@ extension Position {
 @MainActor
 private final class Store {
     private struct Saved: Codable {
+        let profile: String?
+        let recording: Bool?
         let timelines: [Timeline]
         let positions: [Position]
         let serverTimeMs: Int64?
+
+        static func read(_ file: URL) -> Saved? { try? JSONDecoder().decode(Self.self, from: Data(contentsOf: file)) }
     }
 
     var serverTimeMs: Int64?
+    /// While the viewer has paused recording, the device keeps no samples either.
+    var isRecording: Bool {
+        didSet { if isRecording != oldValue { hasChanges = true } }
+    }
     private(set) var timelines: [Timeline]
     private var positions: [Position]  // the least recent first
     private var lastSave = ContinuousClock.now
     private var hasChanges = false  // whether any changes are not in the file yet
-    private let file: URL
+    private var file: URL?  // until the viewer signs out
+    private let profile: String
     private let writer = DispatchQueue(label: "playmark")
 
-    init(file: URL) {
-        let saved = try? JSONDecoder().decode(Saved.self, from: Data(contentsOf: file))
+    init(file preferred: URL, profile: String) {
+        // FNV-1a, because Swift's own hashes change with each run.
+        let hash = profile.utf8.reduce(UInt64(0xcbf2_9ce4_8422_2325)) { ($0 ^ UInt64($1)) &* 0x100_0000_01b3 }
+        let own = preferred.appendingPathExtension(String(hash, radix: 16))
+        let isTaken = Saved.read(preferred)?.profile ?? profile != profile
+        let file = isTaken || FileManager.default.fileExists(atPath: own.path) ? own : preferred
+        let saved = Saved.read(file)
         self.file = file
+        self.profile = profile
         timelines = saved?.timelines ?? []
         positions = saved?.positions ?? []
         serverTimeMs = saved?.serverTimeMs
+        isRecording = saved?.recording ?? true
+        if saved?.profile == nil {
+            save()
+            writer.sync {}  // before another profile takes the file
+        }
     }
 
+    var hasUnsent: Bool { timelines.contains(where: \.hasNews) }
+
     func add(_ sample: Sample, to timeline: Timeline, isActivity: Bool) {
-        // A held sample may yet be dropped, so it must not replace one from before the question.
-        if let last = timeline.samples.last, sample.continues(last), timeline.holds(sample) == timeline.holds(last) {
+        if let last = timeline.samples.last, sample.continues(last) {
             timeline.samples.removeLast()  // nodes keep only the latest position, so hours offline need little space
         }
         if timeline.samples.count == Limit.samples {
-            // An end stays if possible, because it makes the title watched.
-            timeline.samples.remove(at: timeline.samples.firstIndex { $0.event != .ended } ?? 0)
+            // An end makes the title watched, and the glances depend on the last sample that is none.
+            let place = timeline.samples.last { !$0.isGlance }
+            timeline.samples.remove(at: timeline.samples.firstIndex { $0.event != .ended && $0 != place } ?? 0)
         }
         timeline.samples.append(sample)
         insert(timeline)
+        guard isRecording else { return }
 
-        if sample.event == .ended {
+        let knownMs = position(of: timeline.content).positionMs
+        let carriesOn = sample.isViewing && knownMs > 0 && knownMs <= sample.positionMs
+        if sample.isEnd {
             remember(timeline.content, positionMs: 0, state: timeline.state)
-        } else if isActivity, sample.counts {  // the `stopped` after an end is no activity
+        } else if isActivity, sample.counts || carriesOn {  // the `stopped` after an end is no activity
             remember(timeline.content, positionMs: sample.positionMs, state: timeline.state)
-        } else if sample.isViewing, timeline.state != timeline.sentState {
+        } else if timeline.state != timeline.sentState {
             remember(timeline.content, state: timeline.state)
         }
         hasChanges = true
@@ -871,14 +989,6 @@ private final class Store {
         removeEmpty()
     }
 
-    /// Removes the samples that wait for this question. They are from a wrong place.
-    func removeHeld(by question: Question) {
-        for timeline in timelines where timeline.question === question {
-            timeline.samples = timeline.sendable
-        }
-        removeEmpty()
-    }
-
     func remove(_ samples: [Sample], from timeline: Timeline) {
         timeline.samples.removeAll(where: samples.contains)
         removeEmpty()
@@ -889,6 +999,10 @@ private final class Store {
 
     func position(of content: String) -> Position {
         positions.last { $0.content == content } ?? Position(content: content)
+    }
+
+    func contents(onlyBegun: Bool) -> [String] {
+        positions.filter { $0.positionMs > 0 || !onlyBegun }.map(\.content)
     }
 
     /// Stores this device's progress. As at the nodes, `nil` keeps the state, and "" clears it.
@@ -934,6 +1048,20 @@ private final class Store {
         hasChanges = true
     }
 
+    /// Forgets everything, and records nothing more.
+    func clear() {
+        timelines = []
+        positions = []
+        isRecording = false
+        save()
+    }
+
+    func delete() {
+        clear()
+        if let file { writer.async { try? FileManager.default.removeItem(at: file) } }
+        file = nil
+    }
+
     func saveChanges() {
         if hasChanges { save() }
     }
@@ -941,9 +1069,12 @@ private final class Store {
     func save() {
         lastSave = .now
         hasChanges = false
-        let saved = Saved(timelines: timelines.map(\.saved), positions: positions, serverTimeMs: serverTimeMs)
-        guard let data = try? JSONEncoder().encode(saved) else { return }
-        writer.async { [file] in
+        let saved = Saved(
+            profile: profile, recording: isRecording,
+            timelines: isRecording ? timelines : timelines.compactMap(\.withoutSamples),
+            positions: positions, serverTimeMs: serverTimeMs)
+        guard let file, let data = try? JSONEncoder().encode(saved) else { return }
+        writer.async {
             do {
                 try data.write(to: file, options: .atomic)  // a kill never leaves half a file
             } catch {
@@ -970,7 +1101,7 @@ private final class Store {
 
     /// Returns the title's timelines that have unsent progress or commands.
     private func withProgress(_ content: String) -> [Timeline] {
-        timelines.filter { $0.content == content && $0.isWorthKeeping }
+        timelines.filter { $0.content == content && $0.hasNews }
     }
 
     private func insert(_ timeline: Timeline) {
@@ -995,17 +1126,20 @@ private struct Reply<Body: Sendable> {
     let body: Body
     let sent: ContinuousClock.Instant  // a token in the body counts from here
     var bearer: String?  // of the request
+    var server: String?  // the node that has answered
 }
 
 /// The address of a region, which is asked less often after each failure.
 @MainActor
 private final class Region {
-    private let url: String
+    let url: String
+    let name: String?  // a server may be in any region
     private var failures = 0
     private var due = ContinuousClock.now  // the region gets no request before this time
 
-    init(url: String) {
+    init(url: String, name: String? = nil) {
         self.url = url
+        self.name = name
     }
 
     /// Requests a session. Returns `nil` after a failure, or if the region must not be asked yet.
@@ -1119,7 +1253,7 @@ private final class Nodes {
                     hasFailedOver = true
                 }
                 failures = 0
-                return Reply(body: answer, sent: response.sent, bearer: bearer)
+                return Reply(body: answer, sent: response.sent, bearer: bearer, server: server)
             }
             log("\(server)\(path): status \(status) \(response.problem?.detail ?? "")")
             let isFinal = [410, 413, 422].contains(status) || alsoFinal.contains(status)
@@ -1217,6 +1351,7 @@ private struct OpenedSession: Decodable, Warnings {
     let heartbeatIntervalMs: Int64
     let resume: TitleBody?
     let version: String
+    let recording: Bool?
     let stale: Bool?
     let unreachable: [Unreachable]?
 }
@@ -1246,6 +1381,13 @@ private struct TitleBody: Decodable {
 private struct TitleList: Decodable, Warnings {
     let titles: [TitleBody]
     let upNext: TitleBody?  // of a series
+    let recording: Bool?
+    let stale: Bool?
+    let unreachable: [Unreachable]?
+}
+
+private struct ResumePoints: Decodable, Warnings {
+    let resumePoints: [TitleBody]
     let stale: Bool?
     let unreachable: [Unreachable]?
 }

@@ -57,6 +57,7 @@ fun main(arguments: Array<String>) {
                 (listOfNotNull(upNext) + titles.filter { it.watched }).joinToString(" ") { it.content }
             }
             "list" -> answer = playmark.continueWatching()?.joinToString(" ") { it.content }
+            "sign-out" -> answer = playmark.signOut(discard = "discard" in words)
             "online" -> playmark.sendNow()
             "clock" -> clockOffsetMs = words[1].toLong()
             "clock-stops" -> Clock.stop()

@@ -22,7 +22,9 @@ const commands = {
   async load(content, duration_ms, series, next) {
     video = new Video(duration_ms / 1_000 || NaN);
     title = content;
-    session = playmark.attach(video, content, { series, next });
+    // Without `isAd`, the SDK takes a short source for an advertisement.
+    const isAd = duration_ms > 0 && duration_ms < 90_000 ? () => false : undefined;
+    session = playmark.attach(video, content, { series, next, isAd });
     const answer = new Promise((resolve) => {
       session.addEventListener("opened", resolve);
       playmark.addEventListener("problem", ({ detail }) => detail.kind === "no-session" && resolve());
@@ -50,6 +52,7 @@ const commands = {
   },
   "credential-hangs": () => void hangs.push(new Promise(() => {})),
   list: async () => (await playmark.continueWatching())?.map((title) => title.content).join(" "),
+  "sign-out": (discard) => playmark.signOut({ discard }),
   online: () => void window.dispatchEvent(new Event("online")),
   ...clockCommands,
   playing: (position_ms) => video.takeMove() ?? video.advance(position_ms),

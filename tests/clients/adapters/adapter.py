@@ -40,6 +40,7 @@ for line in sys.stdin:
             if page := playmark.series(series):
                 watched = [title for title in page["titles"] if title["watched"]]
                 answer = " ".join(title["content"] for title in [page["up_next"], *watched] if title)
+        case ["sign-out", *discard]: answer = str(playmark.sign_out(bool(discard))).lower()
         case ["online"]: playmark.send_now()
         case ["credential-hangs"]: hangs.append(3_600)
         case ["clock-stops"]: stopped_ms = module.monotonic_ms()

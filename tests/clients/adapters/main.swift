@@ -43,6 +43,7 @@ while let words = await Task.detached(operation: { readLine()?.components(separa
         guard let page = await playmark.series(words[1]) else { break }
         answer = ([page.upNext] + page.titles.filter(\.watched)).compactMap(\.?.content).joined(separator: " ")
     case "list": answer = await playmark.continueWatching()?.map(\.content).joined(separator: " ")
+    case "sign-out": answer = await playmark.signOut(discard: words.contains("discard")).description
     case "online": playmark.sendNow()
     case "clock": clockOffsetMs = Double(words[1])!
     case "clock-stops", "clock-runs": break  // `ContinuousClock` keeps running during sleep

@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use super::{
     TestPlayer, TestSite,
     test_player::is_engaged,
-    test_site::{ProxyMode, ReceivedRequest},
+    test_site::{CannedResponse, ProxyMode, ReceivedRequest},
 };
 
 #[tokio::test]
@@ -23,7 +23,7 @@ async fn page_with_a_rejected_credential_keeps_its_samples() {
     let browser = Browser::start().await;
 
     browser.play(&format!("{}&credential=none", site.page("tv", Some("film"), &[])), 3_500).await;
-    browser.wait_until("playmark.pending > 4").await; // samples wait for the answer
+    browser.wait_until("video.currentTime > 5").await;
     browser.pause().await;
     assert!(site.requests("/v1/heartbeats").is_empty(), "there is no token");
     let good = issuer.sign("HS256", "", &ada_claims());
@@ -31,7 +31,6 @@ async fn page_with_a_rejected_credential_keeps_its_samples() {
     let point = reader.wait_for_resume_point("film", |point| point["event"] == "paused").await;
     assert_eq!(point["position_ms"], browser.position_ms().await, "{point}");
 
-    // The backoff may have made that a long pause. Samples after one wait for an answer again.
     browser.evaluate("void video.play()").await;
     reader.wait_for_resume_point("film", |point| point["event"] == "playing").await;
 
@@ -48,6 +47,16 @@ async fn page_with_a_rejected_credential_keeps_its_samples() {
         })
         .await;
     browser.wait_until("playmark.pending === 0").await;
+}
+
+/// A node may learn of a new key after its issuer has begun to use it.
+#[tokio::test]
+async fn page_that_cannot_renew_its_credential_survives_a_rejection() {
+    let player = TestPlayer::start().await;
+    let body = json!({"type": "/problems/unauthenticated", "status": 401});
+    player.site.respond_once("/v1/sessions", CannedResponse { status: 401, retry_after_s: None, body });
+    player.play(3_500).await;
+    player.wait_for_resume_point(|point| point["position_ms"].is_u64()).await;
 }
 
 #[tokio::test]

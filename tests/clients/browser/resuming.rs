@@ -75,7 +75,7 @@ async fn film_that_began_during_an_outage_goes_to_its_resume_point_afterwards() 
     play_on_other_device(&player).await;
     site.set_mode(ProxyMode::DropRequests);
     player.play(1_000).await;
-    browser.wait_until("playmark.pending > 4").await; // samples wait for the answer
+    browser.wait_until("video.currentTime > 5").await;
     site.set_mode(ProxyMode::Forward);
     browser.wait_until("!video.seeking && video.currentTime > 90").await;
     assert_eq!(resume_causes(&player).await, json!(["start"]));

@@ -662,8 +662,6 @@ const scenarios = {
     }
     await page.request("DELETE", `titles/${page.content}`);
     await page.playmark.continueWatching();
-    await expectLocalPosition(page.profile, 105_000);
-    await page.playmark.position(page.content);
     await expectLocalPosition(page.profile, undefined);
   },
 
@@ -721,8 +719,7 @@ const scenarios = {
     await page.store(40_000);
     await page.playmark.position(page.content);
     await expectLocalPosition(page.profile, 40_000);
-    await page.playmark.close();
-    indexedDB.deleteDatabase(page.profile);
+    check(await page.playmark.signOut(), "nothing is unsent");
     await expectLocalPosition(page.profile, undefined);
   },
 
@@ -779,19 +776,17 @@ const scenarios = {
   },
 
   async skippedIntroIsNoPlayingTime(page) {
-    await page.store(30_000);
+    await page.store(600_000, 900_000);
     page.network = "failing";
-    await page.open(FILM);
+    await page.open(silence(900), { live: false });
     await page.video.play();
-    await until("a sample waits", () => page.playmark.pending > 0);
+    await until("a sample is queued", () => page.playmark.pending > 0);
     page.session.seekTo(95_000);
-    const waiting = page.playmark.pending;
     await until("the film plays after the intro", () => page.video.currentTime > 98);
-    check(page.playmark.pending > waiting, "the samples still wait");
     page.network = "online";
     await page.playmark.send();
-    await page.playUntilSample(({ position_ms }) => position_ms < 90_000);
-    await page.expect((point) => point.position_ms >= 30_000 && point.position_ms < 90_000);
+    await page.playUntilSample(({ position_ms }) => position_ms >= 600_000);
+    await page.expect((point) => point.position_ms >= 600_000);
   },
 
   async refusedSessionIsNotRequestedAgain(page) {
@@ -814,14 +809,14 @@ const scenarios = {
       await page.store(92_000);
       await page.open(FILM);
       await page.arriveAt(92);
-      await page.store(30_000);
+      await page.request("PUT", `resume-points/${page.content}`, { position_ms: 30_000, session: "phone" });
 
       page.replaceVideo();
       page.network = "failing";
       await page.open(FILM);
       await page.arriveAt(92);
       page.video.play();
-      await until("the viewer has watched for a while", () => page.playmark.pending > 4);
+      await until("the viewer has watched for a while", () => page.video.currentTime > 97);
       if (ending === "leaves the player") page.session.detach();
       if (ending === "closes the page") await page.playmark.close();
       page.network = "online";
@@ -830,9 +825,25 @@ const scenarios = {
       if (ending === "plays on") await page.playUntilSample(({ position_ms }) => position_ms < 90_000);
       await current.playmark.positions([ending]); // after it has loaded and sent the queue
       await current.sendAll();
-      await page.expect({ position_ms: 30_000 });
+      await page.expect(({ position_ms }) => position_ms >= 30_000 && position_ms < 90_000);
       if (current !== page) await current.playmark.close();
     }
+  },
+
+  async viewingDuringAnOutageSurvivesThePage(page) {
+    await page.store(92_000);
+    await page.open(FILM);
+    await page.arriveAt(92);
+    page.network = "failing";
+    passLongPause();
+    await page.video.play();
+    await until("the viewer has watched for a while", () => page.video.currentTime > 98);
+    await page.playmark.close();
+    page.network = "online";
+    const next = new Page(page.profile);
+    await next.playmark.position(page.content); // after it has loaded and sent the queue
+    await next.playmark.close();
+    await page.expect(({ position_ms }) => position_ms >= 98_000);
   },
 
   // Shows

@@ -57,6 +57,7 @@ async fn viewer_keeps_the_place_through_reloads_and_outages() {
         "chosenStartHoldsAfterAnOutage",
         "skippedIntroIsNoPlayingTime",
         "samplesFromAnOldPositionNeverReplaceHerPlace",
+        "viewingDuringAnOutageSurvivesThePage",
     ])
     .await;
 }

@@ -11,16 +11,18 @@ const STORES = ["samples", "positions", "device"];
 export class Database {
   #connection = null;
 
-  /** Opens the database. Returns all stored `samples` and `positions`, and the `values` of these keys by key. */
-  async open(name, keys) {
+  async open(name) {
     const opening = indexedDB.open(name, SCHEMA_VERSION);
     opening.onupgradeneeded = () => upgrade(opening);
     const connection = await resultOf(opening);
     // An open connection would block the upgrade by a newer SDK in another tab.
     connection.onversionchange = () => connection.close();
     this.#connection = connection;
+  }
 
-    const transaction = connection.transaction(STORES);
+  /** Returns all stored `samples` and `positions`, and the `values` of these keys by key. */
+  async read(keys) {
+    const transaction = this.#connection.transaction(STORES);
     // All requests start before the first `await`, during which the transaction may end.
     const readAll = (store) => resultOf(transaction.objectStore(store).getAll());
     const reads = [readAll("samples"), readAll("positions")];
@@ -59,8 +61,9 @@ export class Database {
     });
   }
 
+  /** Stores a value, or deletes it if it is `undefined`. */
   putValue(key, value) {
-    this.#write("device", (store) => store.put(value, key));
+    this.#write("device", (store) => (value === undefined ? store.delete(key) : store.put(value, key)));
   }
 
   /** Starts a write, and does not wait for it. The queue in memory does not depend on its success. */

@@ -29,7 +29,9 @@ export class Loop {
     if (this.#isStopped) return;
     this.#timer ??= setTimeout(() => {
       this.#timer = null;
-      this.run();
+      // On a slow network, a run that each timer prolongs would never end for those who await it.
+      if (this.#running) this.#running.then(() => this.schedule(0));
+      else this.run();
     }, delay_ms);
   }
 

@@ -93,6 +93,7 @@ export class Nodes {
       }
       if (!isTransient(response.status)) {
         node.failures = 0;
+        response.server = node.url;
         break;
       }
       this.#recordFailure(node, response);
@@ -128,11 +129,11 @@ export class Nodes {
 /** Posts JSON to one address, without failover. The status is 0 if no node responded. */
 export async function postOnce(url, path, { body, headers, field }) {
   const request = { method: "POST", headers, body: JSON.stringify(body) };
-  const response = await fetchJson(toBaseUrl(url) + path, request, REQUEST_TIMEOUT_MS);
+  const response = await fetchJson(url + path, request, REQUEST_TIMEOUT_MS);
   return isFromNode(response, field) ? response : { ...response, status: 0 };
 }
 
-const toBaseUrl = (url) => String(url).replace(/\/+$/, "");
+export const toBaseUrl = (url) => String(url).replace(/\/+$/, "");
 
 /** Takes the shorter of two round trips, because the first one includes connecting. */
 async function measureRtt(node) {

@@ -6,7 +6,6 @@ import { LocalPositions } from "./positions.js";
 import { Queue } from "./queue.js";
 import {
   SAMPLE_INTERVAL_MS,
-  UNPLAYED,
   isEngaged,
   isProgress,
   isRestored,
@@ -18,8 +17,6 @@ import {
 } from "./sample.js";
 import { randomUuid } from "./uuid.js";
 
-/** Maximum number of titles in a request for resume points. Nodes accept no more. */
-const TITLES_MAX = 100;
 /** Requests wait at most this long for the samples of earlier pages. */
 const DATABASE_TIMEOUT_MS = 1_000;
 /** Time limit of the page's function `credential`, which may have to ask its own server. */
@@ -41,11 +38,10 @@ const TEXT_TYPE = { "Content-Type": "text/plain" }; // needs no CORS preflight
  */
 export class Outbox {
   #context;
-  #queue;
   #database = new Database();
-  #positions = new LocalPositions(this.#database);
   #loaded; // promise that the database is loaded, or has failed
-  #ready; // promise that the database is loaded, or has taken too long
+  ready; // promise that the database is loaded, or has taken too long
+  #isRecording = null; // `false` while the viewer has paused recording. The device then stores no samples either
   #last_server_time_ms = null; // the latest node time that this device has received
   #cursor = null; // from where `fetchChanges` continues
   #isFetchingChanges = false;
@@ -56,12 +52,13 @@ export class Outbox {
   #sent_ms = 0; // start of the current interval, by the monotonic clock
   #seeked_ms = -Infinity; // time of the latest seek, by the same clock
 
-  /** `context` has a `profile`, a `credential`, the page's `sessions` and `questions`, and `emit` for events. */
+  /** `context` has a `profile`, a `credential`, the page's `sessions`, and `emit` for events. */
   constructor(context, urls) {
     this.#context = context;
     this.nodes = new Nodes(urls);
     const onDrop = (sample) => context.emit("problem", { kind: "queue-full", sample });
-    this.#queue = new Queue(this.#database, onDrop);
+    this.queue = new Queue(this.#database, onDrop);
+    this.positions = new LocalPositions(this.#database, context.profile);
   }
 
   /** Measures the nodes, and loads and sends the samples of earlier pages. */
@@ -69,7 +66,7 @@ export class Outbox {
     this.nodes.measure();
     // A private window may have no database. Then the queue is only in memory.
     this.#loaded = this.#load(databaseName).catch(() => {});
-    this.#ready = withTimeout(this.#loaded, DATABASE_TIMEOUT_MS).catch(() => {});
+    this.ready = withTimeout(this.#loaded, DATABASE_TIMEOUT_MS).catch(() => {});
     this.#loaded.then(() => this.send());
   }
 
@@ -77,72 +74,87 @@ export class Outbox {
   async close() {
     this.#heartbeats.stop();
     this.#commands.stop();
-    await this.#ready;
+    await this.ready;
     await this.send();
     this.#save();
     this.#loaded?.then(() => this.#database.close());
   }
 
+  /** Sends the queue, with what other tabs have stored. Returns whether the nodes have all of the profile's progress. */
+  async sendAll() {
+    await this.ready;
+    await withTimeout(this.#restore(), DATABASE_TIMEOUT_MS).catch(() => {});
+    await this.send();
+    return !this.queue.ofProfile(this.#context.profile).some(hasNews);
+  }
+
+  /** Deletes the profile's data from the device, and records nothing more. */
+  async forget() {
+    const { profile } = this.#context;
+    this.#isRecording = false;
+    await this.ready;
+    await withTimeout(this.#restore(), DATABASE_TIMEOUT_MS).catch(() => {});
+    this.queue.remove(this.queue.ofProfile(profile));
+    this.positions.clear();
+    this.#save();
+    for (const key of [this.#cursorKey, this.#recordingKey]) this.#database.putValue(key, undefined);
+  }
+
   async #load(databaseName) {
-    const keys = [SERVER_TIME_KEY, this.#cursorKey];
-    const { samples, positions, values } = await this.#database.open(databaseName, keys);
+    await this.#database.open(databaseName);
+    await this.#restore();
+  }
+
+  async #restore() {
+    const keys = [SERVER_TIME_KEY, this.#cursorKey, this.#recordingKey];
+    const { samples, positions, values } = await this.#database.read(keys);
     // If loading was slow, a response may already have brought newer values.
     const stored_time_ms = values.get(SERVER_TIME_KEY);
     if (stored_time_ms > this.#last_server_time_ms) this.#last_server_time_ms = stored_time_ms;
     this.#cursor ??= values.get(this.#cursorKey) ?? null;
-    this.#positions.restore(positions);
-    this.#queue.restore(samples);
+    this.#isRecording ??= values.get(this.#recordingKey) ?? true;
+    this.positions.restore(positions);
+    this.queue.restore(samples);
   }
 
   /** Must not wait until the page is left, because WebKit discards the writes that start then. */
   #save() {
-    this.#queue.save();
-    this.#positions.save();
+    this.queue.save();
+    this.positions.save();
   }
 
   get #cursorKey() {
     return `cursor ${this.#context.profile}`;
   }
 
-  get pending() {
-    return this.#queue.length;
-  }
-
-  /** Where this device stopped in a title, if no node knows it yet. */
-  position(content) {
-    return this.#queue.position(this.#context.profile, content);
+  get #recordingKey() {
+    return `recording ${this.#context.profile}`;
   }
 
   /** Where this device has last seen a title, also if nodes know that. Otherwise `undefined`. */
   localPosition(content) {
-    const point = this.#positions.find({ profile: this.#context.profile, content });
+    const { profile } = this.#context;
+    const point = this.positions.find({ profile, content });
     // The unsent samples have further fields, such as `duration_ms`.
-    return point && { ...this.position(content), ...point };
+    return point && { ...this.queue.position(profile, content), ...point };
   }
 
   /** Updates the local positions of these titles from a response, whose `body` may warn that it is out of date. */
   learn(titles, { stale, unreachable }, isOpened) {
     const { profile } = this.#context;
     for (const title of titles.map((each) => ({ ...each, profile }))) {
-      if (!this.#hasUnsentProgress(title)) this.#positions.learn(title, !stale && !unreachable, isOpened);
+      if (!this.#hasUnsentProgress(title)) this.positions.learn(title, !stale && !unreachable, isOpened);
     }
-    this.#positions.save();
+    this.positions.save();
   }
 
   #hasUnsentProgress({ profile, content }) {
-    const held = [...this.#context.questions].map((question) => question.heldSamples(content));
-    const unsent = this.#queue.ofTitle(profile, content).concat(...held);
-    return unsent.some((sample) => sample.command || isEngaged(sample));
+    return this.queue.ofTitle(profile, content).some(hasNews);
   }
 
   /** Updates the local position of a sample's title. `state` is the page's text, if it may have changed. */
   rememberSample(sample, state, isRepeated) {
-    this.#positions.addSample(sample, state, isRepeated);
-  }
-
-  /** Updates only the `state` in the local position of a title. */
-  rememberState(title, state) {
-    this.#positions.remember(title, undefined, state);
+    if (this.#isRecording !== false) this.positions.addSample(sample, state, isRepeated);
   }
 
   /** Creates a timeline that starts now, without a token. */
@@ -152,69 +164,31 @@ export class Outbox {
 
   /** Opens a session. The response has the resume point. */
   async openSession(request) {
-    await this.#ready;
+    await this.ready;
     // A node that does not know what this device has played would return an older resume point.
-    const unsent = () => this.#queue.ofTitle(request.profile, request.content);
+    const unsent = () => this.queue.ofTitle(request.profile, request.content);
     if (unsent().length) await this.send();
     const hasFailed = unsent().some((sample) => sample.isRetry && sample.token && !sample.command);
     if (hasFailed) return { status: 0, body: { detail: "no node accepted the title's samples" } };
     const response = await this.#requestAuthorized("/v1/sessions", () => request, "token");
     if (response.status === 201) {
+      this.#noteRecording(response.body);
       this.#recordServerTime(response.body.anchor_ms);
       this.#interval_ms = response.body.heartbeat_interval_ms;
     }
     return response;
   }
 
-  /** Reads the resume points of titles, in order: `null` if there is none, `undefined` if that is unknown. */
-  async readPositions(contents, isOpened) {
-    await this.#ready;
-    const isPending = (content) => this.#queue.ofTitle(this.#context.profile, content).length;
-    if (contents.some(isPending)) await this.send();
-    const points = new Map();
-    for (let start = 0; start < contents.length; start += TITLES_MAX) {
-      const request = { contents: contents.slice(start, start + TITLES_MAX) };
-      const path = `${this.#profilePath}/resume-points:batchGet`;
-      const body = this.#bodyOf(await this.#requestAuthorized(path, () => request, "resume_points"));
-      if (!body) continue;
-      for (const content of request.contents) points.set(content, null);
-      for (const point of body.resume_points) points.set(point.content, withWarning(point, body));
-      this.learn(request.contents.map((content) => points.get(content) ?? { content, ...UNPLAYED }), body, isOpened);
-    }
-    return contents.map((content) => this.position(content) ?? points.get(content));
-  }
-
-  /** Reads the first page of *continue watching*. Without a node, these are the titles of this device. */
-  async readContinueWatching(parameters) {
-    const given = Object.keys(parameters).filter((name) => (parameters[name] ?? null) !== null);
-    const query = given.map((name) => `${name}=${encodeURIComponent(parameters[name])}`);
-    const body = await this.#readTitles(`continue-watching?${query.join("&")}`);
-    if (body) return withWarning(body.titles, body);
-
-    const { prefix, series, group, limit } = parameters;
-    const isGrouped = group !== "none" && !series;
-    const titles = [];
-    for (const title of this.#queue.continueWatching(this.#context.profile)) {
-      const isWanted = title.content.startsWith(prefix ?? "") && (!series || title.series === series);
-      const isRepeated = isGrouped && title.series && titles.some((other) => other.series === title.series);
-      if (isWanted && !isRepeated) titles.push(title);
-    }
-    // An empty list on this device does not mean that the viewer has nothing to continue.
-    return titles.length ? titles.slice(0, limit ?? undefined) : undefined;
-  }
-
-  /** Reads the progress in a series. */
-  readSeries(series) {
-    return this.#readTitles(`series/${encodeURIComponent(series)}`);
-  }
-
-  /** Gets a resource of the profile that has `titles`, after sending what would change them. */
-  async #readTitles(resource) {
-    await this.#ready;
-    if (this.pending) await this.send();
-    const body = this.#bodyOf(await this.#requestAuthorized(`${this.#profilePath}/${resource}`, undefined, "titles"));
-    if (body) this.learn(body.titles, body);
+  /** Reads a resource of the profile. Returns its body, or `undefined` after an error. */
+  async read(path, createBody, field) {
+    const body = this.#bodyOf(await this.#requestAuthorized(path, createBody, field));
+    if (body) this.#noteRecording(body);
     return body;
+  }
+
+  #noteRecording({ recording = true }) {
+    if (recording !== (this.#isRecording ?? true)) this.#database.putValue(this.#recordingKey, recording && undefined);
+    this.#isRecording = recording;
   }
 
   /** Returns the body of a response. After an error, emits a `problem` and returns `undefined`. */
@@ -222,10 +196,6 @@ export class Outbox {
     if (status === 200) return body;
     const kind = isTransient(status) ? "unreachable" : kindOf(body);
     this.#context.emit("problem", { kind: kind ?? "unreachable", status, detail: body?.detail });
-  }
-
-  get #profilePath() {
-    return `/v1/profiles/${encodeURIComponent(this.#context.profile)}`;
   }
 
   /** Queues a command outside a session, on its own timeline. */
@@ -238,8 +208,9 @@ export class Outbox {
 
   /** Queues a sample or a command. Sends it immediately, unless the title plays or the viewer drags. */
   add(sample) {
-    this.#queue.add(sample);
-    if (sample.command?.watched) this.#positions.remember(sample, 0);
+    if (this.#isRecording === false && !sample.command) sample.isUnrecorded = true;
+    this.queue.add(sample);
+    if (sample.command?.watched) this.positions.remember(sample, 0);
     const now_ms = monotonicNow();
     const loop = sample.token ? this.#heartbeats : this.#commands;
     if (sample.event === "playing") {
@@ -260,7 +231,7 @@ export class Outbox {
    */
   sendBeacon(session) {
     this.#save();
-    const heartbeats = toHeartbeats(this.#queue.latest(session));
+    const heartbeats = toHeartbeats(this.queue.latest(session));
     const url = this.nodes.reliableUrl + this.nodes.withHint("/v1/heartbeats");
     try {
       if (heartbeats.length) navigator.sendBeacon(url, JSON.stringify(heartbeats));
@@ -281,11 +252,11 @@ export class Outbox {
     this.#commands.backoff.reset();
   }
 
-  /** Fetches the changes since the last call, if the page wants them. */
+  /** Fetches the changes since the last call, if the page wants them. Returns whether any title may have changed. */
   async fetchChanges() {
-    if (!this.#context.changes || this.#isFetchingChanges) return;
+    if (!this.#context.changes || this.#isFetchingChanges) return false;
     this.#isFetchingChanges = true;
-    await this.#ready;
+    await this.ready;
     const response = await this.#sync(() => ({ cursor: this.#cursor ?? "now" }), "cursor");
     const body = this.#bodyOf(response);
     if (body) {
@@ -297,6 +268,7 @@ export class Outbox {
       this.#database.putValue(this.#cursorKey, this.#cursor);
     }
     this.#isFetchingChanges = false;
+    return Boolean(body?.changes?.some((change) => change.whole_profile));
   }
 
   /** Requests the missing tokens, and sends a batch of commands. Returns whether to continue. */
@@ -310,7 +282,7 @@ export class Outbox {
    */
   async #requestTokens() {
     const { profile } = this.#context;
-    const timelines = this.#queue.withoutToken(profile);
+    const timelines = this.queue.withoutToken(profile);
     if (!timelines.length || !this.#canSync) return true;
     const createBody = () => {
       const now = readClocks(); // once, so that timelines keep their order
@@ -322,10 +294,11 @@ export class Outbox {
       this.#handleUnreachable(this.#commands, response);
       return false;
     }
-    if (isDenied(status)) this.#disableSync(profile);
+    // A credential that lacks the scope will never get it. But one that a node does not know yet may become valid.
+    if (status === 403 && typeof this.#context.credential !== "function") this.#canSync = false;
     // Each anchor is late by the latency of its request. A timeline that began meanwhile, such as an undo,
     // could get an earlier one from a faster request. So ask for all of them together.
-    if (body.sessions && this.#queue.withoutToken(profile).length > timelines.length) return this.#requestTokens();
+    if (body.sessions && this.queue.withoutToken(profile).length > timelines.length) return this.#requestTokens();
     // The results are in the order of the request. If it failed as a whole, each timeline has failed.
     const results = body.sessions ?? timelines.map(() => ({ problem: body }));
     timelines.forEach((samples, index) => this.#handleToken(samples, results[index]));
@@ -341,7 +314,7 @@ export class Outbox {
   #handleToken(samples, { token, anchor_ms, problem }) {
     if (token) {
       for (const sample of samples) Object.assign(sample, { hasDerivedToken: true, last_server_time_ms: anchor_ms });
-      this.#queue.setToken(samples, token);
+      this.queue.setToken(samples, token);
       for (const session of this.#context.sessions) session.handleDerivedToken(samples[0]);
       return;
     }
@@ -352,18 +325,18 @@ export class Outbox {
       this.#commands.retry();
       return;
     }
-    this.#queue.remove(samples);
+    this.queue.remove(samples);
     for (const session of this.#context.sessions) session.handleTokenError(samples[0]);
   }
 
   /** Sends one batch. Returns whether to send another. */
   async #sendBatch(kind) {
-    const samples = this.#queue.batch(kind);
+    const samples = this.queue.batch(kind);
     if (!samples.length) return false;
     const isCommands = kind === "commands";
     const loop = isCommands ? this.#commands : this.#heartbeats;
     // Before the request, because a sample that is taken meanwhile must wait for its own time.
-    const hasMore = isCommands || this.#queue.sendable(kind).length > samples.length;
+    const hasMore = isCommands || this.queue.sendable(kind).length > samples.length;
     const response = await (isCommands ? this.#sendCommands(samples) : this.#sendHeartbeats(samples));
     if (isTransient(response.status)) {
       for (const sample of samples) sample.isRetry = true;
@@ -410,20 +383,20 @@ export class Outbox {
       else if (!isTransient(problem?.status ?? 200)) sent.push(sample);
     });
     if (withRejectedToken.length) {
-      this.#queue.setToken(withRejectedToken, null);
+      this.queue.setToken(withRejectedToken, null);
       this.#commands.schedule(0);
     }
-    this.#queue.remove(sent);
+    this.queue.remove(sent);
     samples.forEach((sample, index) => {
       if (sample.incognito) return;
       const { problem, resume } = results[index] ?? {};
       const isErased = problem?.status === 410 && !this.#hasUnsentProgress(sample);
-      if (!problem || isErased) this.#positions.settle(sample, isErased);
+      if (!problem || isErased) this.positions.settle(sample, isErased);
       // Another session has won. Unless our sample counts, the time in its resume point may be ours.
-      if (resume && isProgress(sample) && !this.#hasUnsentProgress(resume)) this.#positions.learn(resume, false);
+      if (resume && isProgress(sample) && !this.#hasUnsentProgress(resume)) this.positions.learn(resume, false);
     });
     // While a title plays, its next sample saves the positions.
-    if (sent.some((sample) => sample.event !== "playing" || isRestored(sample))) this.#positions.save();
+    if (sent.some((sample) => sample.event !== "playing" || isRestored(sample))) this.positions.save();
     if (sent.length) this.#context.emit("sent", { count: sent.length, samples: sent.map(toSentSample) });
     return sent.length + withRejectedToken.length === samples.length;
   }
@@ -440,8 +413,7 @@ export class Outbox {
   #postponeCommands(samples, problem) {
     this.#emitProblem(problem);
     // Batches skip entries without a token, so the commands do not block the queue.
-    this.#queue.setToken(samples, null);
-    this.#disableSync(samples[0].profile);
+    this.queue.setToken(samples, null);
     this.#commands.retry();
   }
 
@@ -459,19 +431,13 @@ export class Outbox {
   /** Posts to `/v1/sync`. A successful response has `field`. */
   async #sync(createBody, field, profile = this.#context.profile) {
     const createRequest = () => ({ profile, ...createBody() });
-    const response = await this.#requestAuthorized("/v1/sync", createRequest, field);
+    const response = await this.#requestAuthorized("/v1/sync", createRequest, field, profile);
     if (response.status === 200) this.#recordServerTime(response.body.now_ms);
     return response;
   }
 
-  /** Stops using `/v1/sync`, unless the page has a function that gets new credentials. */
-  #disableSync(profile) {
-    const { profile: own, credential } = this.#context;
-    if (profile === own && typeof credential !== "function") this.#canSync = false;
-  }
-
   /** Sends a request with the page's credential. The response has the request's `headers`, for other regions. */
-  async #requestAuthorized(path, createBody, field) {
+  async #requestAuthorized(path, createBody, field, profile = this.#context.profile) {
     let token = this.#context.credential;
     try {
       if (typeof token === "function") token = await withTimeout(token(), CREDENTIAL_TIMEOUT_MS);
@@ -482,6 +448,7 @@ export class Outbox {
     }
     const headers = token ? { ...JSON_TYPE, Authorization: `Bearer ${token}` } : JSON_TYPE;
     const response = await this.nodes.request(path, { createBody, headers, field, hasPreflight: true });
+    if (response.status === 410 && profile === this.#context.profile) await this.forget(); // the account is closed
     return { ...response, headers };
   }
 
@@ -511,6 +478,9 @@ export class Outbox {
     loop.retry(wait_ms);
   }
 }
+
+/** Whether a node would store anything of a sample or a command. */
+const hasNews = (sample) => sample.command || isEngaged(sample) || sample.state !== undefined;
 
 /** The result of each item of a request whose response has no list of results. */
 function toResult({ status, body }) {

@@ -31,8 +31,6 @@ const LENGTH_SETTLE_MS = 20_000;
 const LIVE_GROWTH_SHARE = 0.25;
 /** Lengths that differ by at most this much are the same, and only inaccurate. */
 const LENGTH_TOLERANCE_S = 1;
-/** A length that shrinks below this share is that of a stream that has broken off. Nodes use the same. */
-const BROKEN_SHARE = 0.8;
 /** Share of the length after which a position may be the edge of a live stream. */
 const LIVE_EDGE_SHARE = 0.8;
 
@@ -89,7 +87,7 @@ export class Playhead {
   /**
    * Calls `onEvent` with `paused`, `seeked`, `ended`, `failed`, `continued` (after a pause in which
    * another device may have played), `other-source` or `seek-failed`. Other seeks than the viewer's cause no
-   * `seeked`.
+   * `seeked`, whose second argument is the position before it.
    */
   constructor(media, content, options, onEvent) {
     this.#media = media;
@@ -196,7 +194,7 @@ export class Playhead {
   get #hasBrokenOff() {
     // The catalogue's marker lies within the length if the owner has replaced the video by a shorter one.
     const isReplaced = this.#options.credits_ms <= this.#length_s * 1_000;
-    return this.#length_s < this.#longest_s * BROKEN_SHARE && !isReplaced;
+    return this.#length_s < this.#longest_s * COMPLETED_SHARE && !isReplaced;
   }
 
   /**
@@ -571,8 +569,9 @@ export class Playhead {
       this.#seek_start_s = start_s;
       return;
     }
+    const from_ms = Math.round(this.#toTitleTime(start_s) * 1_000);
     this.#choosePosition();
-    this.#onEvent("seeked");
+    this.#onEvent("seeked", from_ms);
   }
 }
 

@@ -23,11 +23,14 @@
 //
 // question.js asks that node for the resume point, and then the regions that it cannot reach (regions.js).
 // Without an answer, a title starts at the position that this device remembers (positions.js).
+// reader.js reads lists and resume points, which keep those positions up to date.
 //
 // The SDK never throws into the player. Errors are `problem` events.
 
 import { Emitter } from "./emitter.js";
+import { toBaseUrl } from "./nodes.js";
 import { Outbox } from "./outbox.js";
+import { Reader } from "./reader.js";
 import { Region } from "./regions.js";
 import { Session } from "./session.js";
 
@@ -41,24 +44,27 @@ const latestSessions = new WeakMap();
 export class Playmark extends Emitter {
   #context;
   #outbox;
+  #reader;
   #listeners = [];
   #isClosed = false;
 
   constructor({ profile, servers, regions, credential, device, changes = false, database = "playmark" } = {}) {
     super();
     const emit = (name, detail) => this.dispatchEvent(new CustomEvent(name, { detail }));
+    const urls = servers?.length ? servers : [new URL(MODULE_URL).origin];
+    const named = Object.keys(regions ?? {}).map((name) => new Region(toBaseUrl(regions[name]), name));
     this.#context = {
       profile,
       credential,
       device,
       changes,
-      regions: Object.keys(regions ?? {}).map((name) => new Region(name, regions[name])),
+      regions: named.length ? named : urls.map((url) => new Region(toBaseUrl(url))),
       sessions: new Set(),
-      questions: new Set(), // the open ones, also of sessions that have ended
+      questions: new Set(), // the open ones
       emit,
     };
-    const urls = servers?.length ? servers : [new URL(MODULE_URL).origin];
     this.#outbox = new Outbox(this.#context, urls);
+    this.#reader = new Reader(profile, this.#outbox);
     if (typeof document === "undefined") return; // a server renders the page
     this.#outbox.start(database);
     const on = (target, name, handler) => {
@@ -74,14 +80,12 @@ export class Playmark extends Emitter {
       const isHidden = document.visibilityState === "hidden";
       this.#forEachSession((session) => (isHidden ? session.handleHidden() : session.handleVisible()));
     });
-    this.#outbox.fetchChanges();
+    this.#fetchChanges();
   }
 
   /** Number of samples and commands that no node has accepted. */
   get pending() {
-    let count = this.#outbox.pending;
-    for (const question of this.#context.questions) count += question.pending;
-    return count;
+    return this.#outbox.queue.length;
   }
 
   /** The base URL of the preferred node. */
@@ -115,23 +119,23 @@ export class Playmark extends Emitter {
 
   /** The resume point of a title: `null` if there is none, `undefined` if that is unknown. */
   async position(content) {
-    const [point] = await this.#outbox.readPositions([content], true); // as if opened, for downloads
+    const [point] = await this.#reader.readPositions([content], true); // as if opened, for downloads
     return point;
   }
 
   /** The resume points of titles, in order. */
   positions(contents) {
-    return this.#outbox.readPositions(contents);
+    return this.#reader.readPositions(contents);
   }
 
   /** The titles that the viewer is likely to play next, the latest first. `undefined` if they are unknown. */
   continueWatching(parameters) {
-    return this.#outbox.readContinueWatching(parameters ?? {});
+    return this.#reader.readContinueWatching(parameters ?? {});
   }
 
   /** The viewer's progress in a series, and where to go on. `undefined` if that is unknown. */
   series(series) {
-    return this.#outbox.readSeries(series);
+    return this.#reader.readSeries(series);
   }
 
   /**
@@ -156,7 +160,7 @@ export class Playmark extends Emitter {
     await Promise.all([this.#outbox.send(), this.#retryQuestions()]);
   }
 
-  /** Ends all sessions, sends what is left, and removes all timers and listeners. For a logout. */
+  /** Ends all sessions, sends what is left, and removes all timers and listeners. */
   close() {
     this.#isClosed = true;
     for (const [target, name, handler] of this.#listeners) target.removeEventListener(name, handler);
@@ -165,11 +169,24 @@ export class Playmark extends Emitter {
       // The page may navigate away without waiting, which would abort a request.
       this.#outbox.sendBeacon(session.id);
     });
-    for (const question of this.#context.questions) {
-      question.dropSamples(); // without the answer, they could replace another device's position
-      question.close();
-    }
     return this.#outbox.close();
+  }
+
+  /**
+   * Ends all sessions, sends what is left, closes, and deletes the profile's data from the device. If progress
+   * remains unsent, it only ends the sessions and returns `false`, unless `discard` is set.
+   */
+  async signOut({ discard } = {}) {
+    this.#forEachSession((session) => session.detach());
+    const isSent = await this.#outbox.sendAll();
+    if (!isSent && !discard) return false;
+    await this.#outbox.forget();
+    await this.close();
+    return true;
+  }
+
+  async #fetchChanges() {
+    if (await this.#outbox.fetchChanges()) await this.#reader.checkUnlisted([], false);
   }
 
   #retryQuestions() {
@@ -192,12 +209,12 @@ export class Playmark extends Emitter {
 
   #handleOnline() {
     this.#outbox.reset();
-    this.#outbox.send().then(() => this.#outbox.fetchChanges());
+    this.#outbox.send().then(() => this.#fetchChanges());
     this.#retryQuestions();
   }
 
   #handlePageShow() {
     this.#forEachSession((session) => session.handlePageShow());
-    this.#outbox.fetchChanges();
+    this.#fetchChanges();
   }
 }

@@ -17,9 +17,21 @@ export class LocalPositions {
   #unsaved = new Set(); // keys. Only these are written, because other tabs may know more about the rest
   #saved_ms = -Infinity; // by the monotonic clock
   #database;
+  #profile;
 
-  constructor(database) {
+  constructor(database, profile) {
     this.#database = database;
+    this.#profile = profile;
+  }
+
+  /** The entries of the page's profile. Others are here because the page may send their samples. */
+  get own() {
+    return [...this.#entries.values()].filter((entry) => entry.profile === this.#profile);
+  }
+
+  /** Deletes the entries of the page's profile. */
+  clear() {
+    for (const entry of this.own) this.#delete(titleKey(entry));
   }
 
   /** The resume point of a title, if the device knows one. */
@@ -39,9 +51,10 @@ export class LocalPositions {
 
   /** Stores what a node would store of a sample. A repeated one brings no new position. */
   addSample(sample, state, isRepeated) {
-    if (!isEngaged(sample)) return;
     const startsOver = isEnd(sample) && !mayBeLastScene(sample);
-    if (counts(sample) && !isRepeated) this.remember(sample, startsOver ? 0 : sample.position_ms, state);
+    const known_ms = this.#get(sample).position_ms;
+    const isPlace = isEngaged(sample) && (counts(sample) || (known_ms > 0 && known_ms <= sample.position_ms));
+    if (isPlace && !isRepeated) this.remember(sample, startsOver ? 0 : sample.position_ms, state);
     else if (state !== undefined) this.remember(sample, undefined, state);
     const isOneOfMany = sample.event === "playing" || sample.event === "seeked";
     if (!isOneOfMany || monotonicNow() - this.#saved_ms >= SAVE_INTERVAL_MS) this.save();
@@ -82,7 +95,7 @@ export class LocalPositions {
   save() {
     if (!this.#unsaved.size) return;
     const byValue = (a, b) => b.opened - a.opened || !a.position_ms - !b.position_ms || b.time_ms - a.time_ms;
-    const entries = [...this.#entries.values()].sort(byValue);
+    const entries = this.own.sort(byValue);
     // However long a list is, it evicts no title that the viewer has played or downloaded.
     for (const isListed of [false, true]) {
       const alike = entries.filter((entry) => !entry.opened === isListed);

@@ -8,8 +8,6 @@ const WAIT_MS = 2_000;
 const QUESTION_MS = 60_000;
 /** Maximum number of open questions. Beyond it, the oldest closes. */
 const QUESTIONS_MAX = 64;
-/** Maximum number of samples that wait. Beyond it, the question closes. A minute of playing has 60. */
-const WAITING_MAX = 256;
 
 /**
  * Asks for the resume point of a title, by requesting a session. This is the only way in which the SDK
@@ -18,8 +16,6 @@ const WAITING_MAX = 256;
  * A question goes to the nearest node until that node answers, and then to the regions that the
  * node cannot reach, until they have all answered. It closes after that, or once the viewer has
  * chosen a position or kept watching.
- *
- * Samples wait here for the first answer. At a node, they would replace the position that it asks for.
  */
 export class Question {
   #context;
@@ -30,8 +26,8 @@ export class Question {
   #timer; // of `onSlow`
   #first = null; // the response of the nearest node
   #unreachable = []; // the regions that have not answered
+  #silent = []; // the addresses that are still to be asked
   #hasAskedRegions = false;
-  #samples = []; // samples held until the first answer
   #played_ms = null; // of the first sample since the question, or since the latest move
   isOpen = true;
 
@@ -58,33 +54,19 @@ export class Question {
     this.#loop.run();
   }
 
-  /** Whether samples must wait for the first answer. */
+  /** Whether it waits for its first answer. */
   get isWaiting() {
     return this.isOpen && !this.#first;
   }
 
-  /** Number of samples that wait. */
-  get pending() {
-    return this.#samples.length;
+  /** Closes the question once the viewer has kept watching. `played_ms` is the session's total. */
+  notePlayed(played_ms) {
+    this.#played_ms ??= played_ms;
+    if (played_ms - this.#played_ms >= QUESTION_MS) this.close();
   }
 
-  /** The samples of a title that wait. */
-  heldSamples(content) {
-    return this.#request.content === content ? this.#samples : [];
-  }
-
-  /** Queues a sample. Before the first answer, it waits in memory: a later page could not tell if it is wrong. */
-  addSample(sample) {
-    this.#played_ms ??= sample.played_ms;
-    const hasPlayedOn = sample.played_ms - this.#played_ms >= QUESTION_MS;
-    if (hasPlayedOn || this.pending === WAITING_MAX) this.close();
-    if (this.isWaiting) this.#samples.push(sample);
-    else this.#outbox.add(sample);
-  }
-
-  /** Drops the samples that wait, because they are from a wrong place. */
-  dropSamples() {
-    this.#samples = [];
+  /** An answer has moved the film, so the viewer has yet to stay there. */
+  noteMove() {
     this.#played_ms = null;
   }
 
@@ -93,17 +75,11 @@ export class Question {
     if (this.isWaiting) await this.#loop.run();
   }
 
-  /** Stops asking, and queues the samples that have waited. */
   close() {
     this.isOpen = false;
     this.#loop.stop();
     clearTimeout(this.#timer);
     this.#context.questions.delete(this);
-    this.#releaseSamples();
-  }
-
-  #releaseSamples() {
-    for (const sample of this.#samples.splice(0)) this.#outbox.add(sample);
   }
 
   async #attempt() {
@@ -112,22 +88,21 @@ export class Question {
   }
 
   async #askNode() {
-    // Without the samples of an earlier load, the answer would be the viewer's own older position.
-    const ofTitle = [...this.#context.questions].filter((each) => each.#request.content === this.#request.content);
-    await ofTitle[ofTitle.indexOf(this) - 1]?.retry();
-
     const response = await this.#outbox.openSession(this.#request);
     const { status, body, wait_ms } = response;
     if (status === 201) {
       this.#first = response;
       this.#unreachable = body.unreachable ?? [];
+      // Only an address of the page ever gets the credential.
+      this.#silent = this.#context.regions.filter(({ name, url }) =>
+        name ? this.#unreachable.some(({ region }) => region === name) : url !== response.server,
+      );
       this.#handlers.onAnswer(response);
-      this.#releaseSamples();
       if (!this.#unreachable.length) this.close();
       return;
     }
-    const canGetCredential = typeof this.#context.credential === "function";
-    const maySucceedLater = isTransient(status) || (status === 401 && canGetCredential);
+    // The credential may be renewed, or a node may learn of its key.
+    const maySucceedLater = isTransient(status) || status === 401;
     this.#handlers.onFailure(response, maySucceedLater);
     // Back off even after a refusal. Otherwise, a call to `retry` during the request would repeat
     // it immediately.
@@ -136,11 +111,14 @@ export class Question {
   }
 
   async #askRegions() {
-    // Only an address of the page ever gets the credential.
-    const isSilent = ({ name }) => this.#unreachable.some(({ region }) => region === name);
-    const attempts = this.#context.regions.filter(isSilent).map(async (region) => {
+    const attempts = this.#silent.map(async (region) => {
       const response = await region.ask(this.#request, this.#first.headers);
-      if (response) this.#unreachable = this.#unreachable.filter((each) => each.region !== region.name);
+      if (!response) return null;
+      this.#silent = this.#silent.filter((each) => each !== region);
+      const lacks = (name) => response.body.unreachable?.some((each) => each.region === name);
+      this.#unreachable = this.#unreachable.filter((each) =>
+        region.name ? each.region !== region.name : lacks(each.region),
+      );
       return response;
     });
     // All together, because the erasure of a slow region may beat the position of a fast one.
@@ -156,7 +134,7 @@ export class Question {
       const body = { ...latest.body, unreachable: unreachable.length ? unreachable : undefined };
       this.#handlers.onAnswer({ ...latest, body, isFromRegion: true });
     }
-    const waits_ms = this.#context.regions.filter(isSilent).map((region) => region.wait_ms);
+    const waits_ms = this.#silent.map((region) => region.wait_ms);
     const wait_ms = Math.min(...waits_ms); // infinite if all have answered
     const age_ms = monotonicNow() - this.#first.start.monotonic_start_ms;
     if (age_ms + wait_ms < QUESTION_MS) this.#loop.schedule(wait_ms);

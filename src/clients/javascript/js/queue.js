@@ -1,6 +1,16 @@
 import { monotonicNow } from "./clock.js";
 import { SAVE_INTERVAL_MS } from "./database.js";
-import { UNPLAYED, counts, isEnd, isEngaged, isRestored, mayBeLastScene, sampleKey, timelineKey } from "./sample.js";
+import {
+  UNPLAYED,
+  counts,
+  isEnd,
+  isEngaged,
+  isGlance,
+  isRestored,
+  mayBeLastScene,
+  sampleKey,
+  timelineKey,
+} from "./sample.js";
 
 /** Maximum number of unsent samples. Playing needs only one, but each pause and seek adds one. */
 const QUEUE_MAX = 4_096;
@@ -24,7 +34,7 @@ const MARK_GRACE_MS = 30_000;
 const REWOUND_MS = 10_000;
 
 /**
- * Samples and commands that no node has accepted yet, in order. All except incognito ones are also
+ * Samples and commands that no node has accepted yet, in order. Unless they must not be recorded, they are also
  * in the database, as of the latest `save`. If there are more than `QUEUE_MAX`, the oldest are dropped.
  */
 export class Queue {
@@ -68,6 +78,7 @@ export class Queue {
   /** Adds the samples of earlier pages. */
   restore(stored) {
     const known = new Set(this.#samples.map(sampleKey));
+    for (const sample of this.#unsaved) known.add(sampleKey(sample));
     const older = stored.filter((sample) => !known.has(sampleKey(sample)));
     // The monotonic clock starts again with each page, so their readings mean nothing here.
     for (const sample of older) sample.monotonic_start_ms = null;
@@ -113,10 +124,13 @@ export class Queue {
     return samples.slice(-BEACON_MAX);
   }
 
-  /** The samples and commands of a title, except incognito ones. */
+  /** The samples and commands of a profile, except incognito ones. */
+  ofProfile(profile) {
+    return this.#samples.filter((sample) => sample.profile === profile && !sample.incognito);
+  }
+
   ofTitle(profile, content) {
-    const isOfTitle = (sample) => sample.profile === profile && sample.content === content;
-    return this.#samples.filter((sample) => isOfTitle(sample) && !sample.incognito);
+    return this.ofProfile(profile).filter((sample) => sample.content === content);
   }
 
   /**
@@ -196,7 +210,7 @@ export class Queue {
 
   #noteChanges(samples) {
     for (const sample of samples) {
-      if (!sample.incognito) this.#unsaved.add(sample);
+      if (!sample.incognito && !sample.isUnrecorded) this.#unsaved.add(sample);
     }
   }
 
@@ -212,11 +226,13 @@ function continues(sample, previous) {
   const isPlaying = sample.event === "playing" && previous.event === "playing";
   // Offline, several timelines have no token.
   const isSameTimeline = sample.token === previous.token && timelineKey(sample) === timelineKey(previous);
+  const isAsCertain = isGlance(previous) || !isGlance(sample);
   // If the player has fallen back to 0, only the previous sample has the viewer's place, or the end.
-  return isPlaying && isSameTimeline && sample.position_ms >= previous.position_ms;
+  return isPlaying && isSameTimeline && isAsCertain && sample.position_ms >= previous.position_ms;
 }
 
 /** Whether a node would store a sample, and prefer it to an earlier one. */
 function replaces(sample, earlier) {
-  return isEngaged(sample) && (counts(sample) || !earlier || !counts(earlier));
+  const carriesOn = !earlier || !counts(earlier) || earlier.position_ms <= sample.position_ms;
+  return isEngaged(sample) && (counts(sample) || carriesOn);
 }

@@ -4,14 +4,14 @@ import { REQUEST_TIMEOUT_MS, postOnce } from "./nodes.js";
 
 /** The address of a region. The device often still reaches a region that its nearest node cannot reach. */
 export class Region {
-  #url;
   #backoff = new Backoff(); // shared by all titles, so that a failing region is asked less often
   #isFailing = false;
   #due_ms = 0; // monotonic time before which it gets no request
 
-  constructor(name, url) {
+  /** A server may be in any region, and has no `name`. */
+  constructor(url, name) {
+    this.url = url;
     this.name = name;
-    this.#url = url;
   }
 
   /** The time until the region may be asked again. */
@@ -24,7 +24,7 @@ export class Region {
     if (this.wait_ms > 0) return null;
     // A failing region gets one request at a time.
     if (this.#isFailing) this.#due_ms = monotonicNow() + REQUEST_TIMEOUT_MS;
-    const response = await postOnce(this.#url, "/v1/sessions", { body: request, headers, field: "token" });
+    const response = await postOnce(this.url, "/v1/sessions", { body: request, headers, field: "token" });
     this.#isFailing = response.status !== 201 && response.status !== 410;
     if (this.#isFailing) {
       this.#due_ms = monotonicNow() + this.#backoff.next(response.retry_after_ms);

@@ -7,7 +7,7 @@
 //   timeline  session, token, monotonic_start_ms, wall_start_ms, last_server_time_ms (with a token, its anchor)
 //   moment    seq, elapsed_ms (since the timeline started), taken_at_ms (by the wall clock)
 //   player    position_ms, duration_ms, credits_ms, live, rate, event, played_ms, deliberate, state
-//   delivery  isRetry, hasDerivedToken
+//   delivery  isRetry, hasDerivedToken, isUnrecorded
 //
 // A *command*, such as a watched mark, waits in the same queue. It has the field `command` instead of
 // the player's fields.
@@ -22,6 +22,8 @@ export const ENGAGED_MS = 3_000;
 export const COMPLETED_SHARE = 0.95;
 /** An earlier position replaces no later one, unless the viewer seeked there. */
 export const COUNTS_FROM_MS = 90_000;
+/** A shorter viewing that the viewer did not choose must carry on from her place. */
+const GLANCE_MS = 600_000;
 /** A title with more than this time left is not completed. */
 const CREDITS_MAX_MS = 600_000;
 /** With less time left, even an uncertain end starts over. */
@@ -57,7 +59,10 @@ export const isRestored = (sample) => sample.monotonic_start_ms === null;
 /** Whether a node stores the position of a sample. */
 export const isEngaged = (sample) => sample.deliberate || sample.played_ms >= ENGAGED_MS;
 
-/** Whether the position of a stored sample replaces any earlier one. */
+/** Whether a sample loses at a node if it does not carry on from the viewer's place. */
+export const isGlance = (sample) => sample.deliberate === false && sample.played_ms < GLANCE_MS;
+
+/** Whether the position of a stored sample can replace any earlier one. */
 export const counts = (sample) => sample.deliberate || sample.position_ms >= COUNTS_FROM_MS || isEnd(sample);
 
 /** Whether a sample or a command replaces the resume point at a node. */

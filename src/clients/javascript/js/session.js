@@ -3,7 +3,7 @@ import { Emitter } from "./emitter.js";
 import { withWarning } from "./outbox.js";
 import { Playhead } from "./playhead.js";
 import { Question } from "./question.js";
-import { SAMPLE_INTERVAL_MS, UNPLAYED, timelineKey } from "./sample.js";
+import { COUNTS_FROM_MS, ENGAGED_MS, SAMPLE_INTERVAL_MS, UNPLAYED, isGlance, timelineKey } from "./sample.js";
 import { randomUuid } from "./uuid.js";
 
 /** Distance from a pause within which a player has not played. Nodes allow as much without a token. */
@@ -11,6 +11,8 @@ const PAUSE_DRIFT_MS = 1_000;
 
 /** A resume point this close to the film's place is not worth a seek. */
 const MOVE_MIN_MS = 1_000;
+/** A shorter seek after a pause only recaps, so another device may still have the viewer's place. */
+const NUDGE_MS = 60_000;
 /** A start before this position is a restart. Nodes take a seek there for a player that rewinds. */
 const RESTART_MAX_MS = 10_000;
 /** If this much time passes between two checks, apart from playing time, the device slept. */
@@ -36,6 +38,10 @@ export class Session extends Emitter {
   #timeline = null; // of the next sample
   #lastSample = null;
   #seq = 0;
+  #earlier_ms = 0; // playing time before the current viewing
+  #skipped_ms = 0; // a place that the page knew, and chose not to play from
+  #active_ms = wallNow(); // when the position last changed, or the session last asked
+  #asked_at_ms = 0; // where the film was at the latest question
   #sleepDetector = new SleepDetector();
   #checked_ms = monotonicNow(); // time of the last check for sleep
   #checked_played_ms = 0; // playing time at that check
@@ -57,7 +63,7 @@ export class Session extends Emitter {
     this.#options = options;
     this.#state = state;
     this.#request = { profile, content, device, series, incognito, row };
-    const handleEvent = (event) => this.#handleEvent(event);
+    const handleEvent = (event, from_ms) => this.#handleEvent(event, from_ms);
     this.#playhead = new Playhead(media, content, this.#options, handleEvent);
     this.#startAt(options.start_ms);
     // Last, so that no timer remains if the page's object is no player.
@@ -80,7 +86,7 @@ export class Session extends Emitter {
     if (text === this.#state || this.#isDetached) return;
     this.#state = text;
     this.#isStateSent = false;
-    if (this.#playhead.isPaused) this.#repeat(this.#lastSample?.event); // else the next sample has it
+    if (this.#playhead.isPaused) this.#sendState(); // else the next sample has it
   }
 
   /** The option `incognito`, if this session still follows that title. */
@@ -141,14 +147,18 @@ export class Session extends Emitter {
     this.#finish("stopped");
     this.#isDetached = true;
     clearInterval(this.#interval);
-    // Samples that wait still need the answer, which says whether they are from the right place.
-    if (!this.#question.pending) this.#question.close();
+    this.#question.close();
     this.#playhead.detach();
     this.#context.sessions.delete(this);
   }
 
   /** Seeks without counting it as the viewer's action. */
   seekTo(position_ms) {
+    this.#skipped_ms = Math.max(this.#skipped_ms, this.#playhead.place_ms);
+    this.#move(position_ms);
+  }
+
+  #move(position_ms) {
     // Until the film plays, there is nothing to report. So no event may repeat the old position.
     this.#lastSample = null;
     this.#playhead.seekTo(position_ms);
@@ -246,13 +256,49 @@ export class Session extends Emitter {
     return this.#timeline?.token === null && timelineKey(sample) === timelineKey(this.#timeline);
   }
 
-  #handleEvent(event) {
+  #handleEvent(event, from_ms) {
+    if (event === "seeked" && this.#isNudge(from_ms)) return this.#nudge(from_ms);
     if (event === "seeked" || event === "ended") this.#keepPosition();
     if (event === "continued") this.#ask("unpaused");
     else if (event === "failed") this.#finish("failed");
     else if (event === "seek-failed") this.#handleSeekFailure();
     else if (event === "other-source") this.#emitProblem(event, OTHER_SOURCE);
     else this.#sample(event);
+  }
+
+  /** Whether a seek is a short one, on a screen whose place another device may have overtaken. */
+  #isNudge(from_ms) {
+    const { isWaiting } = this.#question;
+    const { isPaused, position_ms } = this.#playhead;
+    const isShort = Math.abs(position_ms - (isWaiting ? this.#asked_at_ms : from_ms)) <= NUDGE_MS;
+    return isPaused && isShort && (isWaiting ? this.#asked_at_ms > 0 : wallNow() - this.#active_ms > ENGAGED_MS);
+  }
+
+  /** Dates a seek at the pause, so that it loses to any later progress, and asks for that. */
+  #nudge(from_ms) {
+    this.#playhead.deliberate = !this.#question.isWaiting;
+    this.#addAtRest({ ...this.#playhead.sample, event: "seeked" });
+    this.#ask("unpaused", from_ms);
+  }
+
+  /** Queues the page's text, although nothing has moved. */
+  #sendState() {
+    if (this.#lastSample) return this.#repeat(this.#lastSample.event);
+    if (this.#isStateSent || (this.#state ?? this.#storedState ?? "") === (this.#storedState ?? "")) return;
+    this.#addAtRest({ position_ms: this.#playhead.place_ms, event: "paused" });
+    this.#lastSample = null; // the player has not been there yet
+  }
+
+  /** Queues a sample with the time of the last one, or else of the timeline's start. */
+  #addAtRest(fields) {
+    const times = this.#lastSample ?? (this.#timeline && { ...this.#request, ...this.#timeline, elapsed_ms: 0 });
+    if (times) this.#add({ ...times, ...fields });
+  }
+
+  /** Makes what follows a glance, which cannot replace what another device has played meanwhile. */
+  #beginViewing() {
+    this.#earlier_ms = Math.max(0, this.#playhead.played_ms - ENGAGED_MS);
+    this.#playhead.deliberate = false;
   }
 
   /** The viewer wants to stay here, so no answer may move the film. */
@@ -282,7 +328,7 @@ export class Session extends Emitter {
     const hasSlept = this.#sleepDetector.hasSlept();
     if (!hasSlept && !wasSuspended) return;
     // What played while no script could run keeps the time of the last sample. It then cannot overwrite what
-    // another device has played since, and need not wait for the answer.
+    // another device has played since.
     if (played_ms > 0 && this.#hasMoved()) this.#repeat("playing", this.#playhead.sample);
     // The old timeline has missed the sleep, and would timestamp the next samples too early.
     if (hasSlept && this.#timeline) this.#continueOffline(this.#outbox.createTimeline());
@@ -290,16 +336,19 @@ export class Session extends Emitter {
   }
 
   /** Asks for the resume point, because another device may have played. */
-  #ask(cause) {
+  #ask(cause, place_ms = this.#playhead.place_ms) {
+    this.#active_ms = wallNow();
     if (this.#question?.isWaiting) return this.#question.retry();
     this.#question?.close();
+    if (cause !== "renewed" && this.#lastSample && !isGlance(this.#lastSample)) this.#beginViewing();
     // `place_ms` is where the answers so far have put the film. `home_ms` is its place without any.
-    const home_ms = cause === "start" ? 0 : this.#playhead.place_ms;
+    const home_ms = cause === "start" ? 0 : place_ms;
+    this.#asked_at_ms = home_ms;
     const asked = { cause, home_ms, place_ms: cause === "start" ? null : home_ms, seq: this.#seq };
     asked.question = new Question(this.#context, this.#outbox, this.#request, {
       onAnswer: (response) => this.#handleAnswer(asked, response),
       onFailure: (response, maySucceedLater) => this.#handleFailure(asked, response, maySucceedLater),
-      onSlow: () => this.#offerLocalPosition(asked),
+      onSlow: () => this.#startOffline(asked),
       onRegions: (unreachable) => this.#emit("fallback", { unreachable }),
     });
     this.#question = asked.question;
@@ -328,7 +377,7 @@ export class Session extends Emitter {
       this.#version = body.version;
       this.#storedState = point.state;
       // Also if the viewer has chosen another position.
-      if (this.#state === undefined && point.state) this.#outbox.rememberState(this.#request, point.state);
+      if (this.#state === undefined && point.state) this.#outbox.positions.remember(this.#request, undefined, point.state);
     }
     // The position of this player would only move it back.
     const isNews = isLater && asked.question.isOpen && !this.#ids.has(point.session);
@@ -336,7 +385,9 @@ export class Session extends Emitter {
     const hasPosition = point.position_ms !== null;
     const target_ms = hasPosition ? point.resume_position_ms : asked.home_ms;
     const isElsewhere = isNews && Math.abs(target_ms - (asked.place_ms ?? 0)) > MOVE_MIN_MS;
-    if (isElsewhere) asked.question.dropSamples();
+    if (isElsewhere) asked.question.noteMove();
+    // The samples that are still unsent have left the wrong place on the device.
+    if (isElsewhere && this.#seq > asked.seq) this.#outbox.positions.remember(this.#request, target_ms, point.state);
     if (isNews) asked.known_ms = 0;
     // If another region's answer is later than the first and has no position, the viewer has erased the title.
     if (isNews) this.#learn(point, isFromRegion ? {} : body);
@@ -350,7 +401,7 @@ export class Session extends Emitter {
     if (isNews || needsSession) this.#startSession(body, start);
     // Pages also restore the `state` of a first resume point at 0.
     if (isElsewhere || (isNews && hasPosition && asked.place_ms === null)) {
-      // Samples do not wait for another region. After a pause, none would follow the wrong ones.
+      // The nearest node knows no better. After a pause, no sample would tell it.
       this.#owesSample = Boolean(isFromRegion) && this.#seq > asked.seq;
       const cause = isFromRegion ? "fallback" : asked.cause;
       this.#offerResume(asked, withWarning({ ...point, resume_position_ms: target_ms, cause }, body));
@@ -364,11 +415,15 @@ export class Session extends Emitter {
   }
 
   #handleFailure(asked, { status, body }, maySucceedLater) {
-    if (status === 410) this.#learn(UNPLAYED, {});
     if (this.#isDetached) return;
     this.#context.emit("problem", { kind: "no-session", status, detail: body?.detail });
     if (status === 410) this.#timeline = null; // the profile is closed: nothing more to report
     if (!maySucceedLater) this.#firstTimeline = null;
+    this.#startOffline(asked);
+  }
+
+  /** Begins to take samples, although no node has answered. */
+  #startOffline(asked) {
     if (this.#timeline || !this.#firstTimeline) return;
     this.#continueOffline(this.#firstTimeline);
     this.#offerLocalPosition(asked);
@@ -392,7 +447,11 @@ export class Session extends Emitter {
     const isElsewhere = Math.abs(position_ms - (asked.place_ms ?? 0)) > MOVE_MIN_MS;
     asked.place_ms = position_ms;
     const isAllowed = this.#emit("resume", point) && this.#options.resume !== false;
-    if (isAllowed && isElsewhere) this.seekTo(position_ms);
+    this.#asked_at_ms = position_ms;
+    this.#skipped_ms = isAllowed ? 0 : position_ms;
+    if (!isAllowed || !isElsewhere) return;
+    this.#beginViewing();
+    this.#move(position_ms);
   }
 
   /** Continues in the session of an answer, whose request was sent at `start`. */
@@ -444,7 +503,7 @@ export class Session extends Emitter {
   #finish(event) {
     // No node answered in time, but the viewer watched enough for a session.
     if (!this.#timeline && this.#firstTimeline && this.#playhead.isEngaged) this.#continueOffline(this.#firstTimeline);
-    else if (!this.#lastSample && !this.#owesSample) return; // the position never changed: nothing to report
+    else if (!this.#lastSample && !this.#owesSample) return this.#sendState(); // the position never changed
     if (this.#playhead.isLoaded) this.#sample(event);
     else this.#repeat(event);
   }
@@ -462,6 +521,7 @@ export class Session extends Emitter {
     const times = { ...this.#timeline, elapsed_ms: this.#elapsed_ms };
     if (event === "playing") event = this.#startEvent ?? event;
     this.#startEvent = null;
+    this.#active_ms = wallNow();
     this.#add({ ...this.#request, ...times, ...this.#playhead.sample, event });
   }
 
@@ -476,6 +536,8 @@ export class Session extends Emitter {
   #add(sample, isRepeated) {
     if (sample.incognito && !sample.token) return; // a token requested later would not be incognito
     const { played_ms, deliberate } = this.#playhead;
+    // The page has left a place on purpose, so the nodes must not take this for a glance that missed it.
+    const isSkipping = sample.position_ms + COUNTS_FROM_MS < this.#skipped_ms;
     // Nodes keep the state of a session, so only the first sample after a change carries it.
     const state = this.#isStateSent ? undefined : this.#state;
     this.#isStateSent = true;
@@ -489,13 +551,14 @@ export class Session extends Emitter {
       credits_ms: this.#options.credits_ms ?? sample.credits_ms,
       updatedSeries: this.#updatedSeries,
       seq: this.#seq,
-      played_ms: Math.round(played_ms),
-      deliberate,
+      played_ms: Math.round(played_ms - this.#earlier_ms),
+      deliberate: deliberate || (isSkipping ? undefined : false),
       state,
       taken_at_ms: wallNow(),
     };
     this.#outbox.rememberSample(this.#lastSample, isRepeated ? state : this.#state, isRepeated);
-    this.#question.addSample(this.#lastSample);
+    this.#question.notePlayed(played_ms);
+    this.#outbox.add(this.#lastSample);
   }
 
   /** Returns `false` if the page prevented the default action. */
