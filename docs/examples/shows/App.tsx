@@ -1,14 +1,17 @@
 import { useEffect, useState } from "react";
 import { Playmark } from "playmark";
-import { Player, type Playback } from "./Player";
+import { Player } from "./Player";
 import { Row } from "./Row";
 import { ShowPage } from "./ShowPage";
 import { shows } from "./catalogue";
+import { usePlayback } from "./usePlayback";
 
 const PROFILES = ["ada", "ben"];
 
 export function App() {
-  const [profile, setProfile] = useState("ada");
+  const [profile, setProfile] = useState(() => localStorage.getItem("profile") ?? "ada");
+  // After a reload, the next viewing must not go into another profile's history.
+  useEffect(() => localStorage.setItem("profile", profile), [profile]);
   return (
     <>
       <header>
@@ -30,14 +33,15 @@ export function App() {
 function Screen({ profile }: { profile: string }) {
   const playmark = useProfile(profile);
   const [show, setShow] = useState(shows[0]);
-  const [playback, setPlayback] = useState<Playback>();
-  // Counts the viewer's marks. Each one makes the row and the show's page read again.
+  const [playback, play] = usePlayback();
+  // Counts the viewer's marks and dismissals. Each one makes the row and the show's page read again.
   const [marks, setMarks] = useState(0);
+  const onMark = () => setMarks(marks + 1);
   if (!playmark) return null;
-  if (playback) return <Player playmark={playmark} playback={playback} onPlay={setPlayback} />;
+  if (playback) return <Player playmark={playmark} playback={playback} onPlay={play} />;
   return (
     <main>
-      <Row playmark={playmark} marks={marks} onPlay={setPlayback} />
+      <Row playmark={playmark} marks={marks} onMark={onMark} onPlay={play} />
       <nav aria-label="Shows" className="tabs">
         {shows.map((each) => (
           <button key={each.id} aria-pressed={each === show} onClick={() => setShow(each)}>
@@ -45,14 +49,7 @@ function Screen({ profile }: { profile: string }) {
           </button>
         ))}
       </nav>
-      <ShowPage
-        key={show.id}
-        playmark={playmark}
-        show={show}
-        marks={marks}
-        onMark={() => setMarks(marks + 1)}
-        onPlay={setPlayback}
-      />
+      <ShowPage key={show.id} playmark={playmark} show={show} marks={marks} onMark={onMark} onPlay={play} />
     </main>
   );
 }

@@ -1,7 +1,10 @@
-import { useEffect, useState } from "react";
+import { useEffect, useRef, useState } from "react";
 import type { Playmark } from "playmark";
 import { usePlaymark } from "playmark/react";
 import { filmUrl, findEpisode, label, languages, subtitlesUrl, type Episode } from "./catalogue";
+
+/** A second press within this time is a double click, which must not skip an unseen episode. */
+const DOUBLE_CLICK_MS = 1_000;
 
 export interface Playback {
   episode: Episode;
@@ -32,8 +35,11 @@ export function Player({ playmark, playback: { episode, start_ms, state }, onPla
   // Without a choice so far, use the one that is stored with the episode.
   useEffect(() => session?.addEventListener("opened", () => setSubtitles(session.state)), [session]);
   const next = findEpisode(episode.next);
+  const skippedAt = useRef(-Infinity);
 
   function skipTo(following: Episode) {
+    if (performance.now() - skippedAt.current < DOUBLE_CLICK_MS) return;
+    skippedAt.current = performance.now();
     // Without the mark, this would look like a break, and the episode would stay unfinished.
     playmark.markWatched(episode.id);
     onPlay({ episode: following });

@@ -1,4 +1,4 @@
-import type { Playmark } from "playmark";
+import type { Playmark, Title } from "playmark";
 import { Picture } from "./Picture";
 import type { Playback } from "./Player";
 import { findEpisode, label } from "./catalogue";
@@ -7,18 +7,28 @@ import { useRead } from "./useRead";
 interface Props {
   playmark: Playmark;
   marks: number;
+  onMark: () => void;
   onPlay: (playback: Playback) => void;
 }
 
+/** Without a node, the list has only what this device has yet to send. */
+const isFromNode = (items: Title[]) => !items.some((item) => item.local);
+
 /** Continue watching, with one card for each show. */
-export function Row({ playmark, marks, onPlay }: Props) {
-  const items = useRead(() => playmark.continueWatching(), [playmark, marks]);
-  if (items === "loading") return <section id="row" aria-busy />;
+export function Row({ playmark, marks, onMark, onPlay }: Props) {
+  const { value: items, status } = useRead(() => playmark.continueWatching(), [playmark, marks], isFromNode);
+  if (status === "loading") return <section id="row" aria-busy />;
+
+  function remove(content: string) {
+    playmark.dismiss(content);
+    onMark();
+  }
+
   return (
     <section id="row">
       <h2>Continue watching</h2>
-      {items === undefined && <p>Your list cannot be loaded at the moment.</p>}
-      {items?.length === 0 && <p>Episodes appear here once you have watched 90 seconds.</p>}
+      {status === "failing" && <p role="status">Your list may be incomplete. Trying again.</p>}
+      {status === "ready" && !items?.length && <p>Episodes appear here once you have watched 90 seconds.</p>}
       <ul className="cards">
         {items?.map((item) => {
           const episode = findEpisode(item.content);
@@ -31,6 +41,9 @@ export function Row({ playmark, marks, onPlay }: Props) {
                 <span>
                   {label(episode)} · {episode.name}
                 </span>
+              </button>
+              <button className="check" aria-label={`Remove ${episode.show.name}`} onClick={() => remove(episode.id)}>
+                ✕
               </button>
             </li>
           );

@@ -15,9 +15,9 @@ interface Props {
 
 /** A season with its check marks, and the button that goes on with the show. */
 export function ShowPage({ playmark, show, marks, onMark, onPlay }: Props) {
-  const progress = useRead(() => playmark.series(show.id), [playmark, show, marks]);
+  const { value: progress, status } = useRead(() => playmark.series(show.id), [playmark, show, marks]);
   const [chosenSeason, setSeason] = useState<number>();
-  if (progress === "loading") return <section id="show" aria-busy />;
+  if (status === "loading") return <section id="show" aria-busy />;
 
   const all = episodes.filter((episode) => episode.show === show);
   const upNext = findEpisode(progress?.up_next?.content);
@@ -35,13 +35,16 @@ export function ShowPage({ playmark, show, marks, onMark, onPlay }: Props) {
   return (
     <section id="show">
       <div className="bar">
-        <button className="primary" onClick={() => onPlay({ episode: suggested, state })}>
-          {isBegun ? "Resume" : "Play"} {label(suggested)}
-        </button>
+        {/* Without the progress, it would offer the first episode to a viewer of any season. */}
+        {progress && (
+          <button className="primary" onClick={() => onPlay({ episode: suggested, state })}>
+            {isBegun ? "Resume" : "Play"} {label(suggested)}
+          </button>
+        )}
         {isBegun && (
           <button onClick={() => onPlay({ episode: suggested, start_ms: 0, state })}>From the beginning</button>
         )}
-        {!progress && <p>Your progress cannot be loaded at the moment.</p>}
+        {status === "failing" && <p role="status">Your progress cannot be loaded. Trying again.</p>}
         <nav aria-label="Seasons">
           {show.seasons.map((_, index) => (
             <button key={index} aria-pressed={index + 1 === season} onClick={() => setSeason(index + 1)}>
@@ -67,6 +70,7 @@ export function ShowPage({ playmark, show, marks, onMark, onPlay }: Props) {
                   className="check"
                   aria-label={`${episode.name} is watched`}
                   aria-pressed={watched}
+                  hidden={!progress}
                   onClick={() => mark(episode, !watched)}
                 >
                   ✓

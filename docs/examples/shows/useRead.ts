@@ -1,15 +1,37 @@
 import { useEffect, useState, type DependencyList } from "react";
 
-/** Reads when a dependency changes. Until the answer arrives, the previous one stays. */
-export function useRead<T>(read: () => Promise<T>, dependencies: DependencyList): T | "loading" {
-  const [result, setResult] = useState<T | "loading">("loading");
+/** Time after which an answer is overdue, and after which an incomplete one is read again. */
+const PATIENCE_MS = 2_000;
+
+/**
+ * Reads when a dependency changes, and again until an answer is complete. The last complete one stays meanwhile.
+ * `status` is `failing` while the value may be missing or out of date.
+ */
+export function useRead<T>(
+  read: () => Promise<T | undefined>,
+  dependencies: DependencyList,
+  isComplete: (value: T) => boolean = () => true,
+) {
+  const [value, setValue] = useState<T>();
+  const [status, setStatus] = useState<"loading" | "ready" | "failing">("loading");
   useEffect(() => {
     // A slow answer must not replace that of a later read.
     let isLatest = true;
-    read().then((value) => isLatest && setResult(value));
+    let timer = setTimeout(() => setStatus("failing"), PATIENCE_MS);
+    async function attempt() {
+      const answer = await read();
+      if (!isLatest) return;
+      clearTimeout(timer);
+      const isReady = answer !== undefined && isComplete(answer);
+      setValue((previous) => (isReady ? answer : (previous ?? answer)));
+      setStatus(isReady ? "ready" : "failing");
+      if (!isReady) timer = setTimeout(attempt, PATIENCE_MS);
+    }
+    attempt();
     return () => {
       isLatest = false;
+      clearTimeout(timer);
     };
   }, dependencies);
-  return result;
+  return { value, status };
 }

@@ -12,7 +12,7 @@ use axum::{
 use harness::{Browser, title_path};
 use serde_json::{Value, json};
 
-use super::TestPlayer;
+use super::{TestPlayer, test_site::ProxyMode};
 
 /// The ids of the row's cards, once it has loaded.
 const ROW: &str = "document.querySelector('#row h2') && \
@@ -87,6 +87,37 @@ async fn viewer_clicks_through_the_app() {
     click(browser, "Ada").await;
     expect(browser, "document.querySelector('#row progress')?.position", json!(0.75)).await;
     assert_eq!(browser.console_errors().await, Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn app_survives_a_reload_a_double_click_and_an_outage() {
+    let TestPlayer { browser, site, node, .. } = &TestPlayer::start().await;
+    for episode in ["north/s2e1", "dunes/s1e1"] {
+        let stored = json!({"position_ms": 30_000, "duration_ms": 120_000, "series": episode[..5]});
+        assert!(node.put(&title_path("resume-points", "ben", episode), &stored).await.status().is_success());
+    }
+    browser.send_devtools_command("Page.addScriptToEvaluateOnNewDocument", json!({"source": OBSERVER})).await;
+    let page = format!("http://{}/shows/index.html", site.address);
+    browser.open(&page).await;
+    click(browser, "Ben").await;
+    click(browser, "Remove Red Dunes").await;
+    expect(browser, ROW, json!(["north/s2e1"])).await;
+
+    // The second click follows as soon as React has drawn the next episode.
+    click(browser, "Resume S2 E1").await;
+    wait_for_film(browser, "north/s2e1", 30).await;
+    let press = "document.querySelector('#player .primary').click()";
+    browser.run(&format!("{press}; queueMicrotask(() => arguments[0]({press}))")).await;
+    browser.back().await;
+    expect(browser, ROW, json!(["north/s2e2"])).await;
+
+    site.set_mode(ProxyMode::DropRequests);
+    browser.open(&page).await;
+    expect(browser, "document.querySelectorAll('[role=status]').length", json!(2)).await;
+    assert_eq!(browser.evaluate("document.querySelector('#show .primary') === null").await, true);
+    site.set_mode(ProxyMode::Forward);
+    expect(browser, ROW, json!(["north/s2e2"])).await;
+    expect(browser, CHECKED, json!(["north/s2e1"])).await;
 }
 
 /// Waits until an expression has this value.
