@@ -105,9 +105,9 @@ class Card {
   }
 
   // Judges an answer by its distance in seconds from where the viewer stopped.
-  compare(difference_s, { isConnected, hasWarning }) {
+  compare(difference_s, { isConnected, hasWarning, isOver }) {
     const seconds = Math.abs(difference_s);
-    if (seconds <= TOLERANCE_S) return { level: "good", text: "✓ where you stopped" };
+    if (seconds <= TOLERANCE_S) return { level: "good", text: isOver ? "✓ starts over" : "✓ where you stopped" };
     if (this.rule === "playmark") {
       if (hasWarning) return { level: "warn", text: `${seconds} s behind, with warning` };
       // A node needs some seconds to notice a partition.

@@ -73,12 +73,13 @@ export class Player {
     const options = { profile, device: this.name, servers: urls, regions, database: `console-${this.name}` };
     const playmark = new Playmark(options);
     this.playmark = playmark;
-    // The last report of the previous profile may arrive later.
+    // The last report of the previous profile may arrive later, or be sent by the new one's SDK.
+    const connected_ms = Date.now();
     playmark.addEventListener("sent", ({ detail }) => {
       if (playmark !== this.playmark) return;
       if (this.isUnreachable) this.showStatus("reconnected");
       this.isUnreachable = false;
-      this.onReports(this, detail.samples);
+      this.onReports(this, detail.samples.filter((sample) => sample.taken_at_ms > connected_ms));
     });
     playmark.addEventListener("problem", ({ detail: { kind } }) => {
       this.isUnreachable = kind === "unreachable" || kind === "no-session";

@@ -21,6 +21,8 @@ const ACTIVE_MS = 15_000;
 const REPLICATION_MS = 300;
 // Time for which the answers to a player that resumes stay visible.
 const HOLD_MS = 6_000;
+// Share of its length from which the film is over, and starts again. The simpler rules get this for free.
+const COMPLETED_SHARE = 0.95;
 
 export class Stage {
   // `run` runs a command of the local cluster. `onProfile` gets the name of each new profile.
@@ -63,7 +65,21 @@ export class Stage {
     setText(this.linkButton, this.isConnected ? "Partition regions" : "Heal the link");
     if (wasConnected !== this.isConnected) this.handleLinkChange(wasConnected === undefined);
     else if (wasIsolated !== this.isIsolated) this.handlePlayersChange();
+    this.story.update();
     this.refresh();
+  }
+
+  // The nodes of the two regions on the stage.
+  get nodes() {
+    return this.overview.nodes.filter((node) => this.places.some(({ region }) => region === node.region));
+  }
+
+  get stoppedNodes() {
+    return this.nodes.filter(({ state }) => state === "down" || state === "paused");
+  }
+
+  get isReady() {
+    return this.nodes.every(({ health }) => health?.is_ready);
   }
 
   // Starts again with a new viewer.
@@ -92,6 +108,8 @@ export class Stage {
   // Plays on one device, and pauses the other.
   async play(player) {
     await this.other(player).finishReport();
+    // A second viewing would count only from 90 s, so another viewer takes over.
+    if (this.stop?.isOver) this.reset();
     this.answers.hold(0);
     this.hideFallbackRead();
     this.current = player;
@@ -141,12 +159,15 @@ export class Stage {
     return player === this.phone ? this.television : this.phone;
   }
 
-  handleReports(player, samples) {
+  handleReports(player, reported) {
+    const isOver = (sample) => sample.position_ms >= COMPLETED_SHARE * player.video.duration * 1_000;
+    const samples = reported.map((sample) => (isOver(sample) ? { ...sample, position_ms: 0, isOver: true } : sample));
     this.answers.accept(player.region, player.name, samples);
-    // A late report of a closed film, or a glance at it, is not where the viewer stopped.
+    // A late report of a closed film, or a second of it, is not where the viewer stopped.
     const isWatched = (sample) => sample.session === player.session?.id && isEngaged(sample);
     const report = player === this.current && samples.findLast(isWatched);
-    if (report) this.stop = { player, position_ms: report.position_ms };
+    if (report) this.stop = { player, ...report };
+    if (report?.event === "ended") this.hint("The film is over, so it would start again at 0:00.");
     this.world.showReport(player === this.phone);
     this.keepActive();
     setTimeout(() => this.refresh(), REPLICATION_MS);
@@ -200,10 +221,13 @@ export class Stage {
     const { position_ms, hasWarning } = await this.predictFallbackRead(first);
     if (stop.player !== this.stop?.player || profile !== this.profile) return;
     this.isPartitionNoticed = Boolean(first.unreachable);
+    // She has only glanced at an old position, so her place is still the one from before.
+    const isGlance = (each) => each.session === stop.session && each.position_ms === stop.position_ms;
+    if (stop.deliberate === false && first.alternatives.some(isGlance)) stop.position_ms = position_ms;
     this.replicate();
     let question = `Where the ${next.label} would resume now, compared with two simpler rules:`;
     if (this.isPartitionNoticed && !hasWarning) question = `Where the ${next.label} would resume now. All three make a fallback read:`;
-    const network = { isConnected: this.isConnected, hasWarning };
+    const network = { isConnected: this.isConnected, hasWarning, isOver: this.stop.isOver };
     this.answers.show(question, this.askedRegions(next, this.isPartitionNoticed), position_ms, this.stop.position_ms, network);
     // The answers for a paused film are final, unless there is another report.
     const isFinal = !stop.player.isPlaying && !this.isPartitionNoticed && !this.answers.isHeld && this.answers.isRight;
@@ -225,7 +249,7 @@ export class Stage {
     for (const answer of answers) {
       if (answer && answer.version > latest.version) latest = answer;
     }
-    return { position_ms: latest.position_ms ?? 0, hasWarning: answers.includes(null) };
+    return { position_ms: latest.resume_position_ms, hasWarning: answers.includes(null) };
   }
 
   // The resume point in a region, or `null` if no node responds.

@@ -7,15 +7,13 @@ const POLL_INTERVAL_MS = 100;
 const PARTITION_AT_MS = 4_500;
 // Time for which the viewer then watches on each device.
 const WATCH_MS = 7_000;
-// What the viewer does to stop the story.
-const TOUCHES = ["pointerdown", "keydown", "wheel", "touchstart"];
-// Screen readers use these keys to read on, or to fall silent.
-const MODIFIERS = ["Alt", "Control", "Meta", "Shift"];
+// Using any of these stops the story. Scrolling and reading do not.
+const CONTROLS = "button, [role=button]";
 
 export class Story {
   constructor(stage, button) {
     [this.stage, this.button, this.controller] = [stage, button, null];
-    button.addEventListener("click", () => (this.isPlaying ? this.stop() : this.start()));
+    button.addEventListener("click", () => (this.isPlaying ? this.interrupt() : this.start()));
   }
 
   get isPlaying() {
@@ -25,10 +23,11 @@ export class Story {
   async start() {
     this.controller = new AbortController();
     const { signal } = this.controller;
-    for (const name of TOUCHES) {
-      const stop = (event) => { if (!MODIFIERS.includes(event.key) && !this.isPress(event)) this.stop(); };
-      document.addEventListener(name, stop, { signal, capture: true, passive: true });
-    }
+    const handleClick = ({ target }) => {
+      if (target.closest(CONTROLS) && !this.button.contains(target)) this.interrupt();
+    };
+    document.addEventListener("click", handleClick, { signal, capture: true });
+    document.addEventListener("keydown", ({ key }) => key === "Escape" && this.interrupt(), { signal });
     this.showState("Stop the demo");
     try {
       await this.play(signal);
@@ -38,16 +37,26 @@ export class Story {
     }
   }
 
-  // Stops the story. The players and the link stay as they are.
+  // Ends the story if a node of its regions has stopped, because it would wait for ever.
+  update() {
+    const [node] = this.stage.stoppedNodes;
+    if (node && this.needsNodes) this.interrupt(`The demo has stopped, because ${node.name} is ${node.state}.`);
+  }
+
+  // Stops the story before its end, and heals what it has broken. The players stay as they are.
+  interrupt(reason = "The demo has stopped.") {
+    const { stage } = this;
+    const isBroken = !stage.isConnected || stage.isIsolated;
+    this.stop();
+    if (isBroken) stage.setLink(true);
+    stage.say(isBroken ? `${reason} Its partition is being healed.` : reason);
+  }
+
   stop() {
     this.controller?.abort();
     this.controller = null;
+    this.needsNodes = false;
     this.showState("Watch the demo (45 s)");
-  }
-
-  // Whether an event presses the button, which then stops the story itself.
-  isPress({ target, key = "Enter" }) {
-    return this.button.contains(target) && ["Enter", " "].includes(key);
   }
 
   showState(text) {
@@ -58,6 +67,12 @@ export class Story {
   async play(signal) {
     const { stage } = this;
     const { phone, television } = stage;
+    for (const { name } of stage.stoppedNodes) {
+      stage.say(`Starting ${name} first …`);
+      stage.run({ start: { name } }, `start ${name}`);
+    }
+    await until(() => stage.isReady, signal);
+    this.needsNodes = true;
     if (!stage.isConnected || stage.isIsolated) await setLink(stage, true, signal);
     await until(() => !stage.isIsolated, signal);
     stage.reset();

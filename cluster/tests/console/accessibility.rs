@@ -8,7 +8,7 @@ use crate::{
 };
 
 /// Roles and names of everything that gets the focus, in this order.
-const FOCUS_ORDER: [&str; 18] = [
+const FOCUS_ORDER: [&str; 19] = [
     "link Skip to operations",
     "link Operations",
     "button Switch to dark",
@@ -18,6 +18,7 @@ const FOCUS_ORDER: [&str; 18] = [
     "button Block players",
     "button Play on the TV",
     "textbox Profile",
+    "textbox Title",
     "button Inspect",
     "region Table of nodes",
     "button eu and us: up; press to partition",

@@ -53,6 +53,10 @@ async fn warns_while_an_answer_names_an_unreachable_region() {
     test.save_screenshot("inspector-warning").await;
     assert_eq!(accessibility_violations(&test.browser).await, json!([]), "with a warning");
 
+    submit(&test.browser, "#inspect-profile", "bob").await;
+    test.wait_for_text("#inspector", "Cannot reach eu").await;
+    submit(&test.browser, "#inspect-profile", "ada").await;
+
     test.tool.run_successfully(&["heal"]).await;
     test.wait_for_text("[data-replica=us-1]:not([data-level])", "41:07").await;
     test.tool.stop().await;
@@ -83,6 +87,44 @@ async fn a_key_that_may_not_read_profiles_gets_the_reason_and_no_empty_list() {
     browser.wait_until("document.querySelector('#inspector .warn')?.textContent.includes('scope')").await;
     let text = browser.evaluate("document.querySelector('#inspector').textContent").await.to_string();
     assert!(!text.contains("No titles"), "{text}");
+
+    for (key, reason) in [("wrong", "not accepted"), ("“key”", "contains “")] {
+        submit(&browser, "#credential", key).await;
+        wait_for_text(&browser, "#detail", reason).await;
+    }
+}
+
+#[tokio::test]
+async fn finds_any_title_and_explains_commands() {
+    let (_home, node) = Node::start_in_temp_dir().await;
+    node.store_position("a/../b", 754_000).await;
+    for number in 0..20 {
+        node.store_position(&number.to_string(), 2_467_000).await;
+    }
+    node.put("/v1/profiles/ada/watched/0", &json!({"watched": true})).await;
+    node.put("/v1/profiles/ada/dismissed/1", &json!({"dismissed": true})).await;
+    node.store_position("b", 2_467_000).await;
+    node.delete("/v1/profiles/ada/titles/b").await;
+    let browser = Browser::start().await;
+    browser.open(&format!("http://{}/", node.admin_address)).await;
+    browser.wait_until("!document.querySelector('#inspector-section').hidden").await;
+    submit(&browser, "#inspect-profile", "ada").await;
+    wait_for_text(&browser, "#inspector", "the newest 20").await;
+    for (title, text) in
+        [("a/../b", "12:34"), ("0", "Marked as watched"), ("1", "Removed from"), ("b", "Erased")]
+    {
+        submit(&browser, "#inspect-title", title).await;
+        wait_for_text(&browser, ".replica", text).await;
+    }
+
+    node.kill().await;
+    wait_for_text(&browser, "#nodes tbody", "unknown").await;
+}
+
+async fn wait_for_text(browser: &Browser, selector: &str, text: &str) {
+    browser
+        .wait_until(&format!("document.querySelector('{selector}')?.textContent.includes('{text}')"))
+        .await;
 }
 
 /// Enters a text into a field, and submits its form.

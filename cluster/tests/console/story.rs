@@ -7,7 +7,7 @@ use std::{fs, path::Path};
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::{console_test::ConsoleTest, tour::three_regions};
+use crate::{console_test::ConsoleTest, partition::TWO_REGIONS, tour::three_regions};
 
 /// Reports are up to a second old, and a loaded machine pauses late.
 const TOLERANCE: f64 = 2.5;
@@ -91,13 +91,40 @@ async fn the_story_shows_the_fallback_read_the_warning_and_the_convergence() {
         save_recording(&test, video.as_ref()).await;
     }
 
-    // A touch stops the story.
+    assert_eq!(test.browser.console_errors().await, Vec::<String>::new());
+    test.tool.stop().await;
+}
+
+#[tokio::test]
+async fn the_story_starts_a_killed_node_survives_scrolling_and_heals_when_it_is_stopped() {
+    let test = ConsoleTest::start(("two-regions", TWO_REGIONS), &[]).await;
+    test.tool.run_successfully(&["kill", "eu"]).await;
+    test.wait_for_text("#answer", "is down").await;
     test.click("#story").await;
+    test.wait_for_text("#link", "Heal").await;
+    test.browser
+        .evaluate("void document.body.dispatchEvent(new WheelEvent('wheel', { bubbles: true }))")
+        .await;
     test.wait_for_text("#story", "Stop").await;
-    test.wait_for_position("phone", 0.5).await;
-    let touch = "void document.body.dispatchEvent(new PointerEvent('pointerdown', { bubbles: true }))";
-    test.browser.evaluate(touch).await;
-    test.wait_for_text("#story", "Watch").await;
+    test.click("#story").await;
+    test.wait_for_text("#caption", "The demo has stopped").await;
+    test.wait_for_text("#link", "Partition").await;
+    test.tool.stop().await;
+}
+
+#[tokio::test]
+async fn the_cards_follow_a_seek_and_the_end_of_the_film() {
+    let test = ConsoleTest::start(("two-regions", TWO_REGIONS), &[]).await;
+    test.resume("phone").await;
+    test.click("[data-device=phone] [aria-label='10 seconds forward']").await;
+    test.wait_for_position("phone", 11.0).await;
+    let resumed_s = test.resume("television").await;
+    test.wait_for_position("television", resumed_s + 2.0 * TOLERANCE).await;
+    assert!(test.resume("phone").await > resumed_s + TOLERANCE);
+
+    let video = "document.querySelector('[data-device=phone] video:last-child')";
+    test.browser.evaluate(&format!("void ({video}.currentTime = {video}.duration - 1)")).await;
+    test.wait_for_text("[data-rule=playmark][data-level=good]", "starts over").await;
     assert_eq!(test.browser.console_errors().await, Vec::<String>::new());
     test.tool.stop().await;
 }

@@ -20,7 +20,7 @@ pub enum CloseReason {
     #[error("closed by this node: {0}")]
     ClosedLocally(String),
     /// Timeout: the peer has died, or the path is partitioned in at least one direction.
-    #[error("no response for {0:?}")]
+    #[error("no response before the timeout")]
     TimedOut(Duration),
     /// The peer had lost this connection and opened another one.
     #[error("the peer reconnected")]

@@ -8,9 +8,13 @@ const REQUEST_TIMEOUT_MS = 4_000;
 const POLL_INTERVAL_MS = 1_000;
 
 export class Inspector {
-  constructor(form, input, parent) {
+  constructor(form, profileInput, titleInput, parent) {
     [this.parent, this.nodes] = [parent, []];
-    form.addEventListener("submit", (event) => { event.preventDefault(); this.showTitles(input.value); });
+    form.addEventListener("submit", (event) => {
+      event.preventDefault();
+      if (titleInput.value) this.showTitle(profileInput.value, titleInput.value, parent);
+      else this.showTitles(profileInput.value);
+    });
   }
 
   update(overview) {
@@ -29,7 +33,11 @@ export class Inspector {
     // Without an answer, the profile may well have titles.
     if (errors.length === responses.length) return announce("Could not load titles.");
     announce(contents.length ? "Titles are listed below." : "No titles.");
-    if (!contents.length) return this.parent.append(html("p", {}, `No titles for profile ${profile}.`));
+    if (!contents.length) {
+      const warnings = new Set(responses.flatMap(({ body }) => (body ? listWarnings(body) : [])));
+      const summary = html("p", {}, `No titles for profile ${profile}${warnings.size ? " here" : ""}.`);
+      return this.parent.append(summary, ...[...warnings].map((text) => html("p", { class: "warn" }, text)));
+    }
     const list = html("ul", { class: "titles", "aria-label": "Titles" });
     const details = html("div");
     for (const content of contents) {
@@ -40,13 +48,17 @@ export class Inspector {
       });
       list.append(html("li", {}, button));
     }
-    this.parent.append(list, details);
+    this.parent.append(list);
+    if (responses.some(({ body }) => body?.cursor)) {
+      this.parent.append(html("p", { class: "muted" }, `These are the newest ${contents.length}. Enter a title to find another.`));
+    }
+    this.parent.append(details);
     list.querySelector("button").click();
   }
 
   // Polls a title at every node until another is selected.
   async showTitle(profile, content, parent) {
-    const title = [profile, "resume-points", ...content.split("/")].map(encodeURIComponent).join("/");
+    const title = [profile, "resume-points", content].map(encodeURIComponent).join("/");
     const timeline = new Timeline();
     const replicas = html("div", { class: "replicas" });
     parent.replaceChildren(replicas, timeline.element);
@@ -74,6 +86,7 @@ function createReplica({ node, body, error }) {
   const element = html("article", { class: "replica", "data-replica": node.name, "data-level": level },
     html("h3", {}, node.name));
   if (body) element.append(...createResumePoint(body));
+  if (body) element.append(...listReasons(body).map((text) => html("p", { class: "reason" }, text)));
   element.append(...warnings.map((text) => html("p", { class: "warn" }, text)));
   const sessions = body?.explanation.sessions ?? [];
   if (sessions.length) element.append(html("ul", { "aria-label": "Sessions" }, ...sessions.map(createSession)));
@@ -86,6 +99,18 @@ function listWarnings({ stale, unreachable = [] }) {
     warnings.push(`Cannot reach ${region}, which may have a later position.`);
   }
   return warnings;
+}
+
+// What decides the answer besides the sessions.
+function listReasons({ watched, plays, dismissed: isDismissed, explanation: { erased, marked, dismissed, row } }) {
+  const reasons = [];
+  const add = (stamp, text) => stamp && reasons.push(`${text} ${formatTime(stamp.time_ms)}.`);
+  add(erased, "Erased up to");
+  const howWatched = plays ? "Finished or marked as watched at" : "Marked as watched at";
+  add(marked, watched ? howWatched : "Marked as unwatched at");
+  add(dismissed, isDismissed ? "Removed from continue watching at" : "Played since its dismissal at");
+  if (row === "hidden") reasons.push("Its player keeps it out of continue watching.");
+  return reasons;
 }
 
 function createResumePoint({ position_ms, resume_position_ms, duration_ms, completed }) {
@@ -110,6 +135,7 @@ function formatTime(ms) {
 
 // Returns the response of a node, or an error.
 async function get(node, path) {
+  if (/\/\.\.?([/?]|$)/.test(path)) return { node, error: "a browser cannot ask for the ids . and .." };
   try {
     const signal = AbortSignal.timeout(REQUEST_TIMEOUT_MS);
     const response = await fetch(node.url + path, { headers: authHeaders(), signal });

@@ -4,12 +4,17 @@ const RETRY_DELAYS_MS = [500, 1_000, 2_000, 5_000];
 // Timeout between overviews. A suspended server sends nothing, but keeps the connection open.
 const IDLE_TIMEOUT_MS = 5_000;
 
+const RECONNECT = new Error("the credential has changed");
+
 let credential = "";
 let retryNow = null;
+let connection = null; // aborts the current stream
 
 // Sets the credential of all further requests.
 export function setCredential(text) {
   credential = text.trim();
+  // The open stream has proved only the previous credential.
+  connection?.abort(RECONNECT);
   retryNow?.();
 }
 
@@ -29,6 +34,7 @@ export async function followOverview(onOverview, onError) {
       await readEvents((overview) => { failures = 0; onOverview(overview); });
       onError(new Error("the server closed the connection"));
     } catch (error) {
+      if (connection.signal.reason === RECONNECT) continue;
       onError(error);
     }
     const delay_ms = RETRY_DELAYS_MS[Math.min(failures, RETRY_DELAYS_MS.length - 1)];
@@ -42,6 +48,10 @@ export async function followOverview(onOverview, onError) {
 
 async function readEvents(onEvent) {
   const timeout = new AbortController();
+  connection = timeout;
+  // A browser refuses to send such a header, which would look like a network error.
+  const [stray] = credential.match(/[^ -~]/u) ?? [];
+  if (stray) throw Object.assign(new Error(`it contains ${stray}, which no key or token has`), { status: 401 });
   let timer;
   const restartTimer = () => {
     clearTimeout(timer);

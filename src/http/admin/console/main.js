@@ -14,6 +14,7 @@ const byId = (id) => document.getElementById(id);
 
 let extension = null;
 let announcedProblem = "";
+let latestOverview = null;
 
 // Adds to the page. The local cluster uses this for its demo. An extension has these members:
 // - `update(overview)` gets each overview.
@@ -29,14 +30,9 @@ const map = new ClusterMap(byId("map"), (from, to, state) => extension?.handleLi
 const metrics = new Metrics(byId("plots"));
 const start = new Start(byId("start"));
 const cells = new Cells(byId("cells-section"), byId("cells"));
-const parts = [
-  cells,
-  metrics,
-  new Nodes(byId("nodes")),
-  map,
-  new Links(byId("links")),
-  new Inspector(byId("inspect-form"), byId("inspect-profile"), byId("inspector")),
-];
+const statusParts = [new Nodes(byId("nodes")), map, new Links(byId("links"))];
+const inspector = new Inspector(byId("inspect-form"), byId("inspect-profile"), byId("inspect-title"), byId("inspector"));
+const parts = [cells, metrics, ...statusParts, inspector];
 
 byId("access-form").addEventListener("submit", (event) => {
   event.preventDefault();
@@ -44,6 +40,7 @@ byId("access-form").addEventListener("submit", (event) => {
 });
 
 function showOverview(overview) {
+  latestOverview = overview;
   const { cluster, local_cluster, nodes, reported_by } = overview;
   // A node's overview has no URL for the node itself: it is the origin of this page.
   const reporter = nodes.find((node) => node.name === reported_by);
@@ -58,6 +55,13 @@ function showOverview(overview) {
   // After the health, so that its announcement replaces that of the health.
   extension?.update(overview);
   for (const part of parts) part.update(overview);
+}
+
+// Without overviews, the last states may be long past.
+function showUnknownStates() {
+  if (!latestOverview) return;
+  const nodes = latestOverview.nodes.map(({ name, region }) => ({ name, region, state: "unknown", lag: [] }));
+  for (const part of statusParts) part.update({ ...latestOverview, nodes, links: [], conditions: [] });
 }
 
 // Shows only the sections that have content. `reporter` is absent in the local cluster.
@@ -96,9 +100,10 @@ prefersDark.addEventListener("change", () => setTheme(prefersDark.matches));
 themeButton.addEventListener("click", () => setTheme(document.documentElement.dataset.theme !== "dark"));
 
 followOverview(showOverview, ({ message, status }) => {
+  showUnknownStates();
   if (status === 401 || status === 403) {
     byId("access").hidden = false;
-    const detail = hasCredential() ? `The node rejected this one: ${message}` : "Enter it below.";
+    const detail = hasCredential() ? `This one is not accepted: ${message}` : "Enter it below.";
     showHealth({ level: "warn", answer: "This node needs a credential", detail });
     return;
   }
