@@ -154,11 +154,11 @@ async fn reconnecting_after_too_many_changes_sends_a_reset() {
     }
     let last = listener.cursor.clone();
     node.store_position("one more", 5_000).await;
-    for cursor in [&cursor, &last] {
+    for (cursor, position_ms) in [(&cursor, 9_000), (&last, 10_000)] {
         let mut listener = EventStream::open_after(&node, cursor).await;
         assert_eq!(listener.next().await.unwrap().kind, "reset");
         // The stream continues normally, but may repeat recent changes.
-        node.store_position("film 7", 9_000).await;
+        node.store_position("film 7", position_ms).await;
         while listener.next().await.unwrap().content() != "film 7" {}
         assert!(listener.cursor != *cursor, "the cursor has advanced");
     }
