@@ -97,7 +97,7 @@ fn glance_that_carries_on_counts() {
     // The app rewinds a little, or skips an intro.
     check_start(&[Plays(0, 3_600), Plays(3_570, 3_575)], 3_575);
     check_start(&[Seeks(20), Plays(110, 115)], 115);
-    // It has started too early, but has played past the place.
+    // The last session starts too early, but plays past the place.
     check_start(&[Plays(0, 1_200), Plays(1_200, 1_260), Plays(1_200, 1_300)], 1_300);
     let commute = (0..20).map(|number| Plays(number * 300, (number + 1) * 300));
     check_start(&commute.clone().collect::<Vec<_>>(), 6_000);

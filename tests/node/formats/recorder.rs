@@ -1,6 +1,6 @@
 //! Lets the build in `PLAYMARK_BIN` store every kind of write and erasure, and records its files and answers.
 //!
-//! It runs only by name, from `tests/node/formats/record`.
+//! The recorder runs only by name, from `tests/node/formats/record`.
 
 #![cfg(test)]
 
