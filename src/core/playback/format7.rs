@@ -83,11 +83,16 @@ impl RangeErasure {
     }
 
     /// Returns the blanks that this erasure wrote in a title, for a backup that has not seen it. Logs list no blanks.
-    pub fn blanks_in_backup(&self, title: &TitleId, registers: &[(Slot, Register)]) -> Vec<Write> {
+    pub fn blanks_in_backup(
+        &self,
+        title: &TitleId,
+        registers: &[(Slot, Register)],
+        backed_up_at: WallTime,
+    ) -> Vec<Write> {
         let TimeRange(from, to) = self.range;
         blanks(title, registers, |register| {
             // An open range also erased whatever its node had accepted, even if a fast clock dated that later.
-            let was_stored = self.is_open() && register.dot.version.wall() <= to;
+            let was_stored = self.is_open() && register.dot.version.wall().min(backed_up_at) <= to;
             self.covers(register.stamp) || was_stored && register.stamp.time >= from
         })
     }
@@ -108,6 +113,24 @@ impl RangeErasure {
         let TimeRange(_, to) = self.range;
         to == self.tombstone.stamp.time
     }
+}
+
+/// Rebuilds a time range that its profile has dropped from its slot, which the change index still names.
+///
+/// The register gets the earliest stamp that it can have had.
+pub fn rebuild_range(key: &Key, dot: Dot) -> Option<Register> {
+    let (tag, times) = key.slot.id.split_first_chunk()?;
+    let [from, to] = [&times[..6], &times[6..]]
+        .map(|bytes| WallTime::from_ms(bytes.iter().fold(0, |ms, &byte| ms << 8 | u64::from(byte))));
+    let time = match tag {
+        b"open" => to,
+        b"past" => to.plus_ms(1),
+        _ => return None,
+    };
+    let tombstone = Tombstone::at(Stamp { time, ..Stamp::default() });
+    let Write { stamp, value, .. } =
+        RangeErasure { range: TimeRange(from, to), tombstone }.to_write(&key.title.profile);
+    Some(Register::new(key, stamp, dot, value))
 }
 
 /// Decodes a register in a profile's own entry, if it erases a series.
@@ -163,4 +186,44 @@ pub fn parse_log_line(text: &[u8]) -> Option<(Key, Register)> {
     };
     let register = Register::new(&key, stamp, dot, value);
     Some((key, register))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::playback::{SessionId, slot};
+
+    /// Erases from 1,000 to 2,000 ms, and was requested at `time_ms`.
+    fn erasure(time_ms: u64) -> RangeErasure {
+        let tombstone = Tombstone::at(Stamp { time: WallTime::from_ms(time_ms), ..Stamp::default() });
+        RangeErasure { range: TimeRange(WallTime::from_ms(1_000), WallTime::from_ms(2_000)), tombstone }
+    }
+
+    fn title() -> TitleId {
+        TitleId { profile: ProfileId::parse("ada").unwrap(), content: ContentId::parse("film").unwrap() }
+    }
+
+    #[test]
+    fn open_range_erases_what_a_fast_clock_dated_later_only_in_an_earlier_backup() {
+        let (slot, time) = (slot::session(SessionId::from_bytes([1; 16])), WallTime::from_ms(9_000));
+        let dot = Dot { version: Version::new(time, 0), ..Dot::default() };
+        let register =
+            Register::new(&title().key(slot), Stamp { time, ..Stamp::default() }, dot, [1].as_slice().into());
+        let registers = [(slot, register)];
+        for (erased_ms, backed_up_ms, expected) in [(2_000, 1_500, 1), (2_000, 9_500, 0), (2_500, 1_500, 0)] {
+            let blanks =
+                erasure(erased_ms).blanks_in_backup(&title(), &registers, WallTime::from_ms(backed_up_ms));
+            assert_eq!(blanks.len(), expected, "erased at {erased_ms}, backed up at {backed_up_ms}");
+        }
+    }
+
+    #[test]
+    fn dropped_range_is_rebuilt_from_its_slot() {
+        for erasure in [erasure(2_000), erasure(2_001)] {
+            let key = erasure.to_write(&title().profile).key;
+            let register = rebuild_range(&key, Dot::default()).unwrap();
+            assert_eq!(RangeErasure::decode(key.slot, &register), Some(erasure));
+        }
+        assert_eq!(rebuild_range(&title().key(TOMBSTONE), Dot::default()), None);
+    }
 }

@@ -37,9 +37,9 @@ use std::{
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use playmark_core::{
     cells::CellDescriptor,
-    crdt::{Monotonic, Now, Span, Version, VersionVector, decode, encode},
+    crdt::{Dot, Monotonic, Now, Span, Version, VersionVector, decode, encode},
     membership::ClusterId,
-    playback::{Write, slot::TOMBSTONE},
+    playback::{Write, format7, slot::TOMBSTONE},
     store::{Read, StoreError},
 };
 use playmark_util::{clock::Clock, durable};
@@ -388,15 +388,17 @@ fn is_of_cluster(log: &Path, cluster: &str, cluster_id: ClusterId) -> bool {
 /// Encodes the erasures among the first index entries of a span as lines. Also returns the last
 /// version that it read, if the span may have more.
 ///
-/// An erasure that is no longer stored needs no line: a later one covers it, or it is a series erasure
-/// that its profile has dropped, whose titles have their own tombstones.
+/// Of the erasures that are no longer stored, only a time range needs a line. A later erasure covers any
+/// other, or it is a series erasure that its profile has dropped, whose titles have their own tombstones.
 fn encode_erasures(store: &impl Read, span: Span) -> Result<(String, Option<Version>), StoreError> {
     let entries = store.changes(span, ENTRIES_MAX)?;
     let mut lines = String::new();
-    for (_, entry) in &entries {
+    for &(version, ref entry) in &entries {
         if let Some(key) = entry.key.register()
             && key.slot.kind == TOMBSTONE.kind
-            && let Some(register) = store.register(&key)?
+            && let Some(register) = store
+                .register(&key)?
+                .or_else(|| format7::rebuild_range(&key, Dot { origin: span.origin, version }))
             && let Some(erasure) = LoggedErasure::from_register(&key, &register)
         {
             lines += &erasure.into_line();
@@ -522,6 +524,20 @@ mod tests {
             logged.maintain();
         }
         assert_eq!(logged.erasures(), erasures);
+    }
+
+    #[test]
+    fn time_range_that_its_profile_has_dropped_is_logged() {
+        let mut logged = Logged::new();
+        let tombstone = Tombstone::at(Stamp { time: WallTime::from_ms(9), ..Stamp::default() });
+        let range = format7::RangeErasure { range: serde_json::from_str("[5,9]").unwrap(), tombstone };
+        let erasure = range.to_write(&ProfileId::parse("ada").unwrap());
+        logged.commit(&erasure);
+        let mut batch = Batch::default();
+        batch.registers.insert(erasure.key.clone(), None);
+        Arc::get_mut(&mut logged.store).unwrap().commit(&batch, CommitMode::Synced).unwrap();
+        logged.maintain();
+        assert_eq!(logged.erasures(), [erasure]);
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, io, time::Duration};
 
 use playmark_core::{
     cells::CellDescriptor,
-    crdt::{Now, ProfileId, VersionVector, WriteResult},
+    crdt::{Now, ProfileId, VersionVector, WallTime, WriteResult},
     playback::{PartialErasures, Write, format7::RangeErasure},
     replica::{INDEX_MEMORY_BYTES, Linger, Replica, ReplicaOptions, StartMode},
     store::{CommitMode, Read, TitleRegisters},
@@ -32,16 +32,21 @@ const READ_MAX: usize = 4_096;
 struct Replay {
     replica: Replica<RocksStore>,
     now: Now,
+    backed_up_at: WallTime,
     /// The profiles whose hidden reports have been erased.
     scanned: BTreeSet<ProfileId>,
 }
 
 /// Applies logged erasures. Returns the number of those that the backup lacked.
-pub(super) fn replay(store: RocksStore, logs: &[SelectedLog]) -> anyhow::Result<usize> {
+pub(super) fn replay(
+    store: RocksStore,
+    backed_up_at: WallTime,
+    logs: &[SelectedLog],
+) -> anyhow::Result<usize> {
     let cell = CellDescriptor::read(&store)?;
     // A restore is how a damaged store without peers gets its erasures back.
     let seen = if has_lost_writes(&store)? { VersionVector::default() } else { store.vector()? };
-    let mut replay = Replay::open(store)?;
+    let mut replay = Replay::open(store, backed_up_at)?;
     let mut applied = 0;
     for log in logs {
         visit_lines(&log.path, |line| {
@@ -62,7 +67,7 @@ pub(super) fn replay(store: RocksStore, logs: &[SelectedLog]) -> anyhow::Result<
 }
 
 impl Replay {
-    fn open(mut store: RocksStore) -> anyhow::Result<Self> {
+    fn open(mut store: RocksStore, backed_up_at: WallTime) -> anyhow::Result<Self> {
         let now = Clock::start().now();
         let options = ReplicaOptions {
             id: identity::load_replica_id(&mut store)?,
@@ -75,7 +80,7 @@ impl Replay {
             solo_timeout: Duration::MAX,
             index_memory_bytes: INDEX_MEMORY_BYTES,
         };
-        Ok(Self { replica: Replica::open(options, store, now)?, now, scanned: BTreeSet::new() })
+        Ok(Self { replica: Replica::open(options, store, now)?, now, backed_up_at, scanned: BTreeSet::new() })
     }
 
     /// Returns whether the store lacked the erasure.
@@ -91,7 +96,10 @@ impl Replay {
         }
         if let Erased::Range(range) = erasure.erased {
             let range = RangeErasure { range, tombstone: erasure.tombstone };
-            self.write_to_titles(profile, |found| range.blanks_in_backup(&found.title, &found.registers))?;
+            let backed_up_at = self.backed_up_at;
+            self.write_to_titles(profile, |found| {
+                range.blanks_in_backup(&found.title, &found.registers, backed_up_at)
+            })?;
         }
         Ok(self.write(erasure.into_write())? == WriteResult::Stored)
     }

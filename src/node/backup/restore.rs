@@ -155,7 +155,11 @@ pub fn restore(
         let mut store = open_copy(from, &manifest, copy, on_progress)?;
         identity::save_cluster(&mut store, cluster)?;
         identity::replace_replica_id(&mut store, mode == RestoreMode::LastCopy)?;
-        replay(store, logs.as_ref().map_or(&[], |logs| &logs.selected))
+        replay(
+            store,
+            WallTime::from_ms(manifest.made_at_ms),
+            logs.as_ref().map_or(&[], |logs| &logs.selected),
+        )
     })?;
     let replayed = logs.map(|LogSelection { selected, ignored, complete_up_to }| ReplayedLogs {
         logs: selected.len(),
