@@ -4,6 +4,7 @@ use playmark_core::{
     crdt::{Register, Slot},
     playback::{AnswerVersion, CommandKind, PlayerState, RowStatus, Sample, Verdict, Watched, explain, slot},
 };
+use proptest::{collection::vec, prelude::*, sample::select};
 
 use crate::{
     fixtures::{HOUR_MS, at, id, played, register, stamp_ms, title_state},
@@ -14,7 +15,7 @@ use crate::{
 const LENGTH_S: u64 = 10_000;
 
 /// A sitting in a session of its own. Positions are in seconds.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 enum Sitting {
     /// Plays from one position to another, without a seek.
     Plays(u64, u64),
@@ -92,6 +93,75 @@ fn any_number_of_glances_evicts_no_place() {
 }
 
 #[test]
+fn glance_far_ahead_loses_once_the_viewer_has_gone_back() {
+    check_start(&[Seeks(1_000), Plays(1_000, 2_000), Plays(3_600, 3_605)], 2_000);
+    check_start(&[Plays(0, LENGTH_S), Plays(0, 1_500), Plays(5_000, 5_005)], 1_500);
+    check_start(&[Plays(0, 1_200), Plays(3_600, 3_605)], 3_605);
+}
+
+#[test]
+fn short_sittings_count_after_the_title_has_dropped_the_first() {
+    let sittings = |from_s: u64, length_s: u64| {
+        (0..12).map(|number| Plays(from_s + number * length_s, from_s + (number + 1) * length_s)).collect()
+    };
+    let after = |first: &[Sitting], rest: Vec<Sitting>| [first, &rest].concat();
+    check_start(&after(&[Seeks(300), Plays(300, 700), Plays(700, 1_100)], sittings(1_100, 20)), 1_340);
+    check_start(&after(&[Plays(0, LENGTH_S), Plays(0, 400)], sittings(400, 60)), 1_120);
+    // These began at an old position.
+    check_start(&after(&[Plays(0, 3_600)], sittings(1_200, 20)), 3_600);
+    check_start(&after(&[Plays(0, LENGTH_S)], sittings(600, 5)), 0);
+}
+
+proptest! {
+    #![proptest_config(crate::generators::keep_failed_seeds())]
+
+    /// Her app may rewind a little at each start.
+    #[test]
+    fn viewer_who_always_resumes_keeps_her_place(
+        first in select(vec![None, Some(Seeks(300)), Some(Plays(0, LENGTH_S)), Some(Marks)]),
+        lengths_s in vec(prop_oneof![4 => 20..100_u64, 1 => 100..700_u64], 1..13),
+        rewind_s in select(vec![0, 10]),
+    ) {
+        let mut sittings = Vec::from_iter(first);
+        let mut place_s = 400;
+        sittings.push(Plays(0, place_s));
+        for length_s in lengths_s {
+            sittings.push(Plays(place_s - rewind_s, place_s - rewind_s + length_s));
+            place_s += length_s - rewind_s;
+        }
+        check_start(&sittings, place_s);
+    }
+}
+
+#[test]
+fn glance_replaces_no_other_report_of_its_session() {
+    let cluster = Cluster::default();
+    let [earlier, player] = [0, HOUR_MS].map(|ms| cluster.open_session(&ms.to_string(), ms, &[]));
+    let report = |player: &Player, at_s, position_s, played_s, fields: &str| {
+        let fields = format!(r#""played_ms":{},{fields}"#, seconds(played_s));
+        player.report(seconds(at_s), seconds(position_s), &fields)
+    };
+    let short = |is_chosen: bool| format!(r#""duration_ms":540000,"deliberate":{is_chosen}"#);
+    let rewind_in_a_short_title = [
+        report(&earlier, 450, 450, 450, &short(false)),
+        report(&player, 20, 120, 20, &short(true)),
+        report(&player, 100, 180, 60, &short(false)),
+    ];
+    let long = format!(r#""duration_ms":{},"deliberate":false"#, seconds(LENGTH_S));
+    // The app skips the intro of a second viewing.
+    let skip_after_the_end = [
+        Plays(LENGTH_S - 900, LENGTH_S).last_request(&earlier),
+        report(&player, 5, 5, 5, &long),
+        report(&player, 60, 180, 60, &long),
+    ];
+    for requests in [rewind_in_a_short_title, skip_after_the_end] {
+        check_both_directions(&cluster, &requests, |point| {
+            assert_eq!(point.resume_position_ms(point.latest.unwrap().time), seconds(180), "{point:?}");
+        });
+    }
+}
+
+#[test]
 fn glance_that_carries_on_counts() {
     check_start(&[Plays(0, 3_600), Plays(3_600, 3_605)], 3_605);
     // The app rewinds a little, or skips an intro.
@@ -119,6 +189,7 @@ fn only_a_viewing_from_the_start_brings_back_a_finished_title() {
         check_start(&[finish, Plays(600, 720)], 0);
         check_start(&[Plays(0, 600), finish, Plays(600, 720)], 0);
         check_start(&[finish, Plays(0, 120)], 120);
+        check_start(&[finish, Reports(0, 120, r#""deliberate":false,"rate":0"#)], 120);
         check_start(&[Seeks(19), finish, Plays(19, 44)], 0);
     }
 }
@@ -134,6 +205,8 @@ fn viewing_that_carries_on_counts_below_ninety_seconds() {
     check_start(&[Seeks(19), Plays(19, 44)], 44);
     check_start(&[Seeks(19), Reports(19, 44, r#""rate":1"#)], 44);
     check_start(&[Seeks(60), Plays(0, 44)], 60);
+    check_start(&[Seeks(19), Plays(19, 80), Plays(0, 25)], 80);
+    check_start(&[Plays(0, 1_200), Plays(19, 44)], 1_200);
 }
 
 #[test]
@@ -171,6 +244,13 @@ fn state_is_kept_without_playing_unless_the_player_was_elsewhere() {
             registers.push(played(3, 300, &at(5_000_000)));
         }
     }
+}
+
+#[test]
+fn state_is_kept_in_a_title_without_a_position() {
+    let state = PlayerState { text: "de".into(), position_ms: 0 };
+    let point = title_state(&[register(slot::state(id(1)), stamp_ms(50, 1), state.encode())]).resume();
+    assert_eq!((point.position, point.unplayed_state), (None, Some(state)));
 }
 
 /// The register of session `n`, which has played for five seconds.

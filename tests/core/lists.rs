@@ -5,12 +5,12 @@ use playmark_core::{
     playback::{
         ContinueWatchingItem, EndItem, Event, Grouping, HistoryItem, Page, PageBuilder, PageCursor, RowEntry,
         RowStatus, Sample, Series, TitleFilter, Watched, continue_watching, series_progress,
-        slot::{DISMISSED, NEXT, TOMBSTONE, WATCHED},
+        slot::{DISMISSED, NEXT, TOMBSTONE, WATCHED, start},
     },
 };
 use proptest::{option, prelude::*, sample::subsequence};
 
-use crate::fixtures::{at, ended, played, register, stamp_ms, started, title_state};
+use crate::fixtures::{at, ended, id, played, register, stamp_ms, started, title_state};
 
 fn command(slot: Slot, ms: u64, value: RegisterValue) -> (Slot, Register) {
     register(slot, stamp_ms(ms, 9), value)
@@ -134,6 +134,10 @@ fn marks_of_earlier_episodes_do_not_move_the_card_back() {
             let next = names_next.then(|| format!("e{}", number + 1));
             show.push(marked(&format!("e{number}"), 100 + number, next.as_deref()));
         }
+        check_series(&show, &[("e22", 0)]);
+        // Opening an episode by mistake is no playback.
+        let opened = Sample { series: series("dark"), ..at(5_000) };
+        show.push(entry("e0", &[register(start(id(1)), stamp_ms(70, 1), opened.encode())]));
         check_series(&show, &[("e22", 0)]);
     }
     // The links show that these marks lie ahead, although their ids do not.

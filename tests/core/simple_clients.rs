@@ -127,6 +127,21 @@ fn stated_order_beats_arrival() {
 }
 
 #[test]
+fn heartbeat_that_repeats_the_position_still_makes_earlier_ones_late() {
+    let heartbeat = |seq: u32, position_s, state: &str| {
+        let position_ms = seconds(position_s);
+        (
+            50,
+            0,
+            json!({ "session": "a", "seq": seq, "event": "paused", "position_ms": position_ms, "state": state }),
+        )
+    };
+    let arrivals = [heartbeat(1, 300, "en"), heartbeat(3, 300, "de"), heartbeat(2, 1_200, "fr")];
+    let position = answer(&arrivals).position.unwrap();
+    assert_eq!((position.sample.position_ms, &*position.state.unwrap().text), (seconds(300), "de"));
+}
+
+#[test]
 fn late_or_repeated_heartbeat_does_not_win_over_another_device() {
     let tv = |seq: u64, event| json!({ "session": "a", "seq": seq, "event": event, "position_ms": seconds(100 * seq) });
     let phone = json!({ "device": "phone", "position_ms": seconds(2_400) });
@@ -157,9 +172,8 @@ fn last_second_that_arrives_after_the_end_is_no_second_viewing() {
 #[test]
 fn stream_that_breaks_off_late_keeps_the_place() {
     let playing = json!({ "position_ms": seconds(3_059), "duration_ms": seconds(3_600) });
-    for length_s in [3_600, 3_060] {
-        let end =
-            json!({ "event": "ended", "position_ms": seconds(3_060), "duration_ms": seconds(length_s) });
+    for length_ms in [Some(3_600), Some(3_060), None].map(|length_s| length_s.map(seconds)) {
+        let end = json!({ "event": "ended", "position_ms": seconds(3_060), "duration_ms": length_ms });
         let point = answer(&[(0, 0, playing.clone()), (1_000, 0, end)]);
         assert_eq!((point.watched, point.starts_over), (false, false), "{point:?}");
     }

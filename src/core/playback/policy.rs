@@ -5,7 +5,10 @@
 
 use std::time::Duration;
 
-use crate::playback::{Completion, EndReport, Event, Sample};
+use crate::{
+    crdt::Slot,
+    playback::{Completion, EndReport, Event, Sample, SessionId, slot},
+};
 
 /// Position from which a report counts. Before it, the viewer may have chosen the wrong title, or may
 /// not have found the right place yet. They notice within a minute.
@@ -137,6 +140,23 @@ pub(super) fn is_clip(length_ms: u64) -> bool {
 /// Whether a film of this length is only an advertisement or a trailer for the title.
 pub(super) fn is_advertisement(length_ms: u64, title_length_ms: u64) -> bool {
     is_clip(length_ms) && length_ms < title_length_ms / 2
+}
+
+/// Whether a sample is a glance that has stayed near the start, so that it is judged like a start.
+pub(super) fn is_early_glance(sample: &Sample) -> bool {
+    sample.glance_ms.is_some() && sample.position_ms < COUNTS_FROM_MS
+}
+
+/// The slot of a position that is no start. An advertisement or a glance must not replace the session's position,
+/// nor evict that of another.
+pub(super) fn choose_slot(sample: &Sample, session: SessionId) -> Slot {
+    let is_clip = sample.duration_ms.is_some_and(is_clip);
+    match sample.glance_ms {
+        Some(_) if is_clip || is_early_glance(sample) => slot::minor_glance(session),
+        Some(_) => slot::glance(session),
+        None if is_clip => slot::clip(session),
+        None => slot::session(session),
+    }
 }
 
 /// Whether a stream of this length lacks too much of the title to end it. Two cuts of a film differ by less.

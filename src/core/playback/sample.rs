@@ -155,8 +155,14 @@ impl Sample {
 
     /// Position at which a glance began.
     pub(super) fn glance_start_ms(&self) -> u64 {
-        let rate = u64::try_from(self.rate_thousandths).unwrap_or_default();
-        self.position_ms.saturating_sub(self.glance_ms.unwrap_or_default().saturating_mul(rate) / 1_000)
+        let played_ms = self.glance_ms.unwrap_or_default();
+        self.position_ms.saturating_sub(played_ms.saturating_mul(self.forward_rate()) / 1_000)
+    }
+
+    /// The rate in thousandths at which the title has advanced. Some players report 0 while they are paused.
+    pub(super) fn forward_rate(&self) -> u64 {
+        let rate = if self.rate_thousandths == 0 { Self::NORMAL_RATE } else { self.rate_thousandths };
+        rate.try_into().unwrap_or_default()
     }
 
     /// Time until the end in milliseconds, if the length is known.

@@ -32,7 +32,7 @@ pub const SERIES_ERASURES_MAX: usize = 128;
 /// 8 state         session      PlayerState      time, seq, session
 /// 9 next          zeros        a content id     time, seq, session, or the command's
 /// 10 clip         session      Sample           time, seq, session
-/// 10 clip         its glance   Sample           time, seq, session
+/// 10 clip         its glances  Sample           time, seq, session
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, FromRepr, IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
@@ -131,6 +131,16 @@ pub const fn glance(session: SessionId) -> Slot {
     flip(clip(session), GLANCE_BIT)
 }
 
+/// Slot of a session's latest glance at a short film, or near the start of any. It replaces no other glance.
+pub const fn minor_glance(session: SessionId) -> Slot {
+    flip(glance(session), MINOR_BIT)
+}
+
+/// Whether a register with this stamp is a glance.
+pub(super) fn is_glance(slot: Slot, stamp: Stamp) -> bool {
+    slot.kind == SlotKind::Clip.number() && (slot.id[0] ^ stamp.writer[0]) & GLANCE_BIT != 0
+}
+
 /// The second slot for the heartbeats of a session that are numbered, but timestamped on arrival.
 ///
 /// Even numbers go there. If two heartbeats overtake each other on their way to different nodes, both are then
@@ -146,6 +156,7 @@ pub(super) fn is_even(slot: Slot, stamp: Stamp) -> bool {
 
 const GLANCE_BIT: u8 = 0x80;
 const EVEN_BIT: u8 = 0x40;
+const MINOR_BIT: u8 = 0x20;
 
 /// Derives a slot. Unlike a hash, the id compresses well beside the session's.
 const fn flip(mut slot: Slot, bit: u8) -> Slot {

@@ -165,7 +165,13 @@ impl TitleView {
 
     pub(super) fn from_point(content: &ContentId, point: &ResumePoint, now: WallTime) -> Self {
         let status = TitleStatus::new(point, now);
-        Self::new(content, status, point.position.as_ref(), point.series(), point.next.as_ref())
+        let mut view =
+            Self::new(content, status, point.position.as_ref(), point.series(), point.next.as_ref());
+        if let Some(state) = &point.unplayed_state {
+            view.state = Some(Arc::clone(&state.text));
+            view.state_position_ms = Some(state.position_ms);
+        }
+        view
     }
 
     pub(super) fn from_episode(episode: &SeriesTitle, series: &Series) -> Self {

@@ -14,10 +14,11 @@ use crate::{
         ingest::{
             arrival::{
                 add_earlier_glance, find_overtaken_time, is_changed_text, is_unmoved, keep_greater_length,
+                renumber,
             },
             unsigned_end::{is_after_break, leave_after_seek, write_unsigned_end},
         },
-        policy::{GLANCE_MS_MAX, find_end, is_clip},
+        policy::{GLANCE_MS_MAX, GLANCE_TOLERANCE_MS, choose_slot, find_end, is_clip},
         slot,
     },
 };
@@ -186,6 +187,7 @@ fn build_writes(
         if claims.is_none() && sample.event == Event::Stopped {
             writes.extend(leave_after_seek(title, session, state));
         }
+        writes.extend(renumber(heartbeat, title, session, state));
         return writes;
     }
     if !heartbeat.has_position() {
@@ -210,14 +212,17 @@ fn build_writes(
             None => write_unsigned_end(title, stamp, &sample, end, state),
         });
     }
-    // The position gets the greatest dot, so a client that waits for it sees the other writes too.
-    if !counts {
-        // A separate slot keeps a film that starts by accident from replacing a real position.
-        writes.push(Write { key: title.key(slot::start(session)), stamp, value: sample.encode() });
-        return writes;
-    }
     if end.is_none() && !is_live(heartbeat, claims) {
         sample.glance_ms = heartbeat.glance_ms();
+    }
+    // A title keeps only one start, so a viewing that has resumed early in the title is stored as a glance.
+    let has_resumed = sample.glance_ms.is_some() && sample.glance_start_ms() > GLANCE_TOLERANCE_MS;
+    // The position gets the greatest dot, so a client that waits for it sees the other writes too.
+    if !counts && !has_resumed {
+        // A separate slot keeps a film that starts by accident from replacing a real position.
+        let value = Sample { glance_ms: None, ..sample }.encode();
+        writes.push(Write { key: title.key(slot::start(session)), stamp, value });
+        return writes;
     }
     if claims.is_none() && !heartbeat.names_session() {
         sample.glance_ms = add_earlier_glance(&sample, session, state).filter(|ms| *ms < GLANCE_MS_MAX);
@@ -233,15 +238,7 @@ fn build_writes(
 
 /// Returns the register of a position beyond the start.
 pub(super) fn write_position(title: &TitleId, stamp: Stamp, sample: &Sample) -> Write {
-    let session = SessionId::from_bytes(stamp.writer);
-    // An advertisement or a glance must not replace the session's position, nor evict that of another.
-    let slot = if sample.duration_ms.is_some_and(is_clip) {
-        slot::clip(session)
-    } else if sample.glance_ms.is_some() {
-        slot::glance(session)
-    } else {
-        slot::session(session)
-    };
+    let slot = choose_slot(sample, SessionId::from_bytes(stamp.writer));
     Write { key: title.key(slot), stamp, value: sample.encode() }
 }
 

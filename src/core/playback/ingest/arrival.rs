@@ -1,10 +1,13 @@
 //! Orders the heartbeats that a node timestamps on arrival, by what they say and what their session has stored.
 
 use crate::{
-    crdt::{Register, WallTime},
+    crdt::{Register, Stamp, TitleId, WallTime},
     playback::{
         Event, Heartbeat, PlayerState, Sample, SessionId, TitleState, UNMOVED_TOLERANCE_MS, Write,
-        policy::{COMPLETED_PERCENT, GLANCE_TOLERANCE_MS, LATE_MS_MAX, is_clip, is_cut_short},
+        policy::{
+            COMPLETED_PERCENT, GLANCE_TOLERANCE_MS, LATE_MS_MAX, REWOUND_MS, choose_slot, is_clip,
+            is_cut_short,
+        },
         slot,
     },
 };
@@ -53,6 +56,20 @@ pub(super) fn is_unmoved(
     }
 }
 
+/// Gives a session's position the number of an unmoved heartbeat, so that those before it count as late.
+pub(super) fn renumber(
+    heartbeat: &Heartbeat,
+    title: &TitleId,
+    session: SessionId,
+    state: &TitleState,
+) -> Option<Write> {
+    let Register { stamp, value, .. } = state.session_register(session)?;
+    let counter = heartbeat.order.filter(|order| heartbeat.names_session() && *order > stamp.counter)?;
+    let (slot, _) =
+        state.registers.iter().find(|(slot, it)| it.stamp == *stamp && slot::is_position(*slot))?;
+    Some(Write { key: title.key(*slot), stamp: Stamp { counter, ..*stamp }, value: value.clone() })
+}
+
 /// Whether a write of `state` or `next` is the first one, or changes what its own session has stored.
 pub(super) fn is_changed_text(write: &Write, state: &TitleState) -> bool {
     let Some(stored) = state.register(write.key.slot) else { return true };
@@ -72,10 +89,11 @@ pub(super) fn keep_greater_length(
     time: WallTime,
     state: &TitleState,
 ) {
-    // A clip has another register.
-    let Some(length_ms) = sample.duration_ms.filter(|length_ms| !sample.has_marker && !is_clip(*length_ms))
-    else {
-        return;
+    let length_ms = match sample.duration_ms {
+        // A clip has another register.
+        Some(length_ms) if !sample.has_marker && !is_clip(length_ms) => length_ms,
+        None if sample.event == Event::Ended && sample.position_ms >= REWOUND_MS => sample.position_ms,
+        _ => return,
     };
     let viewings = state.session_registers(session).filter_map(|register| {
         let before = Sample::decode(&register.value).ok()?;
@@ -95,10 +113,10 @@ pub(super) fn keep_greater_length(
 /// The viewings of a device's default session replace each other, so reads cannot add them up.
 pub(super) fn add_earlier_glance(glance: &Sample, session: SessionId, state: &TitleState) -> Option<u64> {
     let played_ms = glance.glance_ms?;
-    let earlier =
-        state.register(slot::glance(session)).and_then(|register| Sample::decode(&register.value).ok());
+    let stored = state.register(choose_slot(glance, session));
+    let earlier = stored.and_then(|register| Sample::decode(&register.value).ok());
     let skipped_ms = earlier
         .filter(|earlier| glance.glance_start_ms().saturating_sub(earlier.position_ms) <= GLANCE_TOLERANCE_MS)
         .map_or(0, |earlier| glance.glance_start_ms().saturating_sub(earlier.glance_start_ms()));
-    Some(played_ms + skipped_ms * 1_000 / u64::from(glance.rate_thousandths.unsigned_abs().max(1)))
+    Some(played_ms + skipped_ms * 1_000 / glance.forward_rate().max(1))
 }

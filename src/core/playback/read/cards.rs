@@ -115,8 +115,7 @@ fn key(item: &ContinueWatchingItem) -> (WallTime, &ContentId) {
 
 /// When the viewer last played a title. A player that runs on after an end or a mark does not count.
 fn find_played_at(entry: &RowEntry) -> WallTime {
-    let reported_at = entry.position.as_ref().map(|position| position.stamp.time);
-    let played_at = reported_at.max(entry.played_at).unwrap_or_default();
+    let played_at = entry.played_at.unwrap_or_default();
     entry.completed_by.map_or(played_at, |stamp| played_at.min(stamp.time))
 }
 

@@ -66,7 +66,9 @@ pub fn explain(title: &TitleState) -> Vec<SessionExplanation> {
         let stamp = register.stamp;
         let position = point.positions().find(|position| position.stamp == stamp);
         let verdict = match position {
-            Some(position) if !position.counts && position.sample.glance_ms.is_some() => Verdict::Glance,
+            Some(position) if !position.counts && position.sample.position_ms >= COUNTS_FROM_MS => {
+                Verdict::Glance
+            }
             Some(position) if point.position.as_ref() == Some(position) => Verdict::Won,
             Some(position) if position.counts => Verdict::Earlier,
             Some(_) => Verdict::Start,
@@ -93,8 +95,8 @@ fn explain_ignored(title: &TitleState, point: &ResumePoint, register: &Register)
         _ if is_ad => Some(Verdict::Advertisement),
         Some(own) if register.stamp <= own.stamp => None,
         // The session has gone on after a position that counts.
-        Some(_) if sample.glance_ms.is_some() => Some(Verdict::Glance),
         Some(_) if sample.position_ms < COUNTS_FROM_MS => Some(Verdict::Start),
+        Some(_) if sample.glance_ms.is_some() => Some(Verdict::Glance),
         // A later heartbeat has overtaken it, or the title has dropped the rest of its session.
         _ if sample.glance_ms.is_some() || sample.duration_ms.is_none_or(|length_ms| !is_clip(length_ms)) => {
             None

@@ -1,9 +1,10 @@
-//! Finds the positions that their own session has replaced, but in another slot. Reads skip them undecoded.
+//! Finds the positions that their own session has replaced, but in another slot, and those that may be missing.
+//! Neither needs any decoding.
 
 use crate::{
-    crdt::{Register, Slot, Stamp},
+    crdt::{Register, Slot, Stamp, WallTime},
     playback::{
-        SessionId, SlotKind,
+        SlotKind,
         policy::LATE_MS_MAX,
         slot::{self, SESSIONS_MAX},
     },
@@ -14,13 +15,16 @@ pub(super) fn find_outdated(registers: &[(Slot, Register)]) -> impl Fn(Slot, Sta
     // Few titles have one, and lists read thousands of titles.
     let has_even_slot = registers.iter().any(|(slot, it)| slot::is_even(*slot, it.stamp));
     move |slot, stamp| {
-        let is_glance = slot.kind == SlotKind::Clip.number() && {
-            let glance = slot::glance(SessionId::from_bytes(stamp.writer));
-            slot == glance || slot == slot::even(glance)
-        };
-        (is_glance && has_grown_long(stamp, registers))
+        (slot::is_glance(slot, stamp) && has_grown_long(stamp, registers))
             || (has_even_slot && is_overtaken(slot, stamp, registers))
     }
+}
+
+/// Returns the event time of the oldest glance or clip, if the title has no room for another.
+pub(super) fn find_dropped_until(registers: &[(Slot, Register)]) -> Option<WallTime> {
+    let clips = registers.iter().filter(|(slot, _)| slot.kind == SlotKind::Clip.number());
+    clips.clone().nth(SESSIONS_MAX - 1)?;
+    clips.map(|(_, register)| register.stamp.time).min()
 }
 
 /// Whether the session of a glance has gone on to a position that always counts, or the title has dropped it.
