@@ -69,6 +69,10 @@ def forbidding_gateway(_request):
     return 403, [("Content-Type", "application/json")], b'{"message":"Forbidden"}'
 
 
+def gateway_without_route(_request):
+    return 410, [("Content-Type", "application/problem+json")], b'{"type":"about:blank","status":410}'
+
+
 def problem(status, kind, *headers):
     """A response that looks like the error of a node."""
     document = {"type": f"/problems/{kind}", "title": kind, "status": status, "detail": "injected by the suite"}

@@ -52,6 +52,18 @@ def nudge_after_the_phone(stage: Stage, tv: Television) -> None:
 
 
 @test("asking-for-the-resume-point")
+def nudges_before_the_phone_uploads(stage: Stage, tv: Television) -> None:
+    """The viewer pauses the TV and watches on a train. Before the phone has uploaded, she presses "10 s back" twice."""
+    pause_at_twenty_minutes(stage, tv)
+    upload = stage.phone_plays_offline(3_600)
+    for position_s in (1_191, 1_181):
+        tv.seek(position_s)
+        stage.expect_position("The viewer's rewind is lost.", position_s * 1_000)
+    upload()
+    stage.expect_position("Two presses at an old position replaced the viewer's place.", 3_600_000)
+
+
+@test("asking-for-the-resume-point")
 def nudge_alone(stage: Stage, tv: Television) -> None:
     """After a pause, the viewer presses "10 s back" and leaves. No other device has played."""
     pause_at_twenty_minutes(stage, tv)
@@ -97,9 +109,8 @@ def stream_ends_early(stage: Stage, tv: Television) -> None:
     stage.go_offline()
     tv.load()
     tv.seek(broken_ms // 1_000 - 4)
-    tv.play(2)
-    tv.send("length", broken_ms)
-    tv.play(1.5)
+    tv.play(4)
+    tv.send("length", broken_ms - 100)  # a player can be just beyond the length that it then reports
     tv.report("ended", broken_ms)
     tv.stop()
     tv.load()

@@ -2,6 +2,7 @@
 
 from contextlib import suppress
 
+import network
 from download_tests import prepare_download, read_list, restart_offline
 from place_tests import Play
 from stage import FILM_MS, Failure, Stage, Television, Test
@@ -63,6 +64,18 @@ def finished_and_unlisted(stage: Stage, tv: Television) -> None:
     read_list(tv, [])
     restart_offline(stage, tv)
     tv.expect_at("The download resumes partway through, although the viewer finished it.", 0)
+
+
+@test
+def gateway_says_gone(stage: Stage, tv: Television) -> None:
+    """After the viewer has watched offline, a gateway answers with a 410 of its own. Then the nodes are back."""
+    watch_offline(stage, tv)
+    stage.network.set_all(network.gateway_without_route)
+    tv.send("online")
+    stage.pass_time(2)
+    stage.go_online()
+    tv.send("online")
+    stage.expect_position("What the viewer watched offline is lost.", 600_000, content=SECRET)
 
 
 @test

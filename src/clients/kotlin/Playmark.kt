@@ -320,17 +320,22 @@ class Playmark(
             deliberate = false
         }
 
+        private val isNudged get() = lastEvent == Event.SEEKED && !deliberate
+
+        /** Where the player was before any nudges. */
+        private val restingMs get() = question?.takeIf { isNudged }?.placeMs ?: lastPositionMs
+
         /** Whether a seek is a short one, on a screen whose place another device may have overtaken. */
         private fun isNudge(positionMs: Long): Boolean {
             val pending = question?.takeIf { it.isWaiting || moveMs != null }
-            val originMs = pending?.originMs ?: lastPositionMs
-            val mayBeOvertaken = if (pending != null) originMs > 0 else idleMs > IDLE_MS
+            val originMs = pending?.originMs ?: restingMs
+            val mayBeOvertaken = if (pending != null) originMs > 0 else idleMs > IDLE_MS || isNudged
             return isAtRest && mayBeOvertaken && abs(positionMs - originMs) <= NUDGE_MS
         }
 
         /** Dates a seek at the pause, so that it loses to any later progress, and asks for that. */
         private fun nudge(positionMs: Long) {
-            val originMs = lastPositionMs
+            val originMs = restingMs
             if (seq == 0) timeline = timeline.successor ?: timeline
             deliberate = !isAsking
             addSample(Event.SEEKED, positionMs, isActivity = true)
@@ -448,7 +453,7 @@ class Playmark(
                 reachedMs = positionMs
             }
             // A source that ends before the viewer's place is an advertisement. Nodes tell that by its length.
-            return if (durationMs in 1 until reachedMs) durationMs else greatestMs.takeIf { it > 0 }
+            return if (durationMs in 1 until reachedMs - DRIFT_MAX_MS) durationMs else greatestMs.takeIf { it > 0 }
         }
 
         private fun takeSample(event: Event, positionMs: Long) {

@@ -585,20 +585,29 @@ class Session:
         self._played_ms = min(self._played_ms, PLAYED_MIN_MS)
         self._deliberate = False
 
+    @property
+    def _is_nudged(self) -> bool:
+        return self._event == "seeked" and not self._deliberate
+
+    @property
+    def _resting_ms(self) -> int:
+        """Where the player was before any nudges."""
+        return self._question.place_ms if self._question and self._is_nudged else self._position_ms
+
     def _is_nudge(self, position_ms: int) -> bool:
         """Whether a seek is a short one, on a screen whose place another device may have overtaken."""
         question = self._question
         is_pending = self._is_asking or self._move_ms is not None
         is_idle = self._playmark._age_ms(self._awake_ms, self._awake_wall_ms) > IDLE_MS
-        origin_ms = question.origin_ms if question and is_pending else self._position_ms
-        may_be_overtaken = origin_ms > 0 if is_pending else is_idle
+        origin_ms = question.origin_ms if question and is_pending else self._resting_ms
+        may_be_overtaken = origin_ms > 0 if is_pending else is_idle or self._is_nudged
         return self._is_at_rest and may_be_overtaken and abs(position_ms - origin_ms) <= NUDGE_MS
 
     def _nudge(self, position_ms: int) -> None:
         """Dates a seek at the pause, so that it loses to any later progress, and asks for that."""
         if self._move_ms is not None:
             return
-        origin_ms = self._position_ms
+        origin_ms = self._resting_ms
         if self._seq == 0:
             self._timeline = self._timeline.successor or self._timeline
         self._deliberate = not self._is_asking
@@ -685,7 +694,7 @@ class Session:
             self._greatest_ms = duration_ms
             self._reached_ms = position_ms
         # A source that ends before the viewer's place is an advertisement. Nodes tell that by its length.
-        if duration_ms and duration_ms < self._reached_ms:
+        if duration_ms and duration_ms < self._reached_ms - DRIFT_MAX_MS:
             return duration_ms
         return self._greatest_ms or None
 

@@ -300,17 +300,22 @@ public final class Playmark {
             sample.deliberate = false
         }
 
+        private var isNudged: Bool { sample.event == .seeked && !sample.deliberate }
+
+        /// Where the player was before any nudges.
+        private var restingMs: Int64 { (isNudged ? question?.placeMs : nil) ?? sample.positionMs }
+
         /// Whether a seek is a short one, on a screen whose place another device may have overtaken.
         private func isNudge(to positionMs: Int64) -> Bool {
             let pending = question?.isWaiting == true || moveMs != nil ? question : nil
-            let originMs = pending?.originMs ?? sample.positionMs
-            let mayBeOvertaken = pending != nil ? originMs > 0 : awake.millisecondsAgo > Limit.idleMs
+            let originMs = pending?.originMs ?? restingMs
+            let mayBeOvertaken = pending != nil ? originMs > 0 : awake.millisecondsAgo > Limit.idleMs || isNudged
             return isAtRest && mayBeOvertaken && abs(positionMs - originMs) <= Limit.nudgeMs
         }
 
         /// Dates a seek at the pause, so that it loses to any later progress, and asks for that.
         private func nudge(to positionMs: Int64) {
-            let originMs = sample.positionMs
+            let originMs = restingMs
             if sample.seq == 0 { timeline = timeline.successor ?? timeline }
             sample.deliberate = question?.isWaiting != true
             addSample(.seeked, positionMs: positionMs, isActivity: true)
@@ -431,7 +436,7 @@ public final class Playmark {
                 reachedMs = positionMs
             }
             // A source that ends before the viewer's place is an advertisement. Nodes tell that by its length.
-            return durationMs < reachedMs ? durationMs : greatestMs
+            return durationMs < reachedMs - Limit.driftMs ? durationMs : greatestMs
         }
 
         private func takeSample(_ event: Event, positionMs: Int64) {

@@ -195,8 +195,8 @@ function isFromNode({ status, body, isWrite }, field) {
   if (isTransient(status) || status === 413) return true;
   // A node's response without a body has the header `Playmark-Durability`.
   if (status === 204) return isWrite;
-  // A node's errors have a type.
-  return Boolean(body?.type || body?.[field]);
+  // A gateway's errors may have a type too, and its 410 must not clear the device.
+  return String(body?.type).startsWith("/problems/") || Boolean(body?.[field]);
 }
 
 /** Whether the same request may succeed later or at another node. */

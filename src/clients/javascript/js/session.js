@@ -42,6 +42,7 @@ export class Session extends Emitter {
   #skipped_ms = 0; // a place that the page knew, and chose not to play from
   #active_ms = wallNow(); // when the position last changed, or the session last asked
   #asked_at_ms = 0; // where the film was at the latest question
+  #isNudged = false; // whether the position has changed only by nudges since a pause
   #sleepDetector = new SleepDetector();
   #checked_ms = monotonicNow(); // time of the last check for sleep
   #checked_played_ms = 0; // playing time at that check
@@ -270,15 +271,17 @@ export class Session extends Emitter {
   #isNudge(from_ms) {
     const { isWaiting } = this.#question;
     const { isPaused, position_ms } = this.#playhead;
-    const isShort = Math.abs(position_ms - (isWaiting ? this.#asked_at_ms : from_ms)) <= NUDGE_MS;
-    return isPaused && isShort && (isWaiting ? this.#asked_at_ms > 0 : wallNow() - this.#active_ms > ENGAGED_MS);
+    const isHeld = isWaiting || this.#isNudged;
+    const isShort = Math.abs(position_ms - (isHeld ? this.#asked_at_ms : from_ms)) <= NUDGE_MS;
+    return isPaused && isShort && (isHeld ? this.#asked_at_ms > 0 : wallNow() - this.#active_ms > ENGAGED_MS);
   }
 
   /** Dates a seek at the pause, so that it loses to any later progress, and asks for that. */
   #nudge(from_ms) {
     this.#playhead.deliberate = !this.#question.isWaiting;
     this.#addAtRest({ ...this.#playhead.sample, event: "seeked" });
-    this.#ask("unpaused", from_ms);
+    this.#ask("unpaused", this.#isNudged ? this.#asked_at_ms : from_ms);
+    this.#isNudged = true;
   }
 
   /** Queues the page's text, although nothing has moved. */
@@ -521,6 +524,7 @@ export class Session extends Emitter {
     const times = { ...this.#timeline, elapsed_ms: this.#elapsed_ms };
     if (event === "playing") event = this.#startEvent ?? event;
     this.#startEvent = null;
+    this.#isNudged = false;
     this.#active_ms = wallNow();
     this.#add({ ...this.#request, ...times, ...this.#playhead.sample, event });
   }
