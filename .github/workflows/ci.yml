@@ -75,7 +75,7 @@ jobs:
     runs-on: ubuntu-24.04
     # These steps install Debian's packages, such as Chromium.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged
     timeout-minutes: 90
     env:
@@ -92,10 +92,9 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      # The browser tests need at least Node 20.19, and Debian 12 has 18.
       - uses: actions/setup-node@v7
         with:
-          node-version: 22
+          node-version: 26
       - run: tests/run ${{ matrix.steps }}
 
   compatibility:
@@ -109,6 +108,6 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v7
         with:
-          node-version: 22
+          node-version: 26
       # Not through `tests/run`, which would let a skipped check pass.
       - run: tests/interop/contract/compatibility/run

@@ -31,7 +31,7 @@ jobs:
     runs-on: ubuntu-24.04
     # These steps install Debian's packages. Some trace processes or mount file systems.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged
     timeout-minutes: 120
     steps:
@@ -48,10 +48,9 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      # The browser tests need at least Node 20.19, and Debian 12 has 18.
       - uses: actions/setup-node@v7
         with:
-          node-version: 22
+          node-version: 26
       - run: tests/run ${{ matrix.steps }}
 
   # Directly on the runner, because Podman inside Docker is known to fail with cgroup v2.

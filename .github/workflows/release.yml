@@ -39,7 +39,7 @@ jobs:
     runs-on: ${{ matrix.runner }}
     # The programs need the glibc of this system or a newer one. buildah needs the privileges.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged
     timeout-minutes: 120
     env:
@@ -66,7 +66,7 @@ jobs:
     needs: [test, build]
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged
     timeout-minutes: 30
     permissions:

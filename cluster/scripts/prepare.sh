@@ -43,25 +43,20 @@ timed() {
   say "$what: $((SECONDS - began)) s"
 }
 
-# The crates of this workspace. Clones never share their compiled files, because cargo detects
+# The packages of this repository. Clones never share their compiled files, because cargo detects
 # changed sources only by their age.
-own_crates='(playmark|playmark[-_][a-z]+|bugs|cluster|simulations|bench|load|costs|rivals|fuzz|harness|with_node|pages|page_blocks)-[0-9a-f]+'
+own_packages='(playmark|playmark-[a-z]+|bugs|cluster|simulations|bench|load|rivals|fuzz|harness|pages)'
 
 # link_dependencies FROM TO: hard-links the compiled dependencies of one build folder into another.
 link_dependencies() {
-  local from=$1 to=$2 part pattern
-  # Fingerprints first: cargo writes them after the files that they describe.
-  for part in {debug,optimised,simulation}/{.fingerprint,build,deps}; do
-    [ -d "$from/$part" ] || continue
-    # Besides libraries, `deps` has programs and object files.
-    if [[ $part = */deps ]]; then pattern='lib*'; else pattern='*'; fi
-    mkdir -p "$to/$part"
-    (
-      cd "$from/$part" || exit
-      # A concurrent build may remove a file. Cargo compiles whatever is missing.
-      find . -mindepth 1 -maxdepth 1 -name "$pattern" | grep -vE "/(lib)?$own_crates" |
-        xargs sh -c 'cp -aln "$@" "$0"' "$to/$part" 2>/dev/null
-    ) || true
+  local from=$1 to=$2 unit
+  for unit in "$from"/{debug,optimised,simulation}/build/*/*; do
+    unit=${unit#"$from"/}
+    [[ -d $from/$unit && ! $unit =~ /build/$own_packages/ ]] || continue
+    mkdir -p "$to/$unit"
+    # `fingerprint` must come first, because a concurrent build writes it after the files that it describes.
+    # That build may also remove a file. Cargo compiles whatever is missing.
+    cp -aln "$from/$unit"/* "$to/$unit" 2>/dev/null || true
   done
 }
 
@@ -118,6 +113,14 @@ prepare_python() {
   "$home/bin/pip" install --quiet --disable-pip-version-check --requirement "$2"
   # Last, so that an interrupted installation never looks complete.
   printf '%s\n' "$stamp" >"$home/stamp"
+}
+
+# Installs Node.js and npm from conda-forge, unless they are recent enough. Debian's are not.
+prepare_nodejs() {
+  local major=26
+  if command -v npm >/dev/null && [ "$(node --print 'parseInt(process.versions.node)')" -ge $major ]; then return; fi
+  command -v micromamba >/dev/null || fail "missing: Node.js $major or later, with npm. Get both from https://nodejs.org"
+  prepare_conda nodejs "nodejs=$major"
 }
 
 # prepare_npm FOLDER [PACKAGE…]: installs npm packages into a folder, once. Without names, installs those of its

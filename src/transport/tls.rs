@@ -7,7 +7,10 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use playmark_core::crdt::WallTime;
-use playmark_util::pem::{self, PemError};
+use playmark_util::{
+    pem::{self, PemError},
+    tls::crypto_provider,
+};
 use quinn::{
     TransportConfig,
     crypto::rustls::{QuicClientConfig, QuicServerConfig},
@@ -19,7 +22,7 @@ use rustls::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_cert_signed_by_trust_anchor, verify_server_name,
     },
-    crypto::{CryptoProvider, ring, verify_tls12_signature, verify_tls13_signature},
+    crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature},
     server::{ParsedCertificate, WebPkiClientVerifier},
     version::TLS13,
 };
@@ -84,7 +87,7 @@ pub fn check_identity(paths: &TlsPaths, name: &NodeName, now: WallTime) -> Resul
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(pem::read_certificates(&paths.ca)?);
     let verified = ParsedCertificate::try_from(leaf).and_then(|leaf| {
-        let algorithms = ring::default_provider().signature_verification_algorithms.all;
+        let algorithms = crypto_provider().signature_verification_algorithms.all;
         let at = UnixTime::since_unix_epoch(Duration::from_millis(now.as_ms()));
         verify_server_cert_signed_by_trust_anchor(&leaf, &roots, intermediates, at, algorithms)
     });
@@ -116,7 +119,7 @@ pub(super) fn node_name(certificate: &CertificateDer<'_>, cluster: &str) -> Opti
 /// The file has no certificate.
 pub fn read_node_names(certificate: &Path) -> Result<Vec<[String; 3]>, PemError> {
     let chain = pem::read_certificates(certificate)?;
-    Ok(chain.first().map(three_label_names).unwrap_or_default())
+    Ok(chain.first().map_or_default(three_label_names))
 }
 
 fn three_label_names(certificate: &CertificateDer<'_>) -> Vec<[String; 3]> {
@@ -139,7 +142,7 @@ fn configure(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 ) -> Result<(QuicClientConfig, QuicServerConfig), Box<dyn std::error::Error>> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = crypto_provider();
     let verifier = PeerVerifier {
         any_node: ServerName::try_from(name.cluster().to_owned()).expect("a label of a name is a name"),
         roots: Arc::clone(&roots),

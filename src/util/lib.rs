@@ -19,6 +19,7 @@ pub mod plural;
 pub mod progress;
 pub mod throttle;
 pub mod timeout;
+pub mod tls;
 
 /// Version of this build. Untagged packages add the time and the commit, such as `0.1.0+20261222.153042.3b5e1a2c`.
 pub const VERSION: &str = match option_env!("PLAYMARK_VERSION") {

@@ -37,7 +37,9 @@ __attribute__((constructor)) static void configure(void) {
     char path[4096] = "";
     if (readlink("/proc/self/exe", path, sizeof path - 1) < 0) return;
     const char *name = strrchr(path, '/');
-    if (strcmp(name, "/playmark") != 0 && strcmp(name, "/cluster") != 0 && !strstr(path, "/debug/deps/")) return;
+    /* Cargo ends the name of a test with a hash. */
+    int is_test = strstr(path, "/debug/build/") && strchr(name, '-');
+    if (strcmp(name, "/playmark") != 0 && strcmp(name, "/cluster") != 0 && !is_test) return;
     const char *setting = getenv("JITTER_MS");
     delay_max_us = 1000 * (setting ? atoi(setting) : 100);
 }

@@ -112,9 +112,10 @@ fn compilers_fit_into_the_memory_of_a_container() {
 #[test]
 fn new_clone_starts_with_the_dependencies_of_only_one_clone() {
     let clone = FakeClone::new();
-    let library =
-        |target: &str, name: &str| clone.root().join(format!("{target}/debug/deps/lib{name}.rmeta"));
-    for (target, crates) in [("first", &["serde"][..]), ("second", &["serde", "toml", "playmark-1f"])] {
+    let library = |target: &str, name: &str| {
+        clone.root().join(format!("{target}/debug/build/{name}/1f/out/lib{name}.rmeta"))
+    };
+    for (target, crates) in [("first", &["serde"][..]), ("second", &["serde", "toml"])] {
         for name in crates {
             write(&library(target, name), target);
         }
@@ -125,7 +126,27 @@ fn new_clone_starts_with_the_dependencies_of_only_one_clone() {
     for name in ["serde", "toml"] {
         assert_eq!(fs::read_to_string(library("new", name)).unwrap(), "second");
     }
-    assert!(!library("new", "playmark-1f").exists());
+}
+
+/// With the real cargo, whose layout of the build folder is no stable interface.
+#[test]
+fn new_clone_compiles_its_own_packages_but_no_dependency() {
+    let clone = FakeClone::new();
+    let manifest = |name: &str| format!("[package]\nname = '{name}'\nedition = '2024'\n");
+    let dependency = "[dependencies]\nlibrary.path = 'library'\n[workspace]";
+    for (file, text) in [
+        ("own/Cargo.toml", manifest("playmark-core") + dependency),
+        ("own/src/lib.rs", "pub use library;".to_owned()),
+        ("own/library/Cargo.toml", manifest("library")),
+        ("own/library/src/lib.rs", String::new()),
+    ] {
+        write(&clone.root().join(file), &text);
+    }
+    let build = "cargo build --offline --manifest-path own/Cargo.toml 2>&1";
+    assert!(clone.run(&format!("{build}; share_dependencies")).contains("Compiling library"));
+
+    let log = clone.run(&format!("CARGO_TARGET_DIR=$PWD/new; prepare_builds; {build}"));
+    assert!(log.contains("Compiling playmark-core") && !log.contains("Compiling library"), "{log}");
 }
 
 #[test]

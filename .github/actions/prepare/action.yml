@@ -13,7 +13,7 @@ runs:
   using: composite
   steps:
     # The oldest version that we support. A newer Clippy would fail a change for lints that it did not cause.
-    - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
+    - run: rustup toolchain install 1.100 --profile minimal --component clippy,rustfmt && rustup default 1.100
       shell: bash
 
     - uses: Swatinem/rust-cache@v2

@@ -171,7 +171,7 @@ impl Api {
         content: &str,
         after: Option<&str>,
     ) -> Result<ResumePoint, ApiError> {
-        let after = after.map(|dot| format!("?after={dot}")).unwrap_or_default();
+        let after = after.map_or_default(|dot| format!("?after={dot}"));
         parse_json(&self.get(node, &(resume_point_path(profile, content) + &after)).await?)
     }
 

@@ -315,10 +315,8 @@ impl<'a> TitleHistory<'a> {
                 problem = Problem::Erased;
                 continue;
             }
-            match self.included(read).find(|later| self.replaces(later, sent.report)) {
-                Some(later) => problem = Problem::Outdated(later.report.clone()),
-                None => return None,
-            }
+            let later = self.included(read).find(|later| self.replaces(later, sent.report))?;
+            problem = Problem::Outdated(later.report.clone());
         }
         Some(problem)
     }

@@ -109,8 +109,8 @@ pub fn binary() -> Result<PathBuf> {
         return Ok(path);
     }
     let program = env::current_exe().context("cannot find the path of this program")?;
-    // A test binary is one folder below the other binaries.
-    for dir in program.ancestors().skip(1).take(2) {
+    // A test binary is in `build/PACKAGE/HASH/out` below the other binaries.
+    for dir in program.ancestors().skip(1).take(5) {
         let path = dir.join("playmark");
         if path.is_file() {
             return Ok(path);
@@ -285,7 +285,7 @@ impl LocalCluster {
 
     /// The last lines of a node's log.
     pub fn log_tail(&self, name: &NodeName) -> String {
-        self.node(name).map(|node| node.log_tail()).unwrap_or_default()
+        self.node(name).map_or_default(|node| node.log_tail())
     }
 
     /// All running nodes.
@@ -547,7 +547,7 @@ fn plan_nodes(topology: &Topology, dir: &Path, ports: &mut Ports) -> Result<Vec<
 
 /// Whether an earlier cluster has left data of any node, or of a node of this cell.
 fn has_data(dir: &Path, cell: Option<&CellName>) -> bool {
-    let prefix = cell.map(|cell| format!("{cell}-")).unwrap_or_default();
+    let prefix = cell.map_or_default(|cell| format!("{cell}-"));
     let mut nodes = fs::read_dir(dir.join("nodes")).into_iter().flatten().flatten();
     nodes.any(|node| {
         node.file_name().to_string_lossy().starts_with(&prefix) && node.path().join("data").exists()

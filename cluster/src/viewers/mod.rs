@@ -186,7 +186,7 @@ impl Viewers {
 
     /// The same for the viewers whose profiles are in a cell.
     pub fn take_cell_stats(&self, cell: &CellName) -> RegionStats {
-        self.shared.cell_meters.get(cell.as_str()).map(Meter::take_stats).unwrap_or_default()
+        self.shared.cell_meters.get(cell.as_str()).map_or_default(Meter::take_stats)
     }
 
     /// Statistics of all viewers since the start.

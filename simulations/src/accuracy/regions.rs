@@ -268,7 +268,7 @@ impl Regions {
         let title = &claims.title;
         let session = claims.session;
         let state = self.title_state(index, title);
-        let claims = Some(claims).filter(|_| heartbeat.elapsed_ms.is_some());
+        let claims = heartbeat.elapsed_ms.is_some().then_some(claims);
         let sender = claims.map_or(Sender::Unsigned { title, session }, Sender::Signed);
         let policy = Policy::default();
         let accepted = match HeartbeatAdmission::new(&policy, DurabilityLevel::Process, Window::OFF, wall)

@@ -283,7 +283,7 @@ impl Node {
         self.check_mode.judge(self.disk.check_recovery())?;
         let mut replica = Replica::open(options, store, now).expect("memory can be read");
         let earlier = self.origins.iter().find(|(origin, _)| *origin == replica.origin());
-        let floor = earlier.map(|(_, last_version)| *last_version).unwrap_or_default();
+        let floor = earlier.map_or_default(|(_, last_version)| *last_version);
         let mut version_bounds = VersionBounds::new(floor, vector.get(replica.origin()), now.wall);
         for (_, &version) in &vector {
             version_bounds.observe(version, now.wall);

@@ -69,13 +69,12 @@ impl<'a> Reader<'a> {
     }
 
     fn describe(&self, key: &str, fix: &str) -> String {
-        let source = self.figment.find_metadata(key).map(|metadata| match &metadata.source {
-            Some(Source::File(path)) => format!(" (in {})", path.display()),
+        // The name of any other source is that of its file or variable.
+        let source = self.figment.find_metadata(key).map_or_default(|metadata| match &metadata.source {
             Some(Source::Code(_)) => " (on the command line)".to_owned(),
-            _ if metadata.name.starts_with(PREFIX) => format!(" (in {})", metadata.name),
-            _ => String::new(),
+            _ => format!(" (in {})", metadata.name),
         });
-        format!("{key}{}: {fix}", source.unwrap_or_default())
+        format!("{key}{source}: {fix}")
     }
 
     /// Returns the value of a key, or reports why it is invalid.

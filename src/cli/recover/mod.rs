@@ -286,7 +286,7 @@ impl Recovery<'_> {
     /// What a profile holds from after the backup. A wrong import has older event times.
     fn recent_history(&self, profile: &ProfileId) -> anyhow::Result<History> {
         let export = Export::fetch(&self.node, profile)?;
-        Ok(export.map(|export| export.history.after(self.manifest.made_at_ms)).unwrap_or_default())
+        Ok(export.map_or_default(|export| export.history.after(self.manifest.made_at_ms)))
     }
 }
 

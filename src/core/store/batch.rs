@@ -46,7 +46,7 @@ pub type SlotChange = (Slot, Option<Register>);
 /// Titles keep the order in which they were added, so that a simulation does the same in each run.
 #[derive(Clone, Default, Debug)]
 pub struct RegisterChanges {
-    titles: IndexMap<TitleId, SmallVec<[SlotChange; 1]>, DefaultHashBuilder>,
+    titles: IndexMap<TitleId, SmallVec<SlotChange, 1>, DefaultHashBuilder>,
     len: usize,
 }
 

@@ -332,7 +332,7 @@ fn service_warnings(app: &App, status: &StatusView, health: &HealthView) -> Vec<
                 .push(Alarm::warning("has missed a backup", "Run `playmark backup` there to see the error."));
         }
     }
-    let foreign = app.backups.as_ref().map(|backups| backups.foreign()).unwrap_or_default();
+    let foreign = app.backups.as_ref().map_or_default(|backups| backups.foreign());
     // A node that is still joining has yet to adopt its cluster's ID.
     if !foreign.is_empty() && app.node.health().readiness.is_some_and(Readiness::is_caught_up) {
         alarms.push(foreign_backups_warning(&foreign));

@@ -167,7 +167,7 @@ metrics! {
     "playmark_storage_write_stalled" gauge "" "1 while RocksDB is delaying or stopping writes so that flushes and compactions can catch up"
         |s| count_if_known(s.backlog.map(|backlog| backlog.is_stalled.into()));
     "playmark_storage_write_stall_seconds_total" counter "" "time writes spent waiting in RocksDB write stalls"
-        |s| s.backlog.map(|backlog| one(backlog.stalled_for.as_secs_f64())).unwrap_or_default();
+        |s| s.backlog.map_or_default(|backlog| one(backlog.stalled_for.as_secs_f64()));
     "playmark_storage_pending_compaction_bytes" gauge "" "RocksDB's estimate of the bytes that compactions still have to rewrite"
         |s| count_if_known(s.backlog.map(|backlog| backlog.pending_compaction_bytes));
     "playmark_disk_reads_queued" gauge "kind" "reads of a `title` or for a `scan` that are waiting for a reader thread"
@@ -218,7 +218,7 @@ metrics! {
         |s| cells_error(s);
     // The names that all client libraries of Prometheus use.
     "process_cpu_seconds_total" counter "" "user and system CPU time"
-        |s| s.process.cpu_seconds_total.map(one).unwrap_or_default();
+        |s| s.process.cpu_seconds_total.map_or_default(one);
     "process_open_fds" gauge "" "number of open file descriptors" |s| count_if_known(s.process.open_fds);
     "process_max_fds" gauge "" "maximum number of open file descriptors" |s| count_if_known(s.process.max_fds);
     "process_virtual_memory_bytes" gauge "" "virtual memory size"
@@ -322,7 +322,7 @@ impl CellFacts {
         let own = layout.find(&status.cluster)?;
         // Before the node has caught up, its descriptor can be old or missing.
         let descriptor =
-            Some(app.node.cell().descriptor()).filter(|_| status.readiness == Readiness::CaughtUp.as_str());
+            (status.readiness == Readiness::CaughtUp.as_str()).then(|| app.node.cell().descriptor());
         let state = descriptor.as_ref().map(|descriptor| descriptor.state);
         let mut others = Vec::new();
         for cell in layout.cells().iter().filter(|cell| *cell != own) {

@@ -33,7 +33,8 @@ impl ForwardProxy {
         if !matches!(proxy.protocol(), ProxyProtocol::Http | ProxyProtocol::Https) {
             return Err(invalid);
         }
-        Ok(Self { proxy, matcher: Matcher::builder().https(url).no(exceptions).build() })
+        let matcher = Matcher::builder().https(url).no(exceptions).build_strict().map_err(|_| invalid)?;
+        Ok(Self { proxy, matcher })
     }
 
     /// Returns the proxy, unless the node must reach this URL directly.

@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::anyhow;
 use playmark_core::crdt::WallTime;
-use playmark_util::{clock::Clock, fairness::next_slice, file_watch::Reloaded, pem};
+use playmark_util::{clock::Clock, fairness::next_slice, file_watch::Reloaded, pem, tls::crypto_provider};
 use rustls::{ServerConfig, crypto::ring, server::Acceptor};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
@@ -100,7 +100,7 @@ pub(super) fn is_http2<S>(stream: &TlsStream<S>) -> bool {
 fn read(Certificate { chain, key }: &Certificate) -> anyhow::Result<ActiveCertificate> {
     let certificates = pem::read_certificates(chain)?;
     let expires = pem::expiry(chain, &certificates)?;
-    let mut server = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let mut server = ServerConfig::builder_with_provider(crypto_provider())
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
         .with_single_cert(certificates, pem::read_key(key)?)
@@ -123,6 +123,6 @@ pub fn client(ca: Option<&Path>) -> Result<TlsConfig, String> {
         authorities.iter().map(|authority| ureq::tls::Certificate::from_der(authority).to_owned()).collect();
     Ok(TlsConfig::builder()
         .root_certs(RootCerts::new_with_certs(&authorities))
-        .unversioned_rustls_crypto_provider(Arc::new(ring::default_provider()))
+        .unversioned_rustls_crypto_provider(crypto_provider())
         .build())
 }

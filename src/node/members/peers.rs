@@ -22,7 +22,7 @@ impl Handle {
     pub(crate) fn all_peers(&self) -> Result<Vec<PeerStatus>, WriteError> {
         let incarnation = self.incarnation();
         let active = incarnation.active.as_ref().ok_or(WriteError::Restarting)?;
-        let peers = active.links.lock().as_ref().map(Transport::status).unwrap_or_default();
+        let peers = active.links.lock().as_ref().map_or_default(Transport::status);
         // An incarnation is marked as ended before its links are closed.
         if Arc::ptr_eq(&incarnation, &self.incarnation()) { Ok(peers) } else { Err(WriteError::Restarting) }
     }

@@ -224,7 +224,7 @@ impl TestSite {
     pub(super) fn page(&self, device: &str, attach: Option<&str>, servers: &[SocketAddr]) -> String {
         let addresses = if servers.is_empty() { &[self.address] } else { servers };
         let servers: Vec<_> = addresses.iter().map(|server| format!("&server=http://{server}")).collect();
-        let attach = attach.map(|content| format!("&attach={content}")).unwrap_or_default();
+        let attach = attach.map_or_default(|content| format!("&attach={content}"));
         format!("http://{}/?device={device}{attach}{}", self.address, servers.concat())
     }
 

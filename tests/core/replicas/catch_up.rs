@@ -92,8 +92,8 @@ fn replicas_that_restart_together_serve_once_they_have_compared_their_data() {
     for index in 0..3 {
         net.restart(index, joins);
     }
-    for index in 0..3 {
-        net.replicas[index].handle_members((0..3).filter(|&other| other != index).map(id).collect());
+    for (index, replica) in net.replicas.iter_mut().enumerate() {
+        replica.handle_members((0..3).filter(|&other| other != index).map(id).collect());
     }
     net.is_lost = |from, to, message| from == 1 || to == 1 || is_data(message);
     net.advance_time(SOLO_TIMEOUT / 4);

@@ -3,9 +3,9 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    sync::Arc,
 };
 
+use playmark_util::tls::crypto_provider;
 use rcgen::{CertificateParams, KeyPair};
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 
@@ -42,8 +42,7 @@ pub fn trust(ca: &Path) -> rustls::ConfigBuilder<rustls::ClientConfig, rustls::c
     for root in CertificateDer::pem_file_iter(ca).expect("a file") {
         roots.add(root.expect("a certificate")).expect("a root");
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    rustls::ClientConfig::builder_with_provider(provider)
+    rustls::ClientConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .expect("TLS 1.3")
         .with_root_certificates(roots)

@@ -56,8 +56,8 @@ pub fn binary() -> &'static str {
             path::absolute(file).expect("PLAYMARK_BIN is not empty")
         } else {
             let program = env::current_exe().expect("this program is a file");
-            // A test is one folder below the binaries.
-            let mut candidates = program.ancestors().skip(1).take(2).map(|folder| folder.join("playmark"));
+            // A test is in `build/PACKAGE/HASH/out` below the binaries.
+            let mut candidates = program.ancestors().skip(1).take(5).map(|folder| folder.join("playmark"));
             candidates
                 .find(|file| file.is_file())
                 .expect("cargo has built the node, or PLAYMARK_BIN names one")

@@ -12,7 +12,7 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use playmark_util::clock::Clock;
+use playmark_util::{clock::Clock, tls::crypto_provider};
 use ring::{
     hmac,
     rand::SystemRandom,
@@ -167,13 +167,12 @@ impl JwksServer {
         let Certificate { chain: ca, key } = Certificate::create(home);
         let chain = vec![CertificateDer::from_pem_file(&ca).expect("a certificate")];
         let key = PrivateKeyDer::from_pem_file(key).expect("a key");
-        let config =
-            rustls::ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
-                .with_safe_default_protocol_versions()
-                .expect("it has them")
-                .with_no_client_auth()
-                .with_single_cert(chain, key)
-                .expect("they belong together");
+        let config = rustls::ServerConfig::builder_with_provider(crypto_provider())
+            .with_safe_default_protocol_versions()
+            .expect("it has them")
+            .with_no_client_auth()
+            .with_single_cert(chain, key)
+            .expect("they belong together");
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let server = Self {
             address: listener.local_addr().expect("it listens"),

@@ -13,6 +13,10 @@
 #![expect(clippy::return_self_not_must_use, reason = "a command that is not used starts no node")]
 #![expect(missing_debug_implementations, reason = "a failed test prints the logs of its nodes instead")]
 
+// Only selects its features: see Cargo.toml.
+#[cfg(feature = "default")]
+use proptest as _;
+
 mod authority;
 #[cfg(feature = "browser")]
 mod browser;

@@ -106,7 +106,7 @@ fn failed_log_write_stops_all_writes_and_loses_no_acked_batch() {
 pub(super) fn commit_until_killed(directory: &Path) {
     let mut store =
         workload::open(directory, workload::small_buffers()).expect("a crash leaves a store that opens");
-    for number in workload::last(store.reader()) + 1.. {
+    for number in workload::last(store.reader()) + 1..=u64::MAX {
         commit(&mut store, number).unwrap();
         acknowledge(number);
         if number % SYNCED_ONE_IN == SYNCED_ONE_IN / 2 {

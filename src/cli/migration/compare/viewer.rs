@@ -164,7 +164,7 @@ impl<'a> Comparison<'a> {
 
     fn compare_title(&self, content: &str) -> Option<Finding> {
         let title = self.titles.get(content);
-        let point = title.map(|title| title.state.resume()).unwrap_or_default();
+        let point = title.map_or_default(|title| title.state.resume());
         let item = self.row.get(content);
         let by_rules = View {
             start_ms: point.resume_position_ms(self.scope.now),

@@ -36,7 +36,7 @@ impl AnswerVersion {
     pub fn new(title: &TitleState, point: &ResumePoint, series: Option<&Series>) -> Self {
         let decided = point.latest_viewing.max(point.end_or_mark.map(|milestone| milestone.stamp));
         let winner = point.position.as_ref().map(|position| position.stamp);
-        let decided_at = decided.map(|stamp| stamp.time).unwrap_or_default();
+        let decided_at = decided.map_or_default(|stamp| stamp.time);
 
         let partly_erased_until = title.profile.partial_erasures.erased_until(series.or(point.series()));
         let erased_until = title.tombstone().map(|stamp| stamp.time).max(partly_erased_until);
@@ -44,10 +44,7 @@ impl AnswerVersion {
             time: erased_until.map_or(decided_at, |until| until.plus_ms(1).max(decided_at)),
             decided_at,
             counter: decided.map_or(0, |stamp| stamp.counter),
-            winner_at: winner
-                .filter(|_| winner != point.latest_viewing)
-                .map(|stamp| stamp.time)
-                .unwrap_or_default(),
+            winner_at: winner.filter(|_| winner != point.latest_viewing).map_or_default(|stamp| stamp.time),
         }
     }
 }

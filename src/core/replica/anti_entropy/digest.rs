@@ -25,7 +25,7 @@ pub(super) const SHARDS_PER_GROUP: u16 = 64;
 /// The leaf of its shard that contains a key.
 pub(super) fn leaf_index(key: &Key) -> usize {
     let Key { title, slot } = key;
-    let mut bytes = SmallVec::<[u8; 128]>::new();
+    let mut bytes = SmallVec::<u8, 128>::new();
     for part in [
         title.profile.as_str().as_bytes(),
         &[0],
@@ -33,7 +33,7 @@ pub(super) fn leaf_index(key: &Key) -> usize {
         &[0, slot.kind],
         &slot.id,
     ] {
-        bytes.extend_from_slice(part);
+        bytes.extend_from_slice_copy(part);
     }
     usize::try_from(xxh3_64(&bytes) % u64::from(LEAVES_PER_SHARD)).expect("a remainder is small")
 }

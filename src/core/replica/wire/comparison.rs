@@ -124,8 +124,8 @@ impl SetDigest {
 
     /// Updates the sum for a register that was added, replaced or removed.
     pub(in crate::replica) fn replace(&mut self, before: Option<&Register>, after: Option<&Register>) {
-        *self -= before.map(Self::from_register).unwrap_or_default();
-        *self += after.map(Self::from_register).unwrap_or_default();
+        *self -= before.map_or_default(Self::from_register);
+        *self += after.map_or_default(Self::from_register);
     }
 
     /// Number of registers.

@@ -6,7 +6,7 @@
 //! Clouds give the addresses of dead machines to others. So an address gets requests only after it has proven its
 //! cell in a health check. Each connection and each response must prove it again.
 
-use std::{error::Error, fmt, io, path::PathBuf, sync::Arc, time::Duration};
+use std::{error::Error, fmt, io, path::PathBuf, time::Duration};
 
 use axum::{
     body::{Body, Bytes, HttpBody},
@@ -24,8 +24,8 @@ use playmark_core::{
     crdt::{Region, WallTime},
 };
 use playmark_node::Handle;
-use playmark_util::pem;
-use rustls::{ClientConfig, RootCertStore, crypto::ring, pki_types::ServerName};
+use playmark_util::{pem, tls::crypto_provider};
+use rustls::{ClientConfig, RootCertStore, pki_types::ServerName};
 use tokio::time::{sleep, timeout};
 
 use super::{
@@ -101,7 +101,7 @@ impl CellClient {
             Some(path) => pem::read_certificates(path).map_err(|error| format!("cells_tls.ca: {error}"))?,
             None => rustls_native_certs::load_native_certs().certs,
         });
-        let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let tls = ClientConfig::builder_with_provider(crypto_provider())
             .with_safe_default_protocol_versions()
             .expect("the provider supports them")
             .with_root_certificates(authorities)

@@ -141,6 +141,7 @@ impl Tls {
         let mut authorities = RootCertStore::empty();
         authorities.add_parsable_certificates(certificates);
         ensure!(!authorities.is_empty(), "no CA certificates found; pass a PEM file with --ca");
+        #[expect(deprecated, reason = "nodes use the same provider")]
         let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()?
             .with_root_certificates(authorities)
