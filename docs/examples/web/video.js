@@ -1,4 +1,4 @@
-// Plays a stream with Video.js, and resumes where the viewer stopped.
+// Plays a stream with Video.js 8, and resumes where the viewer stopped.
 
 import videojs from "video.js";
 

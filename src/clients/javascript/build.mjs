@@ -1,8 +1,8 @@
 // Bundles the modules in `js` into the npm package in `dist` (an ES module, a classic script, types
 // and source maps), and into the module that nodes serve, `playmark.min.js`.
 //
-// `npm run build` and `npm pack` in this folder run it. The output has the syntax of Chromium 53, which
-// is in televisions of 2018.
+// `npm run build` and `npm pack` in this folder run it, after checking the type declarations. The output
+// has the syntax of Chromium 53, which is in televisions of 2018.
 
 import { createHash } from "node:crypto";
 import { copyFileSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
@@ -10,10 +10,12 @@ import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
 import { build } from "esbuild";
 import { minify } from "terser";
-import typescript from "typescript";
+import { API, ModuleKind, ScriptTarget } from "typescript/sync";
 
 /** Maximum size of each bundle after gzip. A page loads the SDK before its film can resume. */
 const COMPRESSED_BYTES_MAX = 16_000;
+
+using typescript = new API();
 
 /** Prepares each module for Chromium 53, in two steps that esbuild does not do well enough. */
 const prepareModules = {
@@ -29,8 +31,8 @@ const prepareModules = {
       const { outputText } = typescript.transpileModule(source, {
         fileName: path,
         compilerOptions: {
-          target: typescript.ScriptTarget.ES2017,
-          module: typescript.ModuleKind.ESNext,
+          target: ScriptTarget.ES2017,
+          module: ModuleKind.ESNext,
           allowJs: true,
           inlineSourceMap: true,
           inlineSources: true,
@@ -45,7 +47,6 @@ const folder = fileURLToPath(new URL(".", import.meta.url));
 process.chdir(folder);
 mkdirSync("dist", { recursive: true });
 
-checkTypes("react.d.ts"); // which imports `playmark.d.ts`
 for (const file of ["playmark.d.ts", "react.js", "react.d.ts"]) copyFileSync(file, `dist/${file}`);
 // npm packs no file from outside this folder.
 for (const file of ["LICENSE-APACHE", "LICENSE-MIT"]) copyFileSync(`../../../${file}`, file);
@@ -63,13 +64,6 @@ await bundle("playmark.classic.js", {
 const served = `// ${hashSources()}\n${module}`;
 // An unchanged file keeps its modification time, so that cargo does not compile the node again.
 if (readFileSync("playmark.min.js", "utf8") !== served) writeFileSync("playmark.min.js", served);
-
-/** Checks that the type declarations compile in a strict project. */
-function checkTypes(file) {
-  const program = typescript.createProgram([file], { strict: true, noEmit: true, types: [] });
-  const [error] = typescript.getPreEmitDiagnostics(program);
-  if (error) throw new Error(typescript.flattenDiagnosticMessageText(error.messageText, "\n"));
-}
 
 /** Writes a bundle and its source map into `dist`. Returns the code, without the link to the map. */
 async function bundle(name, options) {

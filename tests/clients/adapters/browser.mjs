@@ -1,7 +1,6 @@
 // The parts of a browser that the SDK uses, for Node.js. The suite starts a client for each test, and forty
 // browsers would be too heavy. tests/clients/browser runs the SDK in a real one.
 
-import { webcrypto } from "node:crypto";
 import { existsSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { setImmediate as nextTask, setTimeout as sleep } from "node:timers/promises";
 
@@ -10,14 +9,6 @@ export function installBrowser(folder) {
   globalThis.window = new EventTarget();
   globalThis.document = Object.assign(new EventTarget(), { createDocumentFragment: () => new EventTarget() });
   globalThis.indexedDB = fileDatabase(`${folder}/indexeddb.json`);
-  // Node.js 18 lacks these two.
-  globalThis.crypto ??= webcrypto;
-  globalThis.CustomEvent ??= class extends Event {
-    constructor(name, options) {
-      super(name, options);
-      this.detail = options.detail;
-    }
-  };
 
   let pending = 0;
   const realFetch = fetch;

@@ -1,11 +1,8 @@
 // Connects the client of docs/guides/players.md to the conformance suite. It knows only the commands of the core.
 
-import { webcrypto } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { installClocks } from "./clocks.mjs";
-
-globalThis.crypto ??= webcrypto; // Node.js 18 lacks it
 
 const page = readFileSync(new URL("../../../docs/guides/players.md", import.meta.url), "utf8");
 const [, code] = page.match(/^```js\n(.*?)^```$/ms);
