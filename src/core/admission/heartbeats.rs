@@ -16,6 +16,7 @@ use crate::{
 #[derive(Debug)]
 pub struct HeartbeatAdmission<'a> {
     policy: &'a Policy,
+    requested: DurabilityLevel,
     may_defer: bool,
     now: WallTime,
     /// Titles with heartbeats that the node has timestamped itself, as they will be after the commit. The next such
@@ -61,7 +62,7 @@ impl<'a> HeartbeatAdmission<'a> {
     pub fn new(policy: &'a Policy, requested: DurabilityLevel, window: Window, now: WallTime) -> Self {
         // The log of deferred heartbeats survives only the end of the process.
         let may_defer = window != Window::OFF && requested == DurabilityLevel::Process;
-        Self { policy, may_defer, now, uncommitted: BTreeMap::new() }
+        Self { policy, requested, may_defer, now, uncommitted: BTreeMap::new() }
     }
 
     /// Decides on the next heartbeat. `committed` is the state of its title, after a [promotion](needs_promotion).
@@ -81,8 +82,13 @@ impl<'a> HeartbeatAdmission<'a> {
         }
         let uncommitted = self.uncommitted.get(sender.title());
         let state = uncommitted.unwrap_or(committed);
-        let accepted = accept(heartbeat, sender, state, self.now, self.policy)?;
+        let mut accepted = accept(heartbeat, sender, state, self.now, self.policy)?;
         check_not_erased(&accepted.writes, state)?;
+        let may_be_retry = accepted.writes.is_empty() && !heartbeat.has_event_time(sender);
+        if may_be_retry && self.requested.requires_sync() && accepted.summary.is_recorded {
+            // The position of the first attempt may not be synced or replicated yet.
+            accepted.writes.extend(state.repeat_position(sender.title(), accepted.summary.session));
+        }
 
         let handling = if heartbeat.event.requires_sync() && accepted.summary.is_recorded {
             Handling::Sync

@@ -1,6 +1,6 @@
 //! Writes of one region are readable in the others.
 
-use harness::{ThreeRegions, resume_point_after, session_heartbeat};
+use harness::{ThreeRegions, anonymous_heartbeat, resume_point_after, session_heartbeat, wait_until};
 use reqwest::StatusCode;
 use serde_json::json;
 
@@ -38,6 +38,25 @@ async fn write_stored_in_another_region_is_acked_as_replicated() {
     eu.kill().await;
     let results = [us.position("metropolis").await, ap.position("metropolis").await];
     assert!(results.contains(&Some(61_000)), "{results:?}");
+}
+
+#[tokio::test]
+async fn retry_without_a_token_gets_the_requested_durability() {
+    let cluster = ThreeRegions::start().await;
+    for event in ["playing", "paused"] {
+        let heartbeat = anonymous_heartbeat(event, 61_000, event);
+        let dot = cluster.eu.store_heartbeat(&heartbeat).await;
+        for durability in ["synced", "replicated"] {
+            let path = format!("/v1/heartbeats?durability={durability}");
+            // A busy peer can take longer than the node waits.
+            wait_until(async || {
+                let response = cluster.eu.post_json(&path, &heartbeat).await;
+                assert_eq!(response.headers()["playmark-dot"], dot, "a retry stores nothing");
+                response.headers()["playmark-durability"] == durability
+            })
+            .await;
+        }
+    }
 }
 
 #[tokio::test]

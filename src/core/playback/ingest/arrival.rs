@@ -63,11 +63,10 @@ pub(super) fn renumber(
     session: SessionId,
     state: &TitleState,
 ) -> Option<Write> {
-    let Register { stamp, value, .. } = state.session_register(session)?;
-    let counter = heartbeat.order.filter(|order| heartbeat.names_session() && *order > stamp.counter)?;
-    let (slot, _) =
-        state.registers.iter().find(|(slot, it)| it.stamp == *stamp && slot::is_position(*slot))?;
-    Some(Write { key: title.key(*slot), stamp: Stamp { counter, ..*stamp }, value: value.clone() })
+    let write = state.repeat_position(title, session)?;
+    let counter =
+        heartbeat.order.filter(|order| heartbeat.names_session() && *order > write.stamp.counter)?;
+    Some(Write { stamp: Stamp { counter, ..write.stamp }, ..write })
 }
 
 /// Whether a write of `state` or `next` is the first one, or changes what its own session has stored.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::ends::End;
 use crate::{
-    crdt::{Dot, Register, Slot, Stamp, WallTime},
+    crdt::{Dot, Register, Slot, Stamp, TitleId, WallTime},
     playback::{
         PartialErasures, RejectReason, ResumePoint, SessionId, Settings, SlotKind, Tombstone, Write, resume,
         slot,
@@ -109,6 +109,14 @@ impl TitleState {
     /// The latest position of a session.
     pub fn session_register(&self, session: SessionId) -> Option<&Register> {
         self.session_registers(session).max_by_key(|register| register.stamp)
+    }
+
+    /// A write that repeats the latest position of a session, and so changes nothing.
+    pub fn repeat_position(&self, title: &TitleId, session: SessionId) -> Option<Write> {
+        let Register { stamp, value, .. } = self.session_register(session)?;
+        let (slot, _) =
+            self.registers.iter().find(|(slot, it)| it.stamp == *stamp && slot::is_position(*slot))?;
+        Some(Write { key: title.key(*slot), stamp: *stamp, value: value.clone() })
     }
 
     /// The stored ends, before any rule has judged them.
