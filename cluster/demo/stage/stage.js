@@ -214,7 +214,8 @@ export class Stage {
     this.replicate();
     const { stop, profile } = this;
     // During a partition, answers also change without a report: nodes notice it after some seconds.
-    if (!stop || (this.isConnected && Date.now() > this.active_until_ms)) return;
+    // They also report it for a while after it has healed.
+    if (!stop || (this.isConnected && !this.isPartitionNoticed && Date.now() > this.active_until_ms)) return;
     const next = this.other(stop.player);
     const first = await this.read(next.region);
     if (!first) return;

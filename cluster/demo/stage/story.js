@@ -22,6 +22,7 @@ export class Story {
 
   async start() {
     this.controller = new AbortController();
+    this.sayOnceHealed = null;
     const { signal } = this.controller;
     const handleClick = ({ target }) => {
       if (target.closest(CONTROLS) && !this.button.contains(target)) this.interrupt();
@@ -41,6 +42,10 @@ export class Story {
   update() {
     const [node] = this.stage.stoppedNodes;
     if (node && this.needsNodes) this.interrupt(`The demo has stopped, because ${node.name} is ${node.state}.`);
+    if (this.sayOnceHealed && this.stage.isConnected) {
+      this.stage.say(this.sayOnceHealed);
+      this.sayOnceHealed = null;
+    }
   }
 
   // Stops the story before its end, and heals what it has broken. The players stay as they are.
@@ -49,6 +54,8 @@ export class Story {
     const isBroken = !stage.isConnected || stage.isIsolated;
     this.stop();
     if (isBroken) stage.setLink(true);
+    // Otherwise the hint about the healed link would replace the reason at once.
+    if (isBroken) this.sayOnceHealed = `${reason} Its partition is healed.`;
     stage.say(isBroken ? `${reason} Its partition is being healed.` : reason);
   }
 

@@ -107,8 +107,8 @@ async fn the_story_starts_a_killed_node_survives_scrolling_and_heals_when_it_is_
         .await;
     test.wait_for_text("#story", "Stop").await;
     test.click("#story").await;
-    test.wait_for_text("#caption", "The demo has stopped").await;
     test.wait_for_text("#link", "Partition").await;
+    test.wait_for_text("#caption", "The demo has stopped").await;
     test.tool.stop().await;
 }
 
