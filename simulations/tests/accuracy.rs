@@ -95,11 +95,14 @@ fn viewers_watch_shows_as_in_real_histories() {
 #[test]
 #[ignore = "slow"]
 fn planted_bugs_make_resume_points_wrong() {
+    let count_wrong = |stats: &AccuracyStats| -> usize {
+        let questions = [REOPENING, AT_REST, AFTER_END, AFTER_MARK];
+        questions.iter().map(|question| stats.count_above(FAR_OFF_MS, question, 0)).sum()
+    };
     for bug in [Bug::NewestTokenOnOldSamples, Bug::NewStampWithoutMovement, Bug::StampClampedToNow] {
         let stats = simulate(false, Some(bug));
-        let is_worse = [REOPENING, AT_REST, AFTER_END, AFTER_MARK]
-            .into_iter()
-            .any(|question| far_off(&stats, question, 0) > far_off(&STATS, question, 0) + 1.5);
+        // The mildest bug adds about half.
+        let is_worse = 4 * count_wrong(&stats) > 5 * count_wrong(&STATS);
         assert!(is_worse, "{bug:?}\n{}\n{}", stats.table(), STATS.table());
     }
 }

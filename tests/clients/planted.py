@@ -73,6 +73,8 @@ BUGS = [
         "if reply.is_current:", "if not self._has_checked_all:", "although the viewer finished it"),
     Bug("account-closed", "keeps its data after a 410",
         "if refusal.reply.status == 410:", "if False:", "a closed account"),
+    Bug("gateway-says-gone", "takes a gateway's 410 for a closed account",
+        'str(self.body.get("type")).startswith("/problems/")', '"type" in self.body', "watched offline is lost"),
     Bug("recording-paused", "ignores `recording`",
         "self._is_recording = is_recording", "pass", "has paused her history"),
     Bug("two-profiles", "uses any profile's file",
