@@ -42,7 +42,7 @@ export class Story {
   update() {
     const [node] = this.stage.stoppedNodes;
     if (node && this.needsNodes) this.interrupt(`The demo has stopped, because ${node.name} is ${node.state}.`);
-    if (this.sayOnceHealed && this.stage.isConnected) {
+    if (this.sayOnceHealed && this.stage.isConnected && !this.stage.isIsolated) {
       this.stage.say(this.sayOnceHealed);
       this.sayOnceHealed = null;
     }
