@@ -1,6 +1,6 @@
 //! Bulk transfers over one link, which test the choice of congestion controller.
 //!
-//! With `--nocapture`, they print figures like those in `docs/design/decisions/11-bbr.md`.
+//! With `--nocapture`, they print each path's goodput and the bytes sent per byte delivered.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 

@@ -13,6 +13,8 @@
 //!
 //! Checksums do not compress, so only their sum is stored. They come from the nodes that accepted
 //! the writes, which keeps the check end-to-end. A mismatch makes the whole title unreadable.
+//!
+//! Rejected: hashes instead of ids in the keys. They reorder the keys, and still reveal the history.
 
 use playmark_core::crdt::{Dot, Origin, Register, Slot, Stamp, TitleId, VALUE_BYTES_MAX, Version, WallTime};
 

@@ -299,7 +299,10 @@ fn quic_config(options: &TransportOptions) -> TransportConfig {
         .initial_rtt(INITIAL_RTT)
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         .max_concurrent_uni_streams(VarInt::from_u32(streams))
-        // Random loss would throttle the default, CUBIC: see docs/design/decisions/11-bbr.md.
+        // The default, CUBIC, takes random loss for congestion. Losing one packet in a thousand
+        // would limit a link with a 90 ms RTT to about 250 kB/s, whatever its bandwidth. BBR sizes
+        // its window by delivery rate and RTT instead. Quinn calls it experimental and paces by
+        // that window, so a bootstrap can overflow the queue of a narrow path.
         .congestion_controller_factory(Arc::new(BbrConfig::default()))
         .stream_receive_window(VarInt::from_u32(STREAM_WINDOW_BYTES))
         .receive_window(VarInt::from_u32(LINK_WINDOW_BYTES))

@@ -1,4 +1,8 @@
 //! What a node tells its peers about its health. The text is opaque to this layer.
+//!
+//! Health travels over the links, because polling the peers' `admin.listen` would need their
+//! addresses, an open port and a credential. A node therefore shows no health for a member that it
+//! cannot reach, even if a third node can.
 
 use std::sync::Arc;
 

@@ -5,6 +5,13 @@
 //!
 //! Erasing a title makes room for another, but leaves a tombstone. A second limit, twice as high,
 //! includes those. Only erasing the profile or its old history removes them.
+//!
+//! Counting reads the whole profile, so a node counts only for a random sample of new titles, and
+//! keeps a running count only for profiles that are half full. Rejected alternatives:
+//!
+//! - Caching all counts: a viewer starts one title a day, so her count would have been evicted.
+//! - Storing the count: every replica would have to update it with each merge and erasure.
+//! - Sampling by the title's hash: a client could choose ids that are never counted.
 
 use std::{num::NonZeroUsize, ops::Add};
 

@@ -4,6 +4,9 @@
 //! switched at once, they would fall silent together and return together. The node therefore
 //! adjusts the requested rate by at most 10 % per second, and each adjustment moves only some of
 //! the players to the next interval.
+//!
+//! Rejected: a random interval in each response. Gaps of 5 s and then 10 s cause two writes in 15 s,
+//! which is more than deferred heartbeats at 1 s would cause.
 
 use std::time::Duration;
 

@@ -24,7 +24,17 @@
 //!    due within [`WAIT_MAX`].
 //! 6. If the table is full or the log fails, heartbeats are written at once.
 //!
-//! `docs/design/decisions/` records the rejected alternatives.
+//! # Rejected alternatives
+//!
+//! - No log: `kill -9` would lose acknowledged heartbeats.
+//! - Showing entries to reads without promoting them: a viewer would see a stamp that no other node
+//!   can get.
+//! - Promoting a session after two or three missed intervals: behind a load balancer, a node often
+//!   misses three reports in a row, so traffic between nodes would double.
+//! - Batching changes for longer before sending them: the node's own driver would still commit every
+//!   heartbeat.
+//! - Asking the other node for its entry: a new message and a timeout, for a few seconds of film.
+//! - Extrapolating the position: the viewer would skip scenes if her TV has died.
 
 mod backpressure;
 mod continuation;

@@ -10,7 +10,17 @@
 //! | **copy** | keeps | refuses | refuses | refuses |
 //! | **member** | keeps | keeps | refuses | refuses |
 //!
-//! `docs/design/decisions/43-cluster-id.md` has the reasons and the rejected alternatives.
+//! Staging and production often share a name, as do a rehearsal and the cluster that follows it.
+//! Without an ID, a node seeded from the wrong backup could close live accounts in every region.
+//!
+//! A rollback derives a new ID instead of joining as a new store. New stores adopt their first
+//! peer's ID, and that peer could be a forgotten machine with the old data.
+//!
+//! # Rejected alternatives
+//!
+//! - The CA's fingerprint: it changes with the CA, but not when a cluster starts afresh.
+//! - Drawing the ID in `playmark init`: running that on all nodes at once would split the cluster.
+//! - Never changing an ID: a first node without `join` would be locked out after losing its disk.
 
 use std::{fmt, str::FromStr};
 

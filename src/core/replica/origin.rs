@@ -13,6 +13,14 @@
 //! replica writes under a continued origin, [`ForkDetector`] compares it with what all members hold.
 //!
 //! [`ForkDetector`]: super::safety::ForkDetector
+//!
+//! # Rejected alternatives
+//!
+//! - One vector entry per node, with a start counter: a peer may hold writes that the node has lost,
+//!   and finding the last common version takes a second protocol.
+//! - Removing a finished origin once all nodes agree on its version: a node that was away for months
+//!   would still request it.
+//! - Recognising a copy by a file's inode or change time: a volume snapshot preserves both.
 
 use super::options::ReplicaOptions;
 use crate::{

@@ -4,7 +4,17 @@
 //! compare, so it needs no copy of the rules. Two answers are not merged: the version selects the one
 //! that knows what decides.
 //!
-//! One value cannot always agree with a merge. `docs/design/decisions/37-fallback-reads.md` lists the cases.
+//! Until the partition heals, the selected answer differs from the merged one in three cases:
+//!
+//! - The title is marked as unwatched during the partition. The mark wins, and its node answers with
+//!   the position it knows, although another region may have a later one or may have erased it.
+//! - The viewer glances at an old position during the partition. That node knows no better, and
+//!   holds the later report.
+//! - A series is erased, and the player names no `series`. A node that has never seen the episode
+//!   cannot tell that the erasure covers it.
+//!
+//! Rejected: letting the player carry the other region's registers to its node. The node would have
+//! to trust a client with event times, or need a second signed format.
 
 use std::fmt;
 

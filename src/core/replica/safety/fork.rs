@@ -34,6 +34,14 @@
 //! The two runs may have written at the same time by their clocks, in the first seconds after the
 //! snapshot. Version vectors cannot tell those writes apart. Anti-entropy repairs them, and also
 //! forks that stay undetected.
+//!
+//! # Rejected alternatives
+//!
+//! - Checking each claim against a list of recent commits: it costs a search per message, and
+//!   misses more forks.
+//! - Rolling the vector back: the change index cannot follow, so peers could miss keys.
+//! - A write count in each version: it enlarges every index entry.
+//! - The hypervisor's generation ID: it is not available everywhere.
 
 use std::{collections::BTreeSet, time::Duration};
 
