@@ -35,7 +35,7 @@ pub fn parse_problem(document: &Value) -> (u16, &str) {
     let kind = document["type"].as_str().and_then(|value| value.strip_prefix(PROBLEMS)).expect("a type");
     let status = document["status"].as_u64().and_then(|value| u16::try_from(value).ok()).expect("a status");
     assert!(document["title"].is_string() && document["detail"].is_string(), "{document}");
-    let row = format!("| [`{kind}`](#{kind}) | {status} |");
+    let row = format!("| `{kind}` | {status} |");
     assert!(PAGE.contains(&row), "docs/reference/problems.md has no row {row}");
     (status, kind)
 }
