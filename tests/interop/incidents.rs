@@ -1,4 +1,4 @@
-//! The table of incidents with which the runbooks begin.
+//! The table in `incidents.txt`: how each incident shows up, and the first step of its runbook.
 //!
 //! The tests that cause an incident check its verdicts with [`expect_verdicts`]. Those of `tests/deploy/alerts`
 //! check its alert.
@@ -15,6 +15,7 @@ use tempfile::{NamedTempFile, TempDir};
 use tokio::process::Command;
 
 const RUNBOOKS: &str = "docs/operations/runbooks.md";
+const TABLE: &str = include_str!("incidents.txt");
 
 /// The files whose tests cause incidents.
 const LIVE_TESTS: [&str; 3] =
@@ -36,8 +37,7 @@ struct Incident {
 
 impl Incident {
     fn all() -> Vec<Self> {
-        let page = fs::read_to_string(RUNBOOKS).unwrap();
-        let rows = page.lines().skip_while(|line| !line.starts_with("|---")).skip(1);
+        let rows = TABLE.lines().skip_while(|line| !line.starts_with("|---")).skip(1);
         rows.take_while(|line| line.starts_with('|')).map(Self::parse).collect()
     }
 

@@ -1,8 +1,11 @@
 # Prometheus alerts. Page on `critical` ones, which affect players. A `warning` can wait until morning.
-# The rules work with one global Prometheus or with one per region.
+# The rules work with one global Prometheus or with one per region. A regional one reports a failed remote region as
+# PlaymarkRegionDisconnected, and compares settings only among the nodes it scrapes. In a partition, both sides page.
 #
 # One incident raises one kind of critical alert: each ignores what an alert above it explains, except that a
 # node's own fault takes precedence. Warnings are never suppressed, and Alertmanager needs no inhibition rules.
+# A node is faulty if it reports a cause itself, or is down while its load balancer responds. A machine is silent if
+# neither responds, or if the node is down and there is no probe.
 #
 # `runbook` names a section of Playmark's documentation, which the Debian package installs in /usr/share/doc/playmark.
 # If you publish it for your team, replace each with a `runbook_url` that points there.
@@ -126,6 +129,9 @@ groups:
           runbook: docs/operations/runbooks.md#playmarkunreachable
       - alert: PlaymarkRequestsFail
         # The node decides, because only it can tell one bad client from many viewers. The range bridges short gaps.
+        # One client's invalid requests cannot fire this while someone plays and a title was started in the last
+        # 5 minutes, but a distributed flood can. A backend that reads only "continue watching", with an unknown key,
+        # shows up only in the request counters. Unready and recently faulty nodes have their own alert.
         expr: >-
           count by (instance) (max_over_time(playmark_requests_failing[1m]) == 1)
           unless on (instance) (max_over_time(playmark:node_fault[2m]) or playmark_ready == 0)
@@ -151,7 +157,8 @@ groups:
 
       - alert: PlaymarkHeartbeatsStopped
         # Catches causes that nodes cannot see, such as DNS or an ingress. Viewers go to bed one by one, so only a sudden
-        # drop counts, from a rate that implies at least 20 players. The alert fires until heartbeats return.
+        # drop counts, from a rate that implies at least 20 players. The alert fires until heartbeats return,
+        # for up to a day. It ignores a region where an alert above covers all of a cluster's nodes.
         expr: >-
           (
             playmark:region_heartbeats:rate2m offset 6m >= 20
@@ -326,6 +333,8 @@ groups:
     interval: 15s
     rules:
       - alert: PlaymarkCellUnreachable
+        # A cell's `role` is `first` without a predecessor, `successor` if this retired cell forwards to it, and
+        # otherwise `standby`.
         # A cell on standby gets no requests yet and may be down. Each region has its own addresses for a cell.
         # Node alerts never suppress this one, because they imply that other nodes are serving the viewers.
         expr: >-
@@ -340,6 +349,7 @@ groups:
           runbook: docs/operations/runbooks.md#playmarkcellunreachable
       - alert: PlaymarkForwardingFails
         # `for` is longer than the rate window, which still reflects an outage after it ends.
+        # The rule ignores a cell that is unreachable, or whose node in that region has an alert of its own.
         expr: >-
           count by (node_region, peer_cell) (
             (

@@ -1,7 +1,7 @@
 # Metrics that three nodes in three regions exported while one had a fault, and the alerts that must fire.
 #
 # The fault begins after 30 s. `playmark_peer_up`, the probe and the tests after the first four are written by hand.
-# `promtool test rules` runs this file. A name that begins with an incident of the runbooks' table checks its row.
+# `promtool test rules` runs this file. A name that begins with an incident of tests/interop/incidents.txt checks its row.
 
 rule_files: [../../../cluster/deploy/helm/alerts.yaml]
 evaluation_interval: 15s

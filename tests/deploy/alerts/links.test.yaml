@@ -1,6 +1,6 @@
 # Incidents in which a region loses its links, written by hand, with all alerts that fire at any time during each.
 #
-# `promtool test rules` runs this file. A name that begins with an incident of the runbooks' table checks its row.
+# `promtool test rules` runs this file. A name that begins with an incident of tests/interop/incidents.txt checks its row.
 
 rule_files: [../../../cluster/deploy/helm/alerts.yaml]
 evaluation_interval: 30s

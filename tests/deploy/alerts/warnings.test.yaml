@@ -1,6 +1,6 @@
 # Slow troubles, written by hand, and the warnings that must fire.
 #
-# `promtool test rules` runs this file. A name that begins with an incident of the runbooks' table checks its row.
+# `promtool test rules` runs this file. A name that begins with an incident of tests/interop/incidents.txt checks its row.
 
 rule_files: [../../../cluster/deploy/helm/alerts.yaml]
 evaluation_interval: 1m

@@ -70,7 +70,7 @@ async fn purge_begins_only_if_it_fits_above_the_reserve() {
     wait_until(async || node.run_command(&["purge"]).await.code() == Some(0)).await;
 }
 
-/// Follows "An account fills the disk" in docs/operations/disks.md.
+/// Follows "An account fills the disk" in docs/operations/runbooks.md.
 #[tokio::test]
 async fn operator_recovers_the_space_that_an_account_has_filled() {
     let home = TempDir::new().unwrap();
