@@ -11,8 +11,8 @@ use clap::Args;
 use playmark::config::RestoreSettings;
 use playmark_core::{crdt::WallTime, membership::ClusterId};
 use playmark_node::{
-    Choice, ChosenBackup, ClusterSummary, DataDir, LogTolerance, MissingLog, OldData, RecoveryOptions,
-    RestoreKind, RestoreMode, RestorePlan, RestoreRefusal, Restored, Source, TargetCluster,
+    Choice, ChosenBackup, ClusterSummary, DataDir, LogTolerance, MissingLog, OldData, RestoreMode,
+    RestoreOptions, RestorePlan, RestoreRefusal, Restored, Source,
 };
 use playmark_util::{clock::Clock, text::escape};
 use tempfile::TempDir;
@@ -116,21 +116,21 @@ impl RestoreFlags {
         let RestoreSettings { node, cluster, .. } = settings.clone();
         let choice = Choice { node: node.clone(), cluster, cluster_id: self.cluster_id, before: self.before };
         let backup = ChosenBackup::find(sources, &choice, work)?;
-        let kind = match self.before.filter(|_| self.roll_back) {
-            Some(to) => RestoreKind::Rollback { to, node: node.unwrap_or(backup.manifest.node.clone()) },
-            None => RestoreKind::Recovery(self.recovery(is_plain, settings.is_standalone)),
+        let Some(to) = self.before.filter(|_| self.roll_back) else {
+            return RestorePlan::new(backup, self.options(is_plain, settings.is_standalone));
         };
-        RestorePlan::new(backup, &kind)
+        let node = node.unwrap_or(backup.manifest.node.clone());
+        Ok(RestorePlan::rollback(backup, to, &node)?)
     }
 
-    fn recovery(&self, is_plain: bool, is_standalone: bool) -> RecoveryOptions {
-        RecoveryOptions {
+    fn options(&self, is_plain: bool, is_standalone: bool) -> RestoreOptions {
+        RestoreOptions {
             mode: match (is_plain, self.last_copy || is_standalone && !is_plain) {
                 (_, false) => RestoreMode::JoinPeers,
                 (true, true) => RestoreMode::LastCopy,
                 (false, true) => RestoreMode::Held,
             },
-            target: if self.join_other_cluster { TargetCluster::Any } else { TargetCluster::Own },
+            may_join_other_cluster: self.join_other_cluster,
             tolerance: match (self.allow_missing_logs, self.allow_stale_logs) {
                 (true, _) => LogTolerance::Missing,
                 (false, true) => LogTolerance::Stale,

@@ -12,10 +12,10 @@ use std::{
 use anyhow::ensure;
 
 use super::{
-    Manifest, STORE,
-    erasure_log::read_last_watermark,
-    file_error,
+    files::{STORE, file_error},
+    log_file::read_last_watermark,
     log_format::{ERASURES_EXTENSION, Watermark, open_for_appending},
+    manifest::Manifest,
     place::{Listing, Place, Source},
     upload::{BACKUPS_FOLDER, ERASURES_FOLDER, TAIL_SUFFIX},
 };

@@ -11,12 +11,12 @@ use playmark_rocks::{RocksOptions, RocksStore};
 use playmark_util::clock::Clock;
 
 use super::{
-    Manifest, STORE,
     catalog::{Catalog, FoundBackup},
     choice::Choice,
-    copy_synced, file_error, hash_file,
+    files::{STORE, copy_synced, file_error, hash_file},
     log_format::{LogLine, LoggedErasure, visit_lines},
     log_selection::{BackupOrigin, LogSelection},
+    manifest::Manifest,
     place::{Place, Source},
     refusal::RestoreRefusal,
 };

@@ -17,7 +17,10 @@ use playmark_transport::certs;
 use playmark_util::{clock::Clock, durable};
 use rustix::fs::{FlockOperation, fcntl_lock};
 
-use super::{STORE, file_error, place::Place};
+use super::{
+    files::{STORE, file_error},
+    place::Place,
+};
 
 const PARTIAL: &str = "restore.partial";
 const REPLACED_PREFIX: &str = "replaced-";

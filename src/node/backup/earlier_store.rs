@@ -5,7 +5,7 @@ use std::{path::Path, sync::mpsc, thread, time::Duration};
 use playmark_core::membership::ClusterId;
 use playmark_transport::NodeName;
 
-use super::{NodeBackups, erasure_log::list_logs};
+use super::{log_file::list_logs, retention::NodeBackups};
 
 /// Maximum time for the search. A new node's directory is empty, so a longer one has found something or hangs.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);

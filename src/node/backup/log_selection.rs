@@ -2,9 +2,22 @@
 //!
 //! A bucket or a folder can hold the logs of any node, cell or cluster. Applying another
 //! service's log would erase the wrong viewers, because profiles can have the same ids.
+//!
+//! A log's last watermark names a cluster and its ID. Compared with the backup's, they give the log's [`Owner`]:
+//!
+//! | owner | example | erasures that apply |
+//! |---|---|---|
+//! | the same cluster | any of its nodes | all |
+//! | the same, rolled back | the cluster after `--roll-back` | all |
+//! | a later namesake | initialised after a disaster | all, with `--join-other-cluster` |
+//! | an earlier namesake | a trial before production | none |
+//! | abandoned | the cluster that made the mistake | none |
+//! | another name, in the [`Lineage`] | a cell that replaced the backup's | those since the backup's cluster began |
+//! | another name, unrelated | another service | none |
+//! | unknown | a log without a watermark | those since the backup's cluster began |
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     io,
     path::{Path, PathBuf},
 };
@@ -13,6 +26,7 @@ use playmark_core::{crdt::WallTime, membership::ClusterId};
 
 use super::{
     catalog::FoundLog,
+    lineage::{Lineage, MissingLog},
     log_format::{LogLine, Watermark, visit_lines},
     place::Place,
     rollbacks::Rollbacks,
@@ -48,11 +62,9 @@ pub(super) struct SelectedLog {
     pub(super) is_of_other_cluster: bool,
 }
 
-/// No log was found for the backup's cluster, or for a cell that has replaced it.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct MissingLog {
-    /// The name of that cluster or cell.
-    pub cluster: String,
+struct OwnedLog<'a> {
+    log: &'a FoundLog,
+    owner: Owner,
 }
 
 /// Whose log a file is, relative to a backup.
@@ -81,27 +93,10 @@ impl LogSelection {
         rollbacks: &Rollbacks,
         backup: BackupOrigin<'_>,
     ) -> anyhow::Result<Self> {
-        let mut logs = Vec::from_iter(
-            found.iter().map(|log| (log, Owner::classify(log.last.as_ref(), rollbacks, backup))),
-        );
-        // A cell that was rolled back to before its split has abandoned its successors too.
-        let successors = |is_abandoned| -> BTreeSet<&String> {
-            let logs = logs.iter().filter(|(_, owner)| (*owner == Owner::Abandoned) == is_abandoned);
-            logs.filter_map(|(log, _)| log.last.as_ref()).flat_map(|last| &last.successors).collect()
-        };
-        let mut abandoned = successors(true);
-        if rollbacks.parent(backup.cluster_id).is_some() {
-            // It may have stopped before its log named them.
-            let lasts = found.iter().filter_map(|log| log.last.as_ref());
-            let later = lasts.filter(|last| last.predecessors.iter().any(|name| name == backup.cluster));
-            abandoned.extend(later.map(|last| &last.cluster));
-        }
-        let abandoned = &abandoned - &successors(false);
-        logs.retain(|(_, owner)| !matches!(owner, Owner::OtherName(name) if abandoned.contains(name)));
-
+        let logs = find_owners(found, rollbacks, backup);
         let mut lineage = Lineage::default();
         let mut own_end = None;
-        for (log, owner) in logs.iter().filter(|(_, owner)| *owner != Owner::Abandoned) {
+        for OwnedLog { log, owner } in logs.iter().filter(|log| log.owner != Owner::Abandoned) {
             let watermarks = read_watermarks(&log.path).map_err(|error| log.place.error(error))?;
             if *owner == Owner::SameCluster {
                 own_end = own_end.max(watermarks.iter().map(|watermark| watermark.complete_ms).max());
@@ -116,7 +111,7 @@ impl LogSelection {
         let relatives = lineage.relatives(backup.cluster);
         let mut selected = Vec::new();
         let mut ignored = Vec::new();
-        for (FoundLog { place, path, last, .. }, owner) in logs {
+        for OwnedLog { log: FoundLog { place, path, last, .. }, owner } in logs {
             let applies_from = match &owner {
                 Owner::SameCluster | Owner::RolledBack | Owner::LaterNamesake => WallTime::default(),
                 Owner::EarlierNamesake => {
@@ -153,12 +148,6 @@ impl LogSelection {
     }
 }
 
-impl MissingLog {
-    fn of(cluster: &str) -> Self {
-        Self { cluster: cluster.to_owned() }
-    }
-}
-
 impl Owner {
     fn classify(last_watermark: Option<&Watermark>, rollbacks: &Rollbacks, backup: BackupOrigin<'_>) -> Self {
         let Some(Watermark { cluster, cluster_id, .. }) = last_watermark else { return Self::Unknown };
@@ -178,6 +167,43 @@ impl Owner {
     }
 }
 
+/// Classifies each log. A cell that was rolled back to before its split has abandoned its successors too.
+fn find_owners<'a>(
+    found: &'a [FoundLog],
+    rollbacks: &Rollbacks,
+    backup: BackupOrigin<'_>,
+) -> Vec<OwnedLog<'a>> {
+    let is_after_rollback = rollbacks.parent(backup.cluster_id).is_some();
+    let mut logs = Vec::new();
+    let mut abandoned_cells = BTreeSet::new();
+    let mut live_successors = BTreeSet::new();
+    for log in found {
+        let owner = Owner::classify(log.last.as_ref(), rollbacks, backup);
+        if let Some(last) = &log.last {
+            if owner == Owner::Abandoned {
+                abandoned_cells.extend(&last.successors);
+            } else {
+                live_successors.extend(&last.successors);
+            }
+            // The old cell may have stopped before its log named its successors.
+            if is_after_rollback && last.predecessors.iter().any(|name| name == backup.cluster) {
+                abandoned_cells.insert(&last.cluster);
+            }
+        }
+        logs.push(OwnedLog { log, owner });
+    }
+    for log in &mut logs {
+        // A split after the rollback may have used a name again.
+        if let Owner::OtherName(name) = &log.owner
+            && abandoned_cells.contains(name)
+            && !live_successors.contains(name)
+        {
+            log.owner = Owner::Abandoned;
+        }
+    }
+    logs
+}
+
 /// Checks all lines of a log, and returns its watermarks.
 fn read_watermarks(log: &Path) -> io::Result<Vec<Watermark>> {
     let mut watermarks = Vec::new();
@@ -188,59 +214,6 @@ fn read_watermarks(log: &Path) -> io::Result<Vec<Watermark>> {
         Ok(())
     })?;
     Ok(watermarks)
-}
-
-/// What the watermarks of all logs in a directory say about their clusters.
-#[derive(Default)]
-struct Lineage {
-    /// The time of each cluster's latest watermark.
-    ends: BTreeMap<String, WallTime>,
-    /// The successors that this watermark names.
-    successors: BTreeMap<String, Vec<String>>,
-    /// Pairs of an old cell and a new one, whichever of them says so. The change may not have ended.
-    changes: BTreeSet<(String, String)>,
-}
-
-impl Lineage {
-    fn add(&mut self, Watermark { cluster, complete_ms, predecessors, successors, .. }: Watermark) {
-        self.changes.extend(predecessors.into_iter().map(|old| (old, cluster.clone())));
-        self.changes.extend(successors.iter().map(|new| (cluster.clone(), new.clone())));
-        // A retired cell can be restored, serve again, and get other successors.
-        if self.ends.get(&cluster).is_none_or(|&end| complete_ms >= end) {
-            self.successors.insert(cluster.clone(), successors);
-            self.ends.insert(cluster, complete_ms);
-        }
-    }
-
-    /// The clusters of the same service as this one.
-    fn relatives<'a>(&'a self, cluster: &'a str) -> BTreeSet<&'a str> {
-        let mut found = BTreeSet::from([cluster]);
-        while let Some((old, new)) = self
-            .changes
-            .iter()
-            .find(|(old, new)| found.contains(old.as_str()) != found.contains(new.as_str()))
-        {
-            found.extend([old.as_str(), new.as_str()]);
-        }
-        found
-    }
-
-    /// The time up to which all cells that now serve this cluster's profiles have logs.
-    fn complete_up_to(&self, cluster: &str) -> Result<WallTime, MissingLog> {
-        let mut earliest = None;
-        let mut waiting = vec![cluster];
-        // A name may have been used again.
-        let mut seen = BTreeSet::from([cluster]);
-        while let Some(cell) = waiting.pop() {
-            if let Some(successors) = self.successors.get(cell).filter(|names| !names.is_empty()) {
-                waiting.extend(successors.iter().map(String::as_str).filter(|name| seen.insert(name)));
-                continue;
-            }
-            let end = *self.ends.get(cell).ok_or_else(|| MissingLog::of(cell))?;
-            earliest = Some(end.min(earliest.unwrap_or(end)));
-        }
-        earliest.or_else(|| self.ends.get(cluster).copied()).ok_or_else(|| MissingLog::of(cluster))
-    }
 }
 
 #[cfg(test)]
@@ -295,40 +268,6 @@ mod tests {
                 .unwrap();
             assert_eq!(Vec::from_iter(found.selected.iter().map(|log| &log.path)), [&logs[2].path]);
         }
-    }
-
-    /// `old` was split into `a`, restored from an earlier backup, and then split into `b`.
-    #[test]
-    fn restore_follows_only_the_latest_watermark_of_a_cell() {
-        let mut watermarks = [
-            watermark("old", 10, &["a"]),
-            watermark("a", 20, &[]),
-            watermark("old", 30, &["b"]),
-            watermark("b", 40, &[]),
-        ];
-        // The logs of several nodes are read in any order.
-        for _ in 0..watermarks.len() {
-            let mut lineage = Lineage::default();
-            for watermark in &watermarks {
-                lineage.add(watermark.clone());
-            }
-            assert_eq!(lineage.complete_up_to("old"), Ok(WallTime::from_ms(40)), "{watermarks:?}");
-            assert_eq!(lineage.relatives("old"), BTreeSet::from(["old", "a", "b"]), "all logs still apply");
-
-            lineage.add(watermark("old", 50, &[]));
-            assert_eq!(lineage.complete_up_to("old"), Ok(WallTime::from_ms(50)), "it serves again");
-            watermarks.rotate_left(1);
-        }
-    }
-
-    #[test]
-    fn logs_are_only_as_complete_as_the_one_that_ends_first() {
-        let mut lineage = Lineage::default();
-        lineage.add(watermark("old", 10, &["a", "b", "c"]));
-        for (cell, end_ms) in [("a", 40), ("b", 20), ("c", 30)] {
-            lineage.add(watermark(cell, end_ms, &[]));
-        }
-        assert_eq!(lineage.complete_up_to("old"), Ok(WallTime::from_ms(20)));
     }
 
     fn watermark(cluster: &str, complete_ms: u64, successors: &[&str]) -> Watermark {

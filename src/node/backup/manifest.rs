@@ -6,7 +6,10 @@ use anyhow::ensure;
 use playmark_core::{crdt::WallTime, membership::ClusterId};
 use serde::{Deserialize, Serialize};
 
-use super::{MANIFEST, place::Place};
+use super::place::Place;
+
+/// File name of the manifest.
+pub(super) const MANIFEST: &str = "manifest.json";
 
 /// Format version of the manifest.
 pub(super) const FORMAT: u32 = 3;

@@ -39,7 +39,7 @@ pub(super) struct Listing {
 impl Source {
     /// Whether this is one backup, which leaves nothing to choose.
     pub fn is_one_backup(&self) -> bool {
-        matches!(self, Self::Folder(path) if path.join(super::MANIFEST).exists())
+        matches!(self, Self::Folder(path) if path.join(super::manifest::MANIFEST).exists())
     }
 
     pub(super) fn open(&self) -> anyhow::Result<Place> {

@@ -11,7 +11,8 @@ use playmark_util::clock::Clock;
 use super::{
     chosen::{AHEAD_MS_MAX, ChosenBackup},
     data_dir::DataDir,
-    log_selection::{LogSelection, MissingLog, SelectedLog},
+    lineage::MissingLog,
+    log_selection::{LogSelection, SelectedLog},
     refusal::RestoreRefusal,
     replay::replay,
 };
@@ -20,39 +21,16 @@ use crate::{changes::expire_cursors, identity};
 /// Age up to which a log counts as current. A running node appends a watermark every minute.
 const CURRENT_LOG_AGE_MAX: Duration = Duration::from_mins(5);
 
-/// What the operator wants of a restore.
-#[derive(Clone, Debug)]
-pub enum RestoreKind {
-    /// Brings a node back, without what the logs say was erased since the backup.
-    Recovery(RecoveryOptions),
-    /// Starts a new cluster with everything that is in the backup. All nodes of a cluster that get the same time
-    /// form the new one.
-    Rollback {
-        /// A time before the mistake, and after the backup.
-        to: WallTime,
-        /// The name of the node that is restored.
-        node: String,
-    },
-}
-
-/// What the operator has said about a recovery.
+/// What the operator has said about a restore that is not a rollback.
 #[derive(Clone, Copy, Debug)]
-pub struct RecoveryOptions {
+pub struct RestoreOptions {
     /// Whether the node must catch up with a peer.
     pub mode: RestoreMode,
-    /// Which peers the node accepts.
-    pub target: TargetCluster,
+    /// Whether the node may join any cluster with the same name, such as one that was initialised after a
+    /// disaster. Their data is merged. Otherwise it joins only the cluster that the backup is from.
+    pub may_join_other_cluster: bool,
     /// Which erasures may be undone.
     pub tolerance: LogTolerance,
-}
-
-/// The cluster that a restored node may join.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum TargetCluster {
-    /// Only the one that the backup is from.
-    Own,
-    /// Any with the same name, such as one that was initialised after a disaster. Their data is merged.
-    Any,
 }
 
 /// Whether other nodes may have newer data than the backup.
@@ -113,23 +91,25 @@ pub struct Restored {
 }
 
 impl RestorePlan {
-    /// Checks that a backup can be restored safely.
+    /// Plans to bring a node back, without what the logs say was erased since the backup.
     ///
     /// # Errors
     /// [`RestoreRefusal`], or a log cannot be read.
-    pub fn new(backup: ChosenBackup, kind: &RestoreKind) -> anyhow::Result<Self> {
-        match kind {
-            RestoreKind::Recovery(options) => {
-                let logs = Some(PlannedLogs::new(&backup, *options)?);
-                let standing =
-                    if options.target == TargetCluster::Own { Standing::Copy } else { Standing::New };
-                Ok(Self { cluster_id: backup.cluster_id, backup, mode: options.mode, logs, standing })
-            }
-            RestoreKind::Rollback { to, node } => {
-                let cluster_id = rollback_id(&backup, *to, node)?;
-                Ok(Self { backup, cluster_id, mode: RestoreMode::Held, logs: None, standing: Standing::Copy })
-            }
-        }
+    pub fn new(backup: ChosenBackup, options: RestoreOptions) -> anyhow::Result<Self> {
+        let logs = Some(PlannedLogs::new(&backup, options)?);
+        let standing = if options.may_join_other_cluster { Standing::New } else { Standing::Copy };
+        Ok(Self { cluster_id: backup.cluster_id, backup, mode: options.mode, logs, standing })
+    }
+
+    /// Plans to start a new cluster with everything that is in the backup. `to` is a time after the backup and
+    /// before the mistake, and `node` names the restored node. All nodes of a cluster that get the same time
+    /// form the new one.
+    ///
+    /// # Errors
+    /// The time is in the future, or the cluster has already been rolled back to it.
+    pub fn rollback(backup: ChosenBackup, to: WallTime, node: &str) -> Result<Self, RestoreRefusal> {
+        let cluster_id = rollback_id(&backup, to, node)?;
+        Ok(Self { backup, cluster_id, mode: RestoreMode::Held, logs: None, standing: Standing::Copy })
     }
 
     /// The time from which erasures may be missing: when the first node stopped logging, or else the backup's.
@@ -160,13 +140,13 @@ impl RestorePlan {
 
 impl PlannedLogs {
     /// Selects the logs, and checks that they are as complete as the operator requires.
-    fn new(backup: &ChosenBackup, options: RecoveryOptions) -> anyhow::Result<Self> {
+    fn new(backup: &ChosenBackup, options: RestoreOptions) -> anyhow::Result<Self> {
         let LogSelection { selected, ignored, complete_up_to } = backup.select_logs()?;
         if options.tolerance != LogTolerance::Missing {
             let end = complete_up_to.clone().map_err(|missing| RestoreRefusal::NoLog(missing.cluster))?;
             check_end(end, backup.manifest.made_at(), options)?;
         }
-        if options.target == TargetCluster::Own
+        if !options.may_join_other_cluster
             && let Some(log) = selected.iter().find(|log| log.is_of_other_cluster)
         {
             return Err(RestoreRefusal::OtherClustersLog(log.place.to_string()).into());
@@ -189,7 +169,7 @@ impl PlannedLogs {
     }
 }
 
-fn check_end(end: WallTime, made_at: WallTime, options: RecoveryOptions) -> Result<(), RestoreRefusal> {
+fn check_end(end: WallTime, made_at: WallTime, options: RestoreOptions) -> Result<(), RestoreRefusal> {
     if end < made_at {
         return Err(RestoreRefusal::OlderThanBackup);
     }

@@ -12,7 +12,11 @@ use std::{
 
 use playmark_core::{crdt::WallTime, membership::ClusterId};
 
-use super::{BucketOptions, MANIFEST, Manifest, place::Place};
+use super::{
+    bucket::BucketOptions,
+    manifest::{MANIFEST, Manifest},
+    place::Place,
+};
 
 /// Age at which an expendable backup is deleted. A purge takes up to eight days, so erased data is gone after 15.
 const EXPENDABLE_AGE_MAX: Duration = Duration::from_hours(7 * 24);

@@ -1,16 +1,9 @@
 //! Runs a node's backups one at a time, on request and on a schedule.
 
-use std::{
-    io,
-    os::unix::fs::MetadataExt,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{io, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use playmark_core::crdt::WallTime;
-use playmark_rocks::Rewrite;
 use playmark_util::tasks::keep_running;
 use tokio::{
     sync::{Notify, watch},
@@ -19,14 +12,13 @@ use tokio::{
 };
 
 use super::{
-    data_dir::list_replaced,
+    create::Backup,
     erasure_log::Watermarking,
-    place::Place,
+    inventory::BackupInventory,
+    retention::BackupOptions,
     upload::{UploadStatus, Uploads},
 };
-use crate::{
-    Backup, BackupOptions, Handle, NodeBackups, ReadError, Readiness, health::free_bytes, jobs::pacer::Job,
-};
+use crate::{Handle, ReadError, Readiness, jobs::pacer::Job};
 
 /// Interval at which the node looks for the latest backup, and whether the next one is due.
 const SCHEDULE_INTERVAL: Duration = Duration::from_secs(10);
@@ -51,19 +43,6 @@ pub struct Backups {
     /// Tells the schedule of a backup that has ended.
     ended: Notify,
     uploads: Option<Uploads>,
-}
-
-/// What a node has on its disks, besides its store.
-#[derive(Clone, Default, Debug)]
-pub struct BackupInventory {
-    /// When the latest complete backup was made, as Unix time in milliseconds.
-    pub made_at_ms: Option<u64>,
-    /// See [`NodeBackups::foreign`].
-    pub foreign: Vec<String>,
-    /// Folders with data that restores have set aside, or with default backups that the node no longer makes.
-    pub leftovers: Vec<PathBuf>,
-    /// Whether the schedule pauses, because an expendable backup would leave no room for a purge.
-    pub lacks_room: bool,
 }
 
 impl Backups {
@@ -182,54 +161,14 @@ impl Backups {
         })
     }
 
-    /// Lists the backups, removes expendable ones, and passes the others to the upload.
+    /// Refreshes the inventory, and passes its backups to the upload.
     fn take_inventory(&self, is_serving: bool) -> io::Result<()> {
-        let Self { node, options, .. } = self;
-        let name = node.name();
-        let now = node.now().wall;
-        let store = node.shared.context.checkpoint.with_extension("");
-        let mut backups = NodeBackups::list(&options.dir, name.name(), name.cluster(), node.cluster_id())?;
-        let mut lacks_room = false;
-        // A node that does not serve may need its backups, however old.
-        if options.is_expendable() && is_serving && node.health().clock_offset_ms.is_none() {
-            let store_bytes: u64 = Place::Local(store.clone()).list()?.files.values().sum();
-            // For what the store gains until the next check.
-            let margin = node.shared.context.reserve_bytes / 4 + store_bytes / 10;
-            // A purge cannot free the files of a new backup, which must not be deleted at once.
-            let backup_bytes = store_bytes + 2 * margin;
-            // The last backup goes only for a purge, not for its successor.
-            let needed_bytes = |left| if left > 1 { backup_bytes } else { self.purge_bytes() + margin };
-            backups.remove_expendable(now, |left| self.is_disk_short(&store, needed_bytes(left)))?;
-            lacks_room = self.is_disk_short(&store, backup_bytes);
-        }
-        // A backup from a clock that was ahead would stop the schedule until its time has come.
-        let past =
-            Vec::from_iter(backups.own.into_iter().filter(|(made_at_ms, _)| *made_at_ms <= now.as_ms()));
-        let made_at_ms = past.last().map(|(made_at_ms, _)| *made_at_ms);
-        let mut leftovers = store.parent().map_or_default(list_replaced);
-        let unused = options.default_dir.clone().filter(|_| !options.is_expendable());
-        leftovers
-            .extend(unused.filter(|dir| dir.read_dir().is_ok_and(|mut entries| entries.next().is_some())));
-        *self.inventory.lock() =
-            BackupInventory { made_at_ms, foreign: backups.foreign, leftovers, lacks_room };
+        let (inventory, backups) = BackupInventory::take(&self.node, &self.options, is_serving)?;
+        *self.inventory.lock() = inventory;
         if let Some(uploads) = &self.uploads {
-            uploads.set_backups(past);
+            uploads.set_backups(backups);
         }
         Ok(())
-    }
-
-    /// Free space that a purge would need now.
-    fn purge_bytes(&self) -> u64 {
-        let store = self.node.weak_reader().ok().and_then(|store| store.upgrade());
-        store.and_then(|store| Rewrite::estimate_bytes(store.tables()).ok()).unwrap_or_default()
-    }
-
-    /// Whether the backups share the store's disk, and that has less room than `bytes` above the reserve.
-    fn is_disk_short(&self, store: &Path, bytes: u64) -> bool {
-        let device = |path: &Path| path.metadata().map(|found| found.dev()).ok();
-        let needed = bytes.saturating_add(self.node.shared.context.reserve_bytes);
-        device(&self.options.dir).is_none_or(|backups| device(store) == Some(backups))
-            && free_bytes(store).is_ok_and(|free| free < needed)
     }
 
     fn is_due(&self) -> bool {

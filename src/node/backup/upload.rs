@@ -15,7 +15,7 @@ use std::{
     fs::File,
     io::{self, BufReader},
     path::{Path, PathBuf},
-    sync::{Arc, Weak},
+    sync::Arc,
     thread::{self, Thread},
     time::Duration,
 };
@@ -25,11 +25,11 @@ use playmark_core::crdt::WallTime;
 use playmark_util::clock::Clock;
 
 use super::{
-    MANIFEST, STORE,
     bucket::{Bucket, BucketOptions},
     erasure_log::ErasureLog,
-    file_error,
+    files::{STORE, file_error},
     log_snapshot::LogSnapshot,
+    manifest::MANIFEST,
     paced_file::{PacedFile, READ_BYTES},
     place::Place,
 };
@@ -60,7 +60,15 @@ pub struct UploadStatus {
 #[derive(Debug)]
 pub(super) struct Uploads {
     state: Arc<Mutex<State>>,
-    threads: [Thread; 2],
+    backups: UploadThread,
+    log: UploadThread,
+}
+
+/// A thread that repeats one kind of upload until this is dropped. No shutdown waits for it.
+#[derive(Debug)]
+struct UploadThread {
+    thread: Thread,
+    outcome: Arc<Mutex<Outcome>>,
 }
 
 #[derive(Default, Debug)]
@@ -70,11 +78,9 @@ struct State {
     backup_ms: Option<u64>,
     /// The [`LogSnapshot::version`] that the bucket has.
     log_version: Option<(u64, u64)>,
-    /// Of the backups, and of the log.
-    outcomes: [Outcome; 2],
 }
 
-#[derive(Default, Debug)]
+#[derive(Clone, Default, Debug)]
 struct Outcome {
     succeeded_at: Option<WallTime>,
     error: Option<String>,
@@ -104,38 +110,38 @@ impl Uploads {
         pacer: Arc<Pacer>,
     ) -> io::Result<Self> {
         let state = Arc::<Mutex<State>>::default();
-        let spawn = |index, folder, step| spawn(options.clone(), [folder, cluster], &state, index, step);
 
-        let mut backups = BackupUploader::default();
-        let upload_backups = move |bucket: &Bucket, state: &Mutex<State>| {
-            let local = state.lock().local.clone();
-            let Some((made_at_ms, path)) = backups.next(&local) else { return Ok(()) };
+        let shared = Arc::clone(&state);
+        let mut uploader = BackupUploader::default();
+        let backups = UploadThread::spawn(options, BACKUPS_FOLDER, cluster, move |bucket, outcome| {
+            let local = shared.lock().local.clone();
+            let Some((made_at_ms, path)) = uploader.next(&local) else { return Ok(()) };
             // A large backup takes hours, which must not look like a hang.
-            upload_backup(path, bucket, &pacer, || state.lock().outcomes[0].record(Ok(())))?;
-            backups.uploaded.insert(*made_at_ms);
-            state.lock().backup_ms = backups.uploaded.last().copied();
+            upload_backup(path, bucket, &pacer, || outcome.lock().record(Ok(())))?;
+            uploader.uploaded.insert(*made_at_ms);
+            shared.lock().backup_ms = uploader.uploaded.last().copied();
             Ok(())
-        };
-        let mut logs = LogUploader::default();
-        let upload_log = move |bucket: &Bucket, state: &Mutex<State>| {
+        })?;
+
+        let shared = Arc::clone(&state);
+        let mut uploader = LogUploader::default();
+        let log = UploadThread::spawn(options, ERASURES_FOLDER, cluster, move |bucket, _| {
             let Some(snapshot) = log.snapshot() else { return Ok(()) };
-            logs.upload(&snapshot, bucket)?;
-            state.lock().log_version = logs.latest;
+            uploader.upload(&snapshot, bucket)?;
+            shared.lock().log_version = uploader.latest;
             Ok(())
-        };
-        let threads = [
-            spawn(0, BACKUPS_FOLDER, Box::new(upload_backups) as Step)?,
-            spawn(1, ERASURES_FOLDER, Box::new(upload_log))?,
-        ];
-        Ok(Self { state, threads })
+        })?;
+        Ok(Self { state, backups, log })
     }
 
     pub(super) fn status(&self) -> UploadStatus {
-        let State { outcomes, backup_ms, .. } = &*self.state.lock();
+        let backups = self.backups.outcome.lock().clone();
+        let log = self.log.outcome.lock().clone();
         UploadStatus {
-            succeeded_at: outcomes.iter().map(|outcome| outcome.succeeded_at).min().flatten(),
-            backup_ms: *backup_ms,
-            error: outcomes.iter().find_map(|outcome| outcome.error.clone()),
+            // `None` is the lesser, so both must have succeeded.
+            succeeded_at: backups.succeeded_at.min(log.succeeded_at),
+            backup_ms: self.state.lock().backup_ms,
+            error: backups.error.or(log.error),
         }
     }
 
@@ -150,7 +156,8 @@ impl Uploads {
 
     /// Ends the pause.
     pub(super) fn hurry(&self) {
-        self.threads.iter().for_each(Thread::unpark);
+        self.backups.thread.unpark();
+        self.log.thread.unpark();
     }
 
     pub(super) fn has_uploaded(&self, log: &LogSnapshot) -> bool {
@@ -158,33 +165,35 @@ impl Uploads {
     }
 }
 
-type Step = Box<dyn FnMut(&Bucket, &Mutex<State>) -> anyhow::Result<()> + Send>;
-
-/// Repeats a step on a thread of its own, for which no shutdown waits. Records how it went as the outcome `index`.
-fn spawn(
-    options: BucketOptions,
-    folder: [&str; 2],
-    state: &Arc<Mutex<State>>,
-    index: usize,
-    mut step: Step,
-) -> io::Result<Thread> {
-    let [kind, cluster] = folder.map(str::to_owned);
-    let state = Arc::downgrade(state);
-    let run = move || {
-        let mut connected = None;
-        while let Some(state) = Weak::upgrade(&state) {
-            // Connect again after a failure, because the credentials may have been replaced.
-            let result = connected.take().map_or_else(|| options.connect(), Ok).and_then(|bucket| {
-                step(&bucket.join(&kind).join(&cluster), &state)?;
-                connected = Some(bucket);
-                Ok(())
-            });
-            state.lock().outcomes[index].record(result);
-            drop(state);
-            thread::park_timeout(PAUSE);
-        }
-    };
-    Ok(thread::Builder::new().name("upload".into()).spawn(run)?.thread().clone())
+impl UploadThread {
+    /// Repeats `step` with the bucket's folder `KIND/CLUSTER`, and records each result.
+    fn spawn(
+        options: &BucketOptions,
+        kind: &'static str,
+        cluster: &str,
+        mut step: impl FnMut(&Bucket, &Mutex<Outcome>) -> anyhow::Result<()> + Send + 'static,
+    ) -> io::Result<Self> {
+        let options = options.clone();
+        let cluster = cluster.to_owned();
+        let outcome = Arc::<Mutex<Outcome>>::default();
+        let weak_outcome = Arc::downgrade(&outcome);
+        let run = move || {
+            let mut connected = None;
+            while let Some(outcome) = weak_outcome.upgrade() {
+                // Connect again after a failure, because the credentials may have been replaced.
+                let result = connected.take().map_or_else(|| options.connect(), Ok).and_then(|bucket| {
+                    step(&bucket.join(kind).join(&cluster), &outcome)?;
+                    connected = Some(bucket);
+                    Ok(())
+                });
+                outcome.lock().record(result);
+                drop(outcome);
+                thread::park_timeout(PAUSE);
+            }
+        };
+        let thread = thread::Builder::new().name("upload".into()).spawn(run)?.thread().clone();
+        Ok(Self { thread, outcome })
+    }
 }
 
 impl Outcome {

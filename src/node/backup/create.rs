@@ -1,0 +1,225 @@
+//! Creates one backup.
+//!
+//! ```text
+//! DATA/store.checkpoint/…         hard links to the store's files, until they are moved or copied to
+//! NAME.partial/store/…            with the token secret, if the node has generated it
+//! NAME.partial/manifest.json      the node that it is from, and the checksum of each file
+//! NAME/                           the same, once it is complete
+//! ```
+//!
+//! RocksDB cannot close a store during a checkpoint. So the checkpoint goes to the store's own disk first, and a
+//! hanging `backup.dir` never keeps a failed store from being reopened.
+
+use std::{
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use anyhow::{Context, ensure};
+use parking_lot::Mutex;
+use playmark_core::{
+    crdt::{Now, ReplicaId},
+    membership::ClusterId,
+    store::{CachedReader, Read},
+};
+use playmark_rocks::RocksReader;
+use playmark_transport::{NodeName, certs};
+use playmark_util::durable;
+use tokio::task::spawn_blocking;
+
+use super::{
+    erasure_log::Watermarking,
+    files::{STORE, copy_synced, file_error, hash_file, list_directory, move_or_copy},
+    manifest::{FORMAT, MANIFEST, Manifest, ManifestEntry},
+    paced_file::PacedFile,
+    retention::{BackupOptions, NodeBackups},
+};
+use crate::{
+    identity,
+    lifecycle::{cluster_name, context::NodeContext},
+};
+
+/// A running or finished backup.
+#[derive(Debug)]
+pub struct Backup {
+    /// Name of its directory.
+    pub name: String,
+    /// Path of its directory, which exists once the backup is complete.
+    pub path: PathBuf,
+    /// The manifest, without its list of files.
+    manifest: Manifest,
+    pub(super) made_at: Now,
+    options: BackupOptions,
+    bytes: AtomicU64,
+    done: AtomicU64,
+    result: Mutex<Option<Result<(), String>>>,
+}
+
+impl Backup {
+    /// Names a backup of a node. [`Backup::create`] creates it.
+    pub(super) fn new(
+        options: &BackupOptions,
+        node: &NodeName,
+        cluster_id: ClusterId,
+        replica: ReplicaId,
+        now: Now,
+    ) -> Self {
+        let name = format!("{}-{}", node.name(), now.wall.as_ms());
+        let manifest = Manifest {
+            format: FORMAT,
+            version: playmark_util::VERSION.to_owned(),
+            node: node.name().to_owned(),
+            region: node.region().to_string(),
+            cluster: node.cluster().to_owned(),
+            cluster_id,
+            replica: replica.to_string(),
+            made_at_ms: now.wall.as_ms(),
+            files: Vec::new(),
+        };
+        let path = options.dir.join(&name);
+        let bytes = AtomicU64::new(0);
+        let done = AtomicU64::new(0);
+        Self {
+            name,
+            path,
+            manifest,
+            made_at: now,
+            options: options.clone(),
+            bytes,
+            done,
+            result: Mutex::default(),
+        }
+    }
+
+    /// Total number of bytes, and how many of them have a checksum.
+    pub fn progress(&self) -> (u64, u64) {
+        (self.bytes.load(Relaxed), self.done.load(Relaxed))
+    }
+
+    /// The result; `None` while the backup is running.
+    pub fn result(&self) -> Option<Result<(), String>> {
+        self.result.lock().clone()
+    }
+
+    /// Runs `create` on a blocking thread, and records its result even if it panics. No other backup starts until then.
+    pub(super) async fn run(
+        self: Arc<Self>,
+        create: impl FnOnce(&Self) -> anyhow::Result<()> + Send + 'static,
+    ) {
+        let backup = Arc::clone(&self);
+        let made = spawn_blocking(move || create(&backup)).await.unwrap_or_else(|panic| Err(panic.into()));
+        *self.result.lock() = Some(made.map_err(|error| format!("{error:#}")));
+    }
+
+    /// Creates the backup. With a schedule, removes old ones. Removes its files if it fails.
+    pub(super) fn create(
+        &self,
+        reader: &Weak<CachedReader<RocksReader>>,
+        context: &NodeContext,
+    ) -> anyhow::Result<()> {
+        let partial = self.path.with_added_extension("partial");
+        // Remove interrupted backups first, because they may have filled the disk.
+        remove_checkpoint(&context.checkpoint);
+        if let Err(error) = self.list_all().and_then(NodeBackups::remove_partial) {
+            tracing::warn!(%error, "cannot remove interrupted backups");
+        }
+        let made = self.write(&partial, reader, context);
+        remove_checkpoint(&context.checkpoint);
+        if made.is_err() {
+            // If this fails, the next backup removes it.
+            let _ = fs::remove_dir_all(&partial);
+        } else if self.options.interval.is_some()
+            && let Err(error) =
+                self.list_all().and_then(|all| all.remove_old(self.options.keep, self.manifest.made_at_ms))
+        {
+            tracing::warn!(%error, "cannot remove old backups");
+        }
+        made
+    }
+
+    fn list_all(&self) -> io::Result<NodeBackups> {
+        let Manifest { node, cluster, cluster_id, .. } = &self.manifest;
+        NodeBackups::list(&self.options.dir, node, cluster, *cluster_id)
+    }
+
+    fn write(
+        &self,
+        partial: &Path,
+        reader: &Weak<CachedReader<RocksReader>>,
+        context: &NodeContext,
+    ) -> anyhow::Result<()> {
+        fs::create_dir_all(partial).map_err(file_error(partial))?;
+        let open = reader.upgrade().context("the store was closed")?;
+        let cluster_id = identity::read_cluster(&*open)?.id;
+        open.tables().checkpoint(&context.checkpoint)?;
+        // A restore refuses a manifest that contradicts its store.
+        ensure!(
+            identity::read_cluster(&*open)?.id == cluster_id,
+            "the node has just joined a cluster: try again"
+        );
+        let vector = open.vector()?;
+        drop(open);
+        cluster_name::name_copy(&context.checkpoint, &self.manifest.cluster)?;
+        if let Some(secret) = &self.options.secret {
+            let original = File::open(secret).map_err(file_error(secret))?;
+            copy_synced(original, &context.checkpoint.join(certs::SECRET))?;
+        }
+        if let Some(log) = &context.erasures {
+            // A restore requires a log that is at least as new as the backup.
+            log.update(reader, &vector, Watermarking::Always(self.made_at)).context("erasure log")?;
+        }
+        let store = partial.join(STORE);
+        move_or_copy(&context.checkpoint, &store, &context.pacer)?;
+        let mut files = Vec::new();
+        for path in list_directory(&store)? {
+            let bytes = path.metadata().map_err(file_error(&path))?.len();
+            let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            files.push(ManifestEntry { name, bytes, sha256: String::new() });
+        }
+        self.bytes.store(files.iter().map(|entry| entry.bytes).sum(), Relaxed);
+        for ManifestEntry { name, bytes, sha256 } in &mut files {
+            let path = store.join(name);
+            *sha256 =
+                PacedFile::open(&path, &context.pacer).and_then(hash_file).map_err(file_error(&path))?;
+            self.done.fetch_add(*bytes, Relaxed);
+        }
+        let manifest = Manifest { cluster_id, files, ..self.manifest.clone() };
+        let path = partial.join(MANIFEST);
+        let text = serde_json::to_vec_pretty(&manifest).expect("a manifest can be encoded as JSON");
+        durable::replace(&path, &text).map_err(file_error(&path))?;
+        durable::rename(partial, &self.path).map_err(file_error(&self.path))
+    }
+}
+
+/// Removes a checkpoint that was copied or interrupted. No purge reaches the erased data in it.
+pub(crate) fn remove_checkpoint(checkpoint: &Path) {
+    // RocksDB builds a checkpoint under the second name.
+    for directory in [checkpoint, &checkpoint.with_added_extension("tmp")] {
+        if let Err(error) = fs::remove_dir_all(directory)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(%error, directory = %directory.display(), "cannot remove backup checkpoint");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn backup_that_panics_has_failed() {
+        let options = BackupOptions::default();
+        let node = NodeName::new("eu-1", "eu".parse().unwrap(), "demo").unwrap();
+        let backup =
+            Backup::new(&options, &node, ClusterId::default(), ReplicaId::from_random(1), Now::at_ms(0));
+        let backup = Arc::new(backup);
+        Arc::clone(&backup).run(|_| panic!("a bug")).await;
+        assert!(backup.result().is_some_and(|result| result.is_err_and(|error| error.contains("a bug"))));
+    }
+}
