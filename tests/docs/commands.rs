@@ -18,10 +18,9 @@ use tokio::{net::UdpSocket, process::Command};
 /// The pages whose commands build on each other or need a cluster, in the order in which an operator needs them.
 const OPERATIONS: &[&str] = &[
     "docs/operations/install.md",
-    "docs/operations/tls-and-keys.md",
+    "docs/operations/security.md",
     "docs/operations/load-balancers.md",
     CLUSTER,
-    "docs/operations/purging.md",
     "docs/operations/monitoring.md",
     "docs/operations/backups.md",
 ];
@@ -29,8 +28,8 @@ const OPERATIONS: &[&str] = &[
 /// The page that configures and initialises a cluster.
 const CLUSTER: &str = "docs/operations/cluster.md";
 
-/// The pages that need three machines. `tests/run tutorial` runs all their commands.
-const ON_MACHINES: &[&str] = &["docs/operations/tutorial.md", "docs/operations/nodes.md"];
+/// The page that needs three machines. `tests/run tutorial` runs all its commands.
+const TUTORIAL: &str = "docs/operations/tutorial.md";
 
 /// The tests skip a block that contains one of these.
 const NOT_RUN: &[&str] = &[
@@ -73,6 +72,9 @@ const NOT_RUN: &[&str] = &[
     "playmark erase old-titles.txt",
     // Needs a restored cluster. `tests/run s3` runs this block.
     "playmark open ",
+    // Need the machines of the tutorial. `tests/run tutorial` runs these blocks.
+    "--key-file machines/authority/",
+    "seed.partial",
     // Needs root and systemd. `tests/node/process/systemd.rs` starts a node as the unit does.
     "systemctl ",
     // Needs a service with a certificate. `tests/run load` runs such commands.
@@ -125,7 +127,7 @@ trap 'echo "$0:$LINENO: $BASH_COMMAND" >&2' DEBUG
 
 #[tokio::test]
 async fn commands_work_as_pasted() {
-    let tested_elsewhere = [OPERATIONS, ON_MACHINES].concat();
+    let tested_elsewhere = [OPERATIONS, &[TUTORIAL]].concat();
     for page in pages().iter().filter(|page| !tested_elsewhere.contains(&page.as_str())) {
         let blocks = blocks(page);
         if !blocks.is_empty() {
@@ -180,6 +182,11 @@ async fn paste_operations(cells: Option<String>) {
     for node in [&eu, &us, &ap] {
         node.wait_until_ready().await;
     }
+
+    // The guide to erasing purges only a standalone node, without a key.
+    let admin = eu.admin_address.to_string();
+    let purge = ["purge", "--admin", admin.as_str(), "--key-file", "admin.key"];
+    playmark_in(home.path(), purge).await.expect_success();
 
     let replacements = [
         ("127.0.0.1:7081", eu.admin_address.to_string()),

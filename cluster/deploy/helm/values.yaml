@@ -16,10 +16,13 @@ cluster: playmark
 
 # Secret holding the cluster's CA, token secret and keys. If empty, the chart creates them and
 # initialises a new cluster. Set it in additional regions, and with `helm template` or Argo CD.
+# Your own needs cluster.secret, operator.key and prometheus.key, and also ca.crt and ca.key unless
+# you set `certificates`.
 existingSecret: ""
 
 # Each pod stores all data. The defaults suit a trial; see docs/operations/planning.md for
-# production sizing.
+# production sizing. Scaling to 0 keeps all volumes. After `kubectl scale`, Helm 4 needs
+# --force-conflicts to change the count again.
 replicas: 3
 resources:
   requests: { cpu: 250m, memory: 1Gi }
@@ -35,11 +38,14 @@ storage:
 
 # For services too large for one cluster. Follow docs/operations/kubernetes.md#cells to change this
 # list. Each cell is a StatefulSet. A cell named after `cluster` keeps the StatefulSet that the
-# release used without cells.
+# release used without cells. The pods of cell `a` carry the label playmark/cell=a, and the Service
+# playmark-a selects only them.
 # - { name: a, shards: 0-2047 }
 # - { name: b, shards: 2048-4095 }
 # A cell can override replicas, resources, storage, nodeSelector, tolerations, affinity, replication
 # and certificates. With `retired: true` it keeps running, but other cells stop listing it.
+# New cells do not inherit replication.join, replication.service.nodePort or certificates.secret.
+# Create a cell's certificate with `playmark certs region --cluster a`.
 cells: []
 
 auth:
@@ -68,7 +74,7 @@ env: {}
 # User and group ID for all containers. If null, the platform must assign them, as OpenShift does.
 userId: 10001
 
-# For example, the cloud role that lets the nodes write to the bucket.
+# For example, the cloud role that lets the nodes write to the bucket: eks.amazonaws.com/role-arn.
 serviceAccountAnnotations: {}
 
 # The Service for players.
@@ -103,7 +109,8 @@ replication:
     # NodePort only. Assigned by Kubernetes if unset.
     nodePort: null
     annotations: {}
-  # Enable if other regions can reach the hosts but not the pods. Allows only one pod per host.
+  # Enable if other regions can reach the hosts but not the pods. Allows only one pod per host,
+  # where it also exposes ports 7080 and 7081.
   hostNetwork: false
 
 # Node-to-node certificates. By default, the CA in the cluster's Secret signs one whenever a pod
@@ -117,7 +124,8 @@ certificates:
 backups:
   # Where each pod uploads its backups and its erasure log: s3://BUCKET, gs://BUCKET or az://CONTAINER.
   bucket: ""
-  # Secret holding the bucket's environment variables, such as AWS_ACCESS_KEY_ID.
+  # Secret holding the bucket's environment variables, such as AWS_ACCESS_KEY_ID. If empty, the pods
+  # use the service account's role.
   secret: ""
   # By default, a pod with a new volume backs up daily, and deletes a backup after a week or when the
   # volume runs short. Set the hours for backups that never yield, or 0 for none.

@@ -1,4 +1,4 @@
-//! The table of permissions in `access.txt`, cell by cell. `docs/operations/authentication.md` summarises it.
+//! The table of permissions in `access.txt`, cell by cell. `docs/operations/security.md` summarises it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

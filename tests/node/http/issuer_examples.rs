@@ -1,7 +1,7 @@
-//! The examples for common issuers in `docs/operations/authentication.md`.
+//! The examples for common issuers in `docs/operations/security.md`.
 //!
-//! Each test starts a node with the example's configuration, and sends the example's claims. Only the
-//! issuer's host and the expiry are replaced.
+//! Each test starts a node with the settings in the page's table, and sends the claims in
+//! `issuer_examples.json`. Only the issuer's host and the expiry are replaced.
 
 use harness::{
     HttpClient, Issuer, JwksServer, Node, ServeCommand, ada_claims, expect_problem, title_path, wait_until,
@@ -12,7 +12,10 @@ use tempfile::TempDir;
 
 use super::auth::open;
 
-const PAGE: &str = include_str!("../../../docs/operations/authentication.md");
+const PAGE: &str = include_str!("../../../docs/operations/security.md");
+
+/// For each issuer, the `claims` of a token in its documented format, and a `profile` that they open.
+const TOKENS: &str = include_str!("issuer_examples.json");
 
 #[tokio::test]
 async fn example_of_keycloak_works() {
@@ -45,7 +48,7 @@ async fn example_of_firebase_works() {
     example.check().await;
     let household = example.client_with("profiles", &json!(["ada"]));
     assert_eq!(open(&household, "ada").await.status(), StatusCode::CREATED);
-    expect_problem(open(&household, example.profile).await, 403, "forbidden", "`sub` is replaced").await;
+    expect_problem(open(&household, &example.profile).await, 403, "forbidden", "`sub` is replaced").await;
 }
 
 #[tokio::test]
@@ -58,7 +61,7 @@ async fn missing_setting_is_named_with_its_claim() {
         ("Firebase Authentication", "viewer_scopes", 403, "`scope`"),
     ] {
         let example = Example::start(issuer, &[setting]).await;
-        let response = open(&example.client(), example.profile).await;
+        let response = open(&example.client(), &example.profile).await;
         assert_eq!(response.status(), status, "{issuer} without {setting}");
         let problem: Value = response.json().await.unwrap();
         let detail = problem["detail"].as_str().unwrap();
@@ -72,17 +75,18 @@ struct Example {
     node: Node,
     issuer: Issuer,
     claims: Value,
-    /// The profile that the page promises.
-    profile: &'static str,
+    /// A profile that the claims open.
+    profile: String,
     _home: TempDir,
 }
 
 impl Example {
-    /// Starts the example with this heading, without some of its settings.
-    async fn start(heading: &str, omitted: &[&str]) -> Self {
-        let (_, section) = PAGE.split_once(&format!("\n### {heading}\n")).unwrap();
-        let mut configuration: toml::Table = pages::first_block(section, "toml").parse().unwrap();
-        let mut claims: Value = serde_json::from_str(&pages::first_block(section, "json")).unwrap();
+    /// Starts the example for this product, without some of its settings.
+    async fn start(product: &str, omitted: &[&str]) -> Self {
+        let mut configuration = documented_configuration(product);
+        let tokens: Value = serde_json::from_str(TOKENS).unwrap();
+        let profile = tokens[product]["profile"].as_str().unwrap().to_owned();
+        let mut claims = tokens[product]["claims"].clone();
         claims["exp"] = ada_claims()["exp"].clone();
 
         let home = TempDir::new().unwrap();
@@ -102,9 +106,9 @@ impl Example {
             claims["iss"] = server.replace_host(claims["iss"].as_str().unwrap()).into();
         }
         let node = ServeCommand::with_config(home.path(), &configuration.to_string()).start().await;
-        let profile = between(section, "This token opens the profile `", "`");
         let example = Self { node, issuer, claims, profile, _home: home };
         let client = example.client();
+        let profile = example.profile.as_str();
         wait_until(async || open(&client, profile).await.status() != StatusCode::SERVICE_UNAVAILABLE).await;
         example
     }
@@ -112,9 +116,9 @@ impl Example {
     /// Checks that the token has the four scopes of an app for its profile, and nothing else.
     async fn check(&self) {
         let client = self.client();
-        let opened = open(&client, self.profile).await;
+        let opened = open(&client, &self.profile).await;
         assert_eq!(opened.status(), StatusCode::CREATED, "{:?}", opened.text().await);
-        let watched = title_path("watched", self.profile, "metropolis");
+        let watched = title_path("watched", &self.profile, "metropolis");
         assert_eq!(client.put(&watched, &json!({"watched": true})).await.status(), StatusCode::NO_CONTENT);
         let path = format!("/v1/profiles/{}", self.profile);
         assert_eq!(client.get_json(&format!("{path}/history")).await["titles"][0]["content"], "metropolis");
@@ -126,7 +130,8 @@ impl Example {
         expect_problem(client.get("/v1/admin/status").await, 403, "forbidden", "administration").await;
         let audience = if self.claims["aud"].is_null() { "client_id" } else { "aud" };
         for (claim, setting) in [(audience, "auth.audience"), ("iss", "auth.issuer")] {
-            let response = open(&self.client_with(claim, &json!("https://shop.example")), self.profile).await;
+            let response =
+                open(&self.client_with(claim, &json!("https://shop.example")), &self.profile).await;
             let detail = expect_problem(response, 401, "unauthenticated", claim).await["detail"].to_string();
             assert!(detail.contains(&format!("`{claim}`")) && detail.contains(setting), "{detail}");
         }
@@ -144,7 +149,11 @@ impl Example {
     }
 }
 
-fn between<'a>(text: &'a str, before: &str, after: &str) -> &'a str {
-    let (_, rest) = text.split_once(before).unwrap_or_else(|| panic!("the example lacks {before}"));
-    rest.split_once(after).unwrap().0
+/// The `[auth]` section that the page's table gives for a product: each code span of the last column.
+fn documented_configuration(product: &str) -> toml::Table {
+    let start = format!("| [{product}]");
+    let row = PAGE.lines().find(|line| line.starts_with(&start)).expect("the table lists the product");
+    let (_, cell) = row.rsplit_once(" | ").unwrap();
+    let settings: Vec<_> = cell.split('`').skip(1).step_by(2).collect();
+    format!("[auth]\n{}", settings.join("\n")).parse().unwrap()
 }
