@@ -16,7 +16,7 @@ ROOT = HERE.parents[1]
 sys.path.insert(0, str(ROOT / "src/clients/conformance"))
 
 from nodes import Cluster
-from stage import perform_all
+from stage import GUIDE, perform_all
 from tests import TESTS
 
 CLIENT = (ROOT / "src/clients/python/playmark.py").read_text(encoding="utf-8")
@@ -405,15 +405,12 @@ def main():
 
 
 def check_coverage():
-    """The docs show the real adapter, and each test has a planted bug and a section in the guide."""
-    page = (ROOT / "docs/guides/conformance.md").read_text(encoding="utf-8")
-    _, adapter = (HERE / "adapters/adapter.py").read_text(encoding="utf-8").split("\n\n", 1)
-    assert adapter in page, "conformance.md shows another adapter than adapters/adapter.py"
+    """Each test has a planted bug and a section in the guide."""
+    guide = (ROOT / GUIDE).read_text(encoding="utf-8").splitlines()
+    sections = {line.lstrip("# ").lower().replace(" ", "-") for line in guide if line.startswith("##")}
     for test in TESTS.values():
         assert any(bug.test == test.name for bug in BUGS), f"{test.name} has no planted bug"
-        guide = (ROOT / test.page).read_text(encoding="utf-8").splitlines()
-        sections = {line.lstrip("# ").lower().replace(" ", "-") for line in guide if line.startswith("##")}
-        assert test.section in sections, f"{test.page} has no section {test.section}"
+        assert test.section in sections, f"{GUIDE} has no section {test.section}"
 
 
 def check_serial():

@@ -38,7 +38,10 @@ function Screen({ profile }: { profile: string }) {
   return <Home playmark={playmark} show={show} onShow={setShow} onPlay={play} />;
 }
 
-/** One `Playmark` for as long as the profile is signed in. */
+/**
+ * One `Playmark` for as long as the profile is signed in. `useMemo` would not do: strict mode runs each cleanup
+ * once on mount, and would keep using the closed instance.
+ */
 function useProfile(profile: string) {
   const [playmark, setPlaymark] = useState<Playmark>();
   useEffect(() => {

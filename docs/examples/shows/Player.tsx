@@ -29,6 +29,7 @@ export function Player({ playmark, playback: { episode, start_ms, state }, onPla
     next: episode.next,
     start_ms,
     state: subtitles,
+    // The element plays no ads and no live streams, so the SDK need not guess.
     isTitle: true,
     live: false,
   });

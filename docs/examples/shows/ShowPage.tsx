@@ -31,6 +31,7 @@ export function ShowPage({ playmark, show, overviews, marks, onMark, onPlay }: P
   const season = chosenSeason ?? suggested.season;
 
   function mark(episode: Episode, watched: boolean) {
+    // The episode is not attached, so pass its details. Without `next`, the show would count as finished.
     playmark.markWatched(episode.id, watched, { series: show.id, next: episode.next });
     setSeason(season); // stay here, even if the show now goes on in another season
     onMark();

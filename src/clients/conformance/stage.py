@@ -21,8 +21,7 @@ import network
 from nodes import STALL_S, exchange, note_stall, stalls
 
 GUIDE = "docs/guides/players.md"
-PARTS_GUIDE = "docs/guides/player-parts.md"
-# The parts of a client, and their sections. Those of the core are in `GUIDE`.
+# The parts of a client, and their sections in `GUIDE`.
 PARTS = {
     "core": ("asking-for-the-resume-point", "samples", "sending", "tokens", "sleep", "retries"),
     "offline": ("offline-use", "forgetting"),
@@ -72,10 +71,6 @@ class Test:
     @property
     def part(self):
         return next(part for part, sections in PARTS.items() if self.section in sections)
-
-    @property
-    def page(self):
-        return GUIDE if self.part == "core" else PARTS_GUIDE
 
 
 class Failure(Exception):

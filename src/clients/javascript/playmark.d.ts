@@ -137,12 +137,12 @@ export interface Options {
   profile: string;
   /** The nodes' base URLs. Default: this module's origin. */
   servers?: string[];
-  /** Base URLs by region name, used to query regions that the nearest node cannot reach. */
+  /** Base URLs by region name, to query regions that the nearest node cannot reach. Default: the other `servers`. */
   regions?: Record<string, string>;
-  /** A bearer token or API key, or a function that returns one within 10 s. */
+  /** A bearer token or API key, or a function that returns one within 10 s. Only heartbeats work without it. */
   credential?: string | (() => string | Promise<string>);
   device?: string;
-  /** Whether to fire `changed` for changes made while the page was away. Default: `false`. */
+  /** Whether to fire `changed` for changes made while the page was away. Needs the `read` or `events` scope. */
   changes?: boolean;
   /** Name of the IndexedDB database for unsent samples. Default: `playmark`. */
   database?: string;
@@ -172,7 +172,10 @@ export interface Media {
 }
 
 export interface AttachOptions extends SessionOptions {
-  /** Disables recording. Default: `false`, unless this title is already attached incognito. */
+  /**
+   * Disables recording, on the device too. Default: `false`, unless this title is already attached incognito.
+   * `update` cannot change it: it fires `not-updated`, and ends the session if you asked it to stop recording.
+   */
   incognito?: boolean;
 }
 
@@ -181,13 +184,23 @@ export interface SessionOptions {
   series?: string;
   /** The title that follows, such as the next episode. */
   next?: string;
-  /** Where the credits begin. */
+  /**
+   * Where the credits begin. Default for a clip under 90 s: 95 % of its duration. Also pass it if you replaced the
+   * video with a shorter one, which otherwise looks like an interrupted stream.
+   */
   credits_ms?: number;
-  /** Where the viewer chose to start, overriding the resume point. 0 plays from the beginning. */
+  /**
+   * Where the viewer chose to start, overriding the resume point. 0 plays from the beginning. The SDK ignores
+   * `#t=120` in URLs, because pages also use it to select a poster frame.
+   */
   start_ms?: number;
-  /** Whether to seek to the resume point. Default: `true`. */
+  /** Whether to seek to the resume point. With `false`, call `seekTo` yourself. Default: `true`. */
   resume?: boolean;
-  /** Whether the stream is live, with no final duration yet. Default: detected. */
+  /**
+   * Whether the stream is live, with no final duration yet. Default: whether its duration is infinite or growing.
+   * Ruling out growth takes 20 s, during which a script-driven stream or `blob:` URL cannot be completed unless
+   * its duration matches the resume point's.
+   */
   live?: boolean;
   /** `false` keeps the title out of *continue watching*. */
   row?: boolean;
@@ -198,13 +211,22 @@ export interface SessionOptions {
    * positions count from there. Pass it for the recording too, which converts positions stored as dates.
    */
   broadcast_start_ms?: number;
-  /** Returns the date at the playhead of a live window. Without `broadcast_start_ms`, positions are dates. */
+  /**
+   * Returns the date at the playhead of a live window. Without `broadcast_start_ms`, the SDK fires
+   * `no-broadcast-start` and stores the date itself, which the read methods return unconverted.
+   */
   playingDate?: () => Date | null;
   /** Returns whether an ad is playing. By default, sources under 90 s count as ads. */
   isAd?: () => boolean;
-  /** Whether to treat every source as the title, whatever its start or duration. Default: detected. */
+  /**
+   * Whether to treat every source as the title, whatever its start or duration. Default: detected. A source that an
+   * earlier title left loaded never counts; if both titles share it, call `update({ isTitle: true })` after `attach`.
+   */
   isTitle?: boolean;
-  /** Converts stream time to title time, in seconds. Requires `toStreamTime`. */
+  /**
+   * Converts stream time to title time, in seconds. Requires `toStreamTime`. Return `NaN` to make the SDK wait. If
+   * your server transcodes from the seek target and starts each stream at 0, add the target and set `isTitle`.
+   */
   toTitleTime?: (stream_s: number) => number;
   /** Converts title time to stream time, in seconds. */
   toStreamTime?: (title_s: number) => number;
@@ -212,6 +234,10 @@ export interface SessionOptions {
 
 /** An error, with the node's response if there was one. */
 export interface Problem {
+  /**
+   * A node's error type, or `no-session`, `unreachable`, `credential` (your function failed), `not-attached`,
+   * `not-updated`, `closed`, `other-source`, `seek-failed`, `no-broadcast-start`, `queue-full`, `beacon` or `internal`.
+   */
   kind: string;
   status?: number;
   detail?: string;
@@ -256,7 +282,8 @@ export class Playmark extends EventTarget {
   readonly server: string;
   /**
    * Opens a title in a new session, at the resume point or `start_ms`. Ends the player's previous
-   * session, whichever `Playmark` attached it. To change options, call the session's `update`.
+   * session, whichever `Playmark` attached it. To change options, call the session's `update`. If the
+   * element or ID is missing, it fires `not-attached` and returns an inert session.
    */
   attach(media: Media, content: string, options?: AttachOptions): Session;
   /** Returns a title's resume point: `null` if there is none, `undefined` if no node answers. */
@@ -294,11 +321,17 @@ export class Playmark extends EventTarget {
 }
 
 export interface SessionEvents {
-  /** Fires when `state` is known: a node has answered, or the title starts from its local position. */
+  /**
+   * Fires when `state` is known: a node has answered, or the title starts from its local position. Fires again if
+   * an answer replaces the session.
+   */
   opened: CustomEvent<{ session: string; resume: ResumePoint | null; unreachable?: UnreachableRegion[] }>;
-  /** Fires before the player seeks to the resume point. Call `preventDefault()` to cancel. */
+  /**
+   * Fires before the player seeks to the resume point. Call `preventDefault()` to cancel. With the cause `fallback`,
+   * the session gets a new `id`, and `position_ms` is `null` if the other region erased the title.
+   */
   resume: CustomEvent<ResumePoint & { cause: Cause }>;
-  /** Fires after a fallback read, listing the regions that neither the node nor the SDK reached. */
+  /** Fires after a fallback read with the regions that the SDK could not reach either, and again if one answers. */
   fallback: CustomEvent<{ unreachable: UnreachableRegion[] }>;
 }
 

@@ -12,8 +12,8 @@
 //     session.report(Event.PLAYING, player.currentPosition, player.duration)?.let(player::seekTo)
 //
 // `report` never waits for the network or the disk, so the main thread may call it. Samples stay in the
-// file until a node has them. docs/guides/players.md and player-parts.md explain each step, under the
-// headings that the comments name.
+// file until a node has them. docs/guides/players.md explains each step, under the headings that the
+// comments name. The comment on `Event` maps Media3's callbacks to these calls.
 
 package playmark
 
@@ -79,7 +79,28 @@ private val writer = Executors.newSingleThreadExecutor(::daemonThread)
 // For calls that may hang.
 private val background = Executors.newCachedThreadPool(::daemonThread)
 
-/** What the player was doing. [SEEKED] and [RESTARTED] are only for what the viewer has chosen. */
+/**
+ * What the player was doing. [SEEKED] and [RESTARTED] are only for what the viewer has chosen.
+ *
+ * This mapping from Media3's `Player.Listener` follows the source of `ExoPlayerImpl`, and is untested:
+ *
+ * - [PLAYING]: read `currentPosition` every second while `isPlaying`. Repeat the title's position during
+ *   `isPlayingAd`, and in `STATE_BUFFERING` while `playWhenReady`.
+ * - [PAUSED]: `onPlayWhenReadyChanged` with `false`, which may harmlessly fire twice. Call `unpause` from your
+ *   play button, before `play()`, because this callback fires too late to delay playback.
+ * - [SEEKED]: `onPositionDiscontinuity` with `DISCONTINUITY_REASON_SEEK`, if `mediaItemIndex` stays the same.
+ * - [ENDED]: `STATE_ENDED`, unless the playlist is empty, or `DISCONTINUITY_REASON_AUTO_TRANSITION` to another
+ *   `mediaItemIndex`. Within one item, that reason signals an ad or a period boundary.
+ * - [STOPPED]: before you call `stop()` or `release()`, or replace or remove the item. Also on a seek to another
+ *   `mediaItemIndex`; if the viewer went forward, call the session's `markWatched` first.
+ * - [FAILED]: `onPlayerError`.
+ *
+ * When the item changes, `currentPosition` and `duration` already refer to the new one. Report
+ * `oldPosition.contentPositionMs` instead, and omit the duration, which the session remembers.
+ *
+ * An unknown duration is `C.TIME_UNSET`, and `live` is `isCurrentMediaItemLive`. In a live window, the date at the
+ * playhead is `windowStartTimeMs` plus `currentPosition`.
+ */
 enum class Event { PLAYING, PAUSED, SEEKED, RESTARTED, ENDED, STOPPED, FAILED }
 
 /** The viewer's progress in a title: a card of the row "continue watching", or an episode on a show's page. */

@@ -9,8 +9,7 @@
         player.seek(late_ms)
 
 `report` never waits for the network. Samples stay in the file until a node has them, and a thread
-sends them. docs/guides/players.md and player-parts.md explain each step, under the headings that the
-comments name.
+sends them. docs/guides/players.md explains each step, under the headings that the comments name.
 """
 
 import hashlib

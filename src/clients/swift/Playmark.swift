@@ -13,7 +13,8 @@
 //
 // Everything runs on the main actor, as the player's callbacks do, so samples keep their order. `report`
 // never waits for the network or the disk. Samples stay in the file until a node has them.
-// docs/guides/players.md and player-parts.md explain each step, under the headings that the comments name.
+// docs/guides/players.md explains each step, under the headings that the comments name. The comment on
+// `Event` maps AVPlayer's notifications to these calls.
 
 import Foundation
 
@@ -26,6 +27,20 @@ import Foundation
 @MainActor
 public final class Playmark {
     /// What the player was doing. `seeked` and `restarted` are only for what the viewer has chosen.
+    ///
+    /// This mapping follows AVPlayer's documentation, and is untested:
+    ///
+    /// - `playing`: `addPeriodicTimeObserver`, every second while `timeControlStatus` is `.playing`. Repeat the
+    ///   position while it is `.waitingToPlayAtSpecifiedRate`.
+    /// - `paused`: `timeControlStatus` becomes `.paused`. Call `unpause` when it leaves that state.
+    /// - `seeked`: `timeJumpedNotification`. On tvOS, the delegate's
+    ///   `playerViewController(_:willResumePlaybackAfterUserNavigatedFrom:to:)` reports only the viewer's seeks.
+    /// - `ended`: `didPlayToEndTimeNotification`.
+    /// - `stopped`: before you replace the item or dismiss the player.
+    /// - `failed`: `failedToPlayToEndTimeNotification`, or the item's `status` becomes `.failed`.
+    ///
+    /// Seek to the result of `open` before `play()`. An item is live if its `duration` is still indefinite when it
+    /// is ready to play, and `currentDate()` is the date at its playhead.
     public enum Event: String, Codable, Sendable {
         case playing, paused, seeked, restarted, ended, stopped, failed
     }

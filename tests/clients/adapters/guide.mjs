@@ -1,12 +1,8 @@
-// Connects the client of docs/guides/players.md to the conformance suite. It knows only the commands of the core.
+// Connects the client in docs/examples/player.mjs to the conformance suite. It knows only the commands of the core.
 
-import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
+import { Client, Playback } from "../../../docs/examples/player.mjs";
 import { installClocks } from "./clocks.mjs";
-
-const page = readFileSync(new URL("../../../docs/guides/players.md", import.meta.url), "utf8");
-const [, code] = page.match(/^```js\n(.*?)^```$/ms);
-const { Client, Playback } = await import(`data:text/javascript,${encodeURIComponent(code)}`);
 
 const [servers, profile, credential] = process.argv.slice(2);
 const hangs = [];

@@ -155,16 +155,14 @@ async fn tell(scenarios: &[&str]) {
     }
 }
 
-/// The page, its script, a function in the guide, and a film in which a browser cannot seek.
+/// The page, its script, an example of the guide, and a film in which a browser cannot seek.
 pub(super) fn router() -> Router {
     let script = async || {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients/browser/scenarios.js");
         ([(header::CONTENT_TYPE, "text/javascript")], std::fs::read(path).unwrap())
     };
     let jumps = async || {
-        let blocks = pages::blocks(include_str!("../../../docs/guides/sdk.md"));
-        let recipe = blocks.into_iter().find(|block| block.code.contains("function trackJumps")).unwrap();
-        ([(header::CONTENT_TYPE, "text/javascript")], recipe.code)
+        ([(header::CONTENT_TYPE, "text/javascript")], include_str!("../../../docs/examples/web/jumps.js"))
     };
     let film = async || {
         let file = std::fs::read(media().await.path().join("film.mp4")).unwrap();
