@@ -40,9 +40,7 @@ mod truth;
 mod viewers;
 
 use std::{
-    io,
     num::NonZero,
-    path::Path,
     process::ExitCode,
     sync::{
         Mutex,
@@ -61,21 +59,6 @@ use self::viewers::ViewerGroup;
 const GROUP_VIEWERS: u64 = 20;
 /// Maximum number of violations to print.
 const VIOLATIONS_SHOWN_MAX: usize = 10;
-
-/// The rows that the docs show. They include every question on which a simpler design does better.
-const PUBLISHED_QUESTIONS: [&str; 11] = [
-    "card of a show, after a break",
-    "check mark",
-    "start on reopening",
-    "start on reopening, if a region has each report",
-    "start on reopening, if its node knows all",
-    "start on reopening, on another device",
-    "start without a network",
-    "start, after a glance at an old position",
-    "start, after the end",
-    "start, if no clock can timestamp it",
-    "start, when all reports have arrived",
-];
 
 /// A population of viewers.
 #[derive(Clone, Copy, Debug)]
@@ -139,29 +122,22 @@ impl Population {
     }
 }
 
-/// Simulates a population, prints the results and, if requested, writes the table into a page.
+/// Simulates a population and prints the results.
 ///
 /// Fails if Playmark rejected a valid report, or returned something that was deleted.
-///
-/// # Errors
-/// If the page cannot be written, or has no place for the table.
-pub fn print(population: Population, write: Option<&Path>) -> io::Result<ExitCode> {
+pub fn print(population: Population) -> ExitCode {
     let stats = population.simulate(print_progress);
-    let table = if write.is_some() { stats.table_of(PUBLISHED_QUESTIONS) } else { stats.table() };
-    let text = format!("{table}\n`cargo sim accuracy {}`: {}\n", population.flags(), stats.summary());
-    publish("cargo sim accuracy --write", &text, &stats.violations, write)
+    println!("{}\n`cargo sim accuracy {}`: {}\n", stats.table(), population.flags(), stats.summary());
+    report_violations(&stats.violations)
 }
 
 /// As [`print()`], for the same week with partitions, with partitions and fallback reads, and without
 /// partitions.
-///
-/// # Errors
-/// If the page cannot be written, or has no place for the table.
-pub fn print_fallback_read(population: Population, write: Option<&Path>) -> io::Result<ExitCode> {
+pub fn print_fallback_read(population: Population) -> ExitCode {
     let comparison = FallbackReadComparison::simulate(population, print_progress);
     let command = format!("cargo sim accuracy --fallback-read {}", population.flags());
-    let text = format!("{}\n`{command}`: {}\n", comparison.table(), comparison.summary());
-    publish("cargo sim accuracy --fallback-read --write", &text, &comparison.violations(), write)
+    println!("{}\n`{command}`: {}\n", comparison.table(), comparison.summary());
+    report_violations(&comparison.violations())
 }
 
 fn print_progress(done: u64, total: u64) {
@@ -170,14 +146,10 @@ fn print_progress(done: u64, total: u64) {
     }
 }
 
-/// Prints the text, and replaces the lines that `marker` encloses in a page.
-fn publish(marker: &str, text: &str, violations: &[String], page: Option<&Path>) -> io::Result<ExitCode> {
-    println!("{text}");
+/// Prints the first violations, and fails if there are any.
+fn report_violations(violations: &[String]) -> ExitCode {
     for violation in violations.iter().take(VIOLATIONS_SHOWN_MAX) {
         println!("{violation}");
     }
-    if let Some(page) = page {
-        pages::replace_marked(page, marker, text)?;
-    }
-    Ok(if violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    if violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

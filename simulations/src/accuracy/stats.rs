@@ -127,14 +127,9 @@ impl AccuracyStats {
 
     /// A Markdown table of all questions: percentages of answers that are over 1 s off, and over 90 s.
     pub fn table(&self) -> String {
-        self.table_of(self.answers.keys().map(String::as_str))
-    }
-
-    /// Like [`Self::table`], for these questions.
-    pub(super) fn table_of<'a>(&self, questions: impl IntoIterator<Item = &'a str>) -> String {
         let mut table =
             format!("| | answers | {} |\n|---|---|---|---|---|---|---|---|\n", SYSTEMS.join(" | "));
-        for question in questions {
+        for question in self.answers.keys() {
             let _ = write!(table, "| {question} | {} |", self.answers(question));
             for system in 0..SYSTEMS.len() {
                 let _ = match [WRONG_MS, FAR_OFF_MS]
