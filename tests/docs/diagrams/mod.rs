@@ -6,7 +6,6 @@
 mod partition;
 mod rules;
 mod service;
-mod soak;
 
 use std::{env, fs, path::Path};
 
