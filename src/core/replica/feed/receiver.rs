@@ -130,18 +130,19 @@ impl FeedReceiver {
 }
 
 /// Merges the sender's registers, and logs the index entry of every item.
+///
+/// A span can take several deltas, and the vector advances only with the last. Two versions of the delta's origin
+/// therefore decide what is logged. Up to `covered`, the index was complete before this delta. Up to `span_end`, it
+/// will be complete after it. A register above both, or of another origin, has no entry in this span, so
+/// `merge_item` logs one for it.
 pub(in crate::replica) fn merge_delta(
     core: &mut Core,
     bootstrap: &mut Bootstrap,
     delta: &Delta,
     now: Now,
 ) -> Result<(), StoreError> {
-    let mut span_end = None;
-    if let Some(up_to) = delta.up_to {
-        // After a bootstrap, a span that ends below a donor's version may lack keys. The vector then waits for the next.
-        let is_complete = bootstrap.handle_span_end(delta.origin, up_to);
-        span_end = is_complete.then_some(up_to);
-    }
+    // After a bootstrap, a span that ends below a donor's version may lack keys. The vector then waits for the next.
+    let span_end = delta.up_to.filter(|&up_to| bootstrap.handle_span_end(delta.origin, up_to));
     let covered = core.version(delta.origin);
     for item in &delta.items {
         let is_logged =
