@@ -14,7 +14,7 @@ use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use playmark::config::{INSTALLED_CONFIG, LocalNode, OPERATOR_KEY};
-use playmark_http::{listener::tls, problems::PROBLEMS};
+use playmark_http::{client_tls, problems::PROBLEMS};
 use playmark_util::{
     limited::{self, SETTINGS_MB_MAX},
     text::escape,
@@ -166,7 +166,7 @@ impl Credentials {
     pub(super) fn clients(&self, addresses: &[Address]) -> Result<Vec<Client>, Failure> {
         let key = self.key_file.as_deref().map(read_key).transpose().map_err(Failure::Usage)?;
         let tls = if addresses.iter().any(Address::uses_tls) {
-            tls::client(self.ca.as_deref()).map_err(|error| Failure::Usage(anyhow!("--ca: {error}")))?
+            client_tls(self.ca.as_deref()).map_err(|error| Failure::Usage(anyhow!("--ca: {error}")))?
         } else if self.ca.is_some() {
             // A user who passes `--ca` expects TLS, so the key must not be sent in the clear.
             return Err(Failure::Usage(anyhow!(

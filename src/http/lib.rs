@@ -17,8 +17,11 @@
 pub mod admin;
 pub mod api;
 pub mod auth;
+mod client_tls;
 pub mod listener;
 pub mod problems;
 pub mod routes;
 mod sdk;
 pub mod server;
+
+pub use client_tls::client_tls;

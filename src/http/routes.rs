@@ -47,7 +47,7 @@ fn routes() -> Vec<Route> {
     use ToCell::{ByBody, ByDot, ByHeartbeat, ByName, ByPath, ByPathOrCopy, ByQuery, ByRow, Never};
     vec![
         Route::write(routes!(resume_points::open_session), InHandler, ByBody),
-        // Nearly all requests are heartbeats, so they have the faster entrance.
+        // Nearly all requests are heartbeats, so their handler takes no extractors. All checks apply to it, too.
         Route::write(documented::<heartbeats::Documentation>(), InHandler, ByHeartbeat)
             .direct(|app, auth, request| Box::pin(heartbeats::send_heartbeats(app, auth, request))),
         Route::write(routes!(sync::sync), InHandler, ByBody),

@@ -10,19 +10,12 @@ use playmark_core::{
     store::{Read, StoreError},
 };
 
-use crate::{DurabilityLevel, Handle, ReadError, WriteError, reads::pool::ReadKind};
+use crate::{DurabilityLevel, Handle, ReadError, WriteError, reads::pool::ReadKind, runner::Commits};
 
 /// The gate of a node's cluster. A node looks at it only before it first admits players.
 #[derive(Clone, Copy, Debug)]
 pub struct Gate<'a> {
-    node: &'a Handle,
-}
-
-impl Handle {
-    /// Tells whether a restore keeps players out, and lets them in.
-    pub const fn gate(&self) -> Gate<'_> {
-        Gate { node: self }
-    }
+    pub(crate) node: &'a Handle,
 }
 
 impl Gate<'_> {
@@ -48,7 +41,8 @@ impl Gate<'_> {
             ))
         };
         if let (true, changes) = read.await.map_err(|_| WriteError::Restarting)? {
-            self.node.write_unchecked(vec![to_write((changes | 1) + 1)], DurabilityLevel::Synced).await?;
+            let opening = Commits::One(vec![to_write((changes | 1) + 1)]);
+            self.node.write_regardless_of_cell(opening, DurabilityLevel::Synced).await?;
         }
         Ok(())
     }

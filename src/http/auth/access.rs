@@ -1,6 +1,6 @@
 //! Who may use a route, and at which address.
 //!
-//! `routes.rs` gives each route its access. `docs/operations/authentication.md` has the same as a table of
+//! `routes.rs` gives each route its access. `tests/node/http/access.txt` has the same as a table of
 //! credentials and operations, and a test tries each cell.
 
 use super::Scope;

@@ -27,7 +27,7 @@ use tokio::{
 use ureq::{Agent, Proxy};
 
 use super::{jwks::KeySet, proxy::ForwardProxy, saved_keys::SavedKeys, signatures::PUBLIC_KEY_ALGORITHMS};
-use crate::listener::tls;
+use crate::client_tls;
 
 /// Maximum age of the keys before the next fetch. Old keys stay in use until a fetch succeeds.
 const JWKS_LIFETIME: Duration = Duration::from_mins(5);
@@ -129,7 +129,7 @@ impl JwksClient {
     /// The operator's or the system's CA certificates cannot be read, or the proxy is invalid.
     pub(super) fn new(location: JwksLocation, ca: Option<&PathBuf>) -> Result<Self, String> {
         let config = Agent::config_builder()
-            .tls_config(tls::client(ca.map(PathBuf::as_path))?)
+            .tls_config(client_tls(ca.map(PathBuf::as_path))?)
             .timeout_global(Some(FETCH_TIMEOUT))
             // The operator chose the host.
             .max_redirects(0)

@@ -1,14 +1,9 @@
-//! TLS for players, if no gateway terminates it, and for clients of nodes.
+//! TLS for players, if no gateway terminates it.
 //!
 //! Open connections keep their certificate when it is replaced. For half a day, players can resume
 //! a session without a new signature, with a ticket that only they store (RFC 8446, 2.2).
 
-use std::{
-    io,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::anyhow;
 use playmark_core::crdt::WallTime;
@@ -19,7 +14,6 @@ use tokio::{
     time::timeout,
 };
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
-use ureq::tls::{RootCerts, TlsConfig};
 
 /// Timeout of a handshake: three round trips to the other side of the world, and a slow TV.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -108,21 +102,4 @@ fn read(Certificate { chain, key }: &Certificate) -> anyhow::Result<ActiveCertif
     server.alpn_protocols = vec![HTTP2.into(), b"http/1.1".into()];
     server.ticketer = ring::Ticketer::new()?;
     Ok(ActiveCertificate { server: Arc::new(server), expires })
-}
-
-/// TLS options of a client that trusts the authorities in a file, or those of the system.
-pub fn client(ca: Option<&Path>) -> Result<TlsConfig, String> {
-    let authorities = match ca {
-        Some(path) => pem::read_certificates(path).map_err(|error| error.to_string())?,
-        None => rustls_native_certs::load_native_certs().certs,
-    };
-    if authorities.is_empty() {
-        return Err("no system CA certificates found; install them or configure a CA file".into());
-    }
-    let authorities: Vec<_> =
-        authorities.iter().map(|authority| ureq::tls::Certificate::from_der(authority).to_owned()).collect();
-    Ok(TlsConfig::builder()
-        .root_certs(RootCerts::new_with_certs(&authorities))
-        .unversioned_rustls_crypto_provider(crypto_provider())
-        .build())
 }

@@ -178,6 +178,6 @@ impl AppState {
     /// queue fills. Other devices rarely read a position during playback, so a late heartbeat does
     /// no harm.
     pub(crate) fn heartbeat_interval_ms(&self, player: &str, load: ThreadLoad) -> u64 {
-        to_ms(self.node.heartbeat_interval(self.policy.heartbeat_interval, player, load.percent))
+        to_ms(self.node.deferred().heartbeat_interval(self.policy.heartbeat_interval, player, load.percent))
     }
 }

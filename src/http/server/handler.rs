@@ -42,8 +42,8 @@ pub(crate) struct Handler<'a> {
 }
 
 impl Handler<'_> {
-    /// Checks that the node can serve the request, and calls the function of its route.
-    pub(crate) async fn run(self, request: Request) -> Result<Response, Problem> {
+    /// Checks that the node can serve the request, commits what it must see, and calls the function of its route.
+    pub(crate) async fn run(self, mut request: Request) -> Result<Response, Problem> {
         let endpoint = self.exchange.endpoint.ok_or(Problem::NOT_FOUND)?;
         let operation = endpoint
             .operation(request.method())
@@ -54,6 +54,11 @@ impl Handler<'_> {
             self.app.node.report_request_thread(load.wait, load.percent);
         }
         let unknown_parameters = operation.check_query(&request)?;
+        if request.method() == Method::DELETE {
+            check_empty(self.app, self.auth, std::mem::take(request.body_mut())).await?;
+        }
+        let promotion = self.promote_profile().await?;
+        // Every request takes the steps above. The entrances differ in how the function gets its arguments.
         match &operation.entrance {
             Entrance::Direct(handler) => {
                 let mut response = handler(self.app, self.auth, request).await?;
@@ -64,34 +69,37 @@ impl Handler<'_> {
                 Ok(response)
             }
             Entrance::Extractors(handler) => {
-                self.call_with_extractors(handler, request, unknown_parameters).await
+                Ok(self.call_with_extractors(handler, request, promotion, unknown_parameters).await)
             }
         }
     }
 
-    /// Promotes the request's profile, calls the handler and adds the node's warnings to the response.
-    async fn call_with_extractors(
-        self,
-        handler: &MethodRouter,
-        mut request: Request,
-        unknown_parameters: Vec<Ignored>,
-    ) -> Result<Response, Problem> {
-        let Self { app, exchange, auth } = self;
-        let purpose = exchange.policy.purpose;
-        if request.method() == Method::DELETE {
-            check_empty(app, auth, std::mem::take(request.body_mut())).await?;
-        }
-        // Some writes also read: a new session, and a sync.
-        let unreachable = app.node.unreachable_regions();
-        // Commit the profile's deferred heartbeats, so that the request sees all that this node has acknowledged.
-        let mut promotion = Promotion::Complete;
+    /// Commits the deferred heartbeats of the profile in the path, so that the request sees all that this node has
+    /// acknowledged. A read does this too, and goes ahead if it fails.
+    async fn promote_profile(self) -> Result<Promotion, Problem> {
+        let Self { app, exchange, .. } = self;
         if let Some(Ok(profile)) = exchange.path.find("profile").map(ProfileId::parse_normalized) {
-            match purpose {
-                Purpose::Read => promotion = Promotion::run(app, &profile).await,
+            match exchange.policy.purpose {
+                Purpose::Read => return Ok(Promotion::run(app, &profile).await),
                 Purpose::Write => app.ingest().promote(&profile).await?,
                 Purpose::Operate => {}
             }
         }
+        Ok(Promotion::Complete)
+    }
+
+    /// Gives the handler's extractors their inputs, calls it, and adds the node's warnings to the response.
+    async fn call_with_extractors(
+        self,
+        handler: &MethodRouter,
+        mut request: Request,
+        promotion: Promotion,
+        unknown_parameters: Vec<Ignored>,
+    ) -> Response {
+        let Self { app, exchange, auth } = self;
+        let purpose = exchange.policy.purpose;
+        // Some writes also read: a new session, and a sync.
+        let unreachable = app.node.unreachable_regions();
         if promotion == Promotion::Failed {
             request.extensions_mut().insert(promotion);
         }
@@ -114,7 +122,7 @@ impl Handler<'_> {
                 headers.insert(STALE, HeaderValue::from_static("true"));
             }
         }
-        Ok(response)
+        response
     }
 }
 

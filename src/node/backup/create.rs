@@ -15,7 +15,7 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::{
-        Arc, Weak,
+        Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
@@ -30,7 +30,7 @@ use playmark_core::{
 use playmark_rocks::RocksReader;
 use playmark_transport::{NodeName, certs};
 use playmark_util::durable;
-use tokio::task::spawn_blocking;
+use tokio::task::JoinHandle;
 
 use super::{
     erasure_log::Watermarking,
@@ -38,11 +38,9 @@ use super::{
     manifest::{FORMAT, MANIFEST, Manifest, ManifestEntry},
     paced_file::PacedFile,
     retention::{BackupOptions, NodeBackups},
+    source::BackupSource,
 };
-use crate::{
-    identity,
-    lifecycle::{cluster_name, context::NodeContext},
-};
+use crate::{identity, jobs::pacer::Pacer, lifecycle::cluster_name};
 
 /// A running or finished backup.
 #[derive(Debug)]
@@ -106,13 +104,10 @@ impl Backup {
         self.result.lock().clone()
     }
 
-    /// Runs `create` on a blocking thread, and records its result even if it panics. No other backup starts until then.
-    pub(super) async fn run(
-        self: Arc<Self>,
-        create: impl FnOnce(&Self) -> anyhow::Result<()> + Send + 'static,
-    ) {
-        let backup = Arc::clone(&self);
-        let made = spawn_blocking(move || create(&backup)).await.unwrap_or_else(|panic| Err(panic.into()));
+    /// Waits for the thread that creates the backup, and records its result even if it panics. No other backup starts
+    /// until then.
+    pub(super) async fn finish(&self, creating: JoinHandle<anyhow::Result<()>>) {
+        let made = creating.await.unwrap_or_else(|panic| Err(panic.into()));
         *self.result.lock() = Some(made.map_err(|error| format!("{error:#}")));
     }
 
@@ -120,16 +115,17 @@ impl Backup {
     pub(super) fn create(
         &self,
         reader: &Weak<CachedReader<RocksReader>>,
-        context: &NodeContext,
+        source: &BackupSource,
+        pacer: &Pacer,
     ) -> anyhow::Result<()> {
         let partial = self.path.with_added_extension("partial");
         // Remove interrupted backups first, because they may have filled the disk.
-        remove_checkpoint(&context.checkpoint);
+        source.remove_checkpoint();
         if let Err(error) = self.list_all().and_then(NodeBackups::remove_partial) {
             tracing::warn!(%error, "cannot remove interrupted backups");
         }
-        let made = self.write(&partial, reader, context);
-        remove_checkpoint(&context.checkpoint);
+        let made = self.write(&partial, reader, source, pacer);
+        source.remove_checkpoint();
         if made.is_err() {
             // If this fails, the next backup removes it.
             let _ = fs::remove_dir_all(&partial);
@@ -151,12 +147,13 @@ impl Backup {
         &self,
         partial: &Path,
         reader: &Weak<CachedReader<RocksReader>>,
-        context: &NodeContext,
+        source: &BackupSource,
+        pacer: &Pacer,
     ) -> anyhow::Result<()> {
         fs::create_dir_all(partial).map_err(file_error(partial))?;
         let open = reader.upgrade().context("the store was closed")?;
         let cluster_id = identity::read_cluster(&*open)?.id;
-        open.tables().checkpoint(&context.checkpoint)?;
+        open.tables().checkpoint(&source.checkpoint)?;
         // A restore refuses a manifest that contradicts its store.
         ensure!(
             identity::read_cluster(&*open)?.id == cluster_id,
@@ -164,17 +161,17 @@ impl Backup {
         );
         let vector = open.vector()?;
         drop(open);
-        cluster_name::name_copy(&context.checkpoint, &self.manifest.cluster)?;
+        cluster_name::name_copy(&source.checkpoint, &self.manifest.cluster)?;
         if let Some(secret) = &self.options.secret {
             let original = File::open(secret).map_err(file_error(secret))?;
-            copy_synced(original, &context.checkpoint.join(certs::SECRET))?;
+            copy_synced(original, &source.checkpoint.join(certs::SECRET))?;
         }
-        if let Some(log) = &context.erasures {
+        if let Some(log) = &source.erasure_log {
             // A restore requires a log that is at least as new as the backup.
             log.update(reader, &vector, Watermarking::Always(self.made_at)).context("erasure log")?;
         }
         let store = partial.join(STORE);
-        move_or_copy(&context.checkpoint, &store, &context.pacer)?;
+        move_or_copy(&source.checkpoint, &store, pacer)?;
         let mut files = Vec::new();
         for path in list_directory(&store)? {
             let bytes = path.metadata().map_err(file_error(&path))?.len();
@@ -184,8 +181,7 @@ impl Backup {
         self.bytes.store(files.iter().map(|entry| entry.bytes).sum(), Relaxed);
         for ManifestEntry { name, bytes, sha256 } in &mut files {
             let path = store.join(name);
-            *sha256 =
-                PacedFile::open(&path, &context.pacer).and_then(hash_file).map_err(file_error(&path))?;
+            *sha256 = PacedFile::open(&path, pacer).and_then(hash_file).map_err(file_error(&path))?;
             self.done.fetch_add(*bytes, Relaxed);
         }
         let manifest = Manifest { cluster_id, files, ..self.manifest.clone() };
@@ -193,18 +189,6 @@ impl Backup {
         let text = serde_json::to_vec_pretty(&manifest).expect("a manifest can be encoded as JSON");
         durable::replace(&path, &text).map_err(file_error(&path))?;
         durable::rename(partial, &self.path).map_err(file_error(&self.path))
-    }
-}
-
-/// Removes a checkpoint that was copied or interrupted. No purge reaches the erased data in it.
-pub(crate) fn remove_checkpoint(checkpoint: &Path) {
-    // RocksDB builds a checkpoint under the second name.
-    for directory in [checkpoint, &checkpoint.with_added_extension("tmp")] {
-        if let Err(error) = fs::remove_dir_all(directory)
-            && error.kind() != io::ErrorKind::NotFound
-        {
-            tracing::warn!(%error, directory = %directory.display(), "cannot remove backup checkpoint");
-        }
     }
 }
 
@@ -218,8 +202,7 @@ mod tests {
         let node = NodeName::new("eu-1", "eu".parse().unwrap(), "demo").unwrap();
         let backup =
             Backup::new(&options, &node, ClusterId::default(), ReplicaId::from_random(1), Now::at_ms(0));
-        let backup = Arc::new(backup);
-        Arc::clone(&backup).run(|_| panic!("a bug")).await;
+        backup.finish(tokio::task::spawn_blocking(|| panic!("a bug"))).await;
         assert!(backup.result().is_some_and(|result| result.is_err_and(|error| error.contains("a bug"))));
     }
 }

@@ -46,20 +46,20 @@ impl BackupInventory {
     ) -> io::Result<(Self, Vec<(u64, PathBuf)>)> {
         let name = node.name();
         let now = node.now().wall;
-        let store = node.shared.context.checkpoint.with_extension("");
+        let store = &node.backup_source().store;
         let mut backups = NodeBackups::list(&options.dir, name.name(), name.cluster(), node.cluster_id())?;
         let mut lacks_room = false;
         // A node that does not serve may need its backups, however old.
         if options.is_expendable() && is_serving && node.health().clock_offset_ms.is_none() {
-            let reserve_bytes = node.shared.context.reserve_bytes;
-            let disk = StoreDisk { store: &store, backup_dir: &options.dir, reserve_bytes };
+            let reserve_bytes = node.reserve_bytes();
+            let disk = StoreDisk { store, backup_dir: &options.dir, reserve_bytes };
             lacks_room = !disk.make_room(&mut backups, node, now)?;
         }
         // A backup from a clock that was ahead would stop the schedule until its time has come.
         let past =
             Vec::from_iter(backups.own.into_iter().filter(|(made_at_ms, _)| *made_at_ms <= now.as_ms()));
         let made_at_ms = past.last().map(|(made_at_ms, _)| *made_at_ms);
-        let leftovers = list_leftovers(&store, options);
+        let leftovers = list_leftovers(store, options);
         Ok((Self { made_at_ms, foreign: backups.foreign, leftovers, lacks_room }, past))
     }
 }
@@ -89,8 +89,8 @@ impl StoreDisk<'_> {
 
 /// Free space that a purge would need now.
 fn purge_bytes(node: &Handle) -> u64 {
-    let store = node.weak_reader().ok().and_then(|store| store.upgrade());
-    store.and_then(|store| Rewrite::estimate_bytes(store.tables()).ok()).unwrap_or_default()
+    let estimate = node.read_memory(|store| Rewrite::estimate_bytes(store.tables()).ok());
+    estimate.ok().flatten().unwrap_or_default()
 }
 
 /// See [`BackupInventory::leftovers`].

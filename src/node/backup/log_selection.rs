@@ -15,6 +15,9 @@
 //! | another name, in the [`Lineage`] | a cell that replaced the backup's | those since the backup's cluster began |
 //! | another name, unrelated | another service | none |
 //! | unknown | a log without a watermark | those since the backup's cluster began |
+//!
+//! Not even the recent erasures of an earlier namesake apply. A node that its cluster has refused could otherwise leave
+//! staging's erasures in production's backup directory, and the next seeding would apply them.
 
 use std::{
     collections::BTreeSet,

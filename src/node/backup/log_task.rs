@@ -1,15 +1,8 @@
 //! The task that keeps the erasure log up to date.
 
-use std::{
-    mem,
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{mem, sync::Arc, time::Duration};
 
-use tokio::{
-    task::spawn_blocking,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 
 use super::erasure_log::{ErasureLog, WATERMARK_INTERVAL, Watermarking};
 use crate::{Handle, Readiness};
@@ -27,7 +20,7 @@ pub(crate) async fn log_erasures(node: Handle, log: Arc<ErasureLog>) {
     let mut logged_state = node.cell().descriptor().state;
     loop {
         // Take the store before the vector, so that the update fails if it is reopened in between.
-        let Ok(store) = node.weak_reader() else {
+        let Ok(store) = node.job_store() else {
             sleep(LINGER).await;
             continue;
         };
@@ -49,12 +42,11 @@ pub(crate) async fn log_erasures(node: Handle, log: Arc<ErasureLog>) {
         };
         let up_to = commits.borrow_and_update().clone();
         let writer = Arc::clone(&log);
-        let reader = Weak::clone(&store);
-        let maintain = move || writer.maintain(&reader, &up_to, watermarking);
-        match spawn_blocking(maintain).await.unwrap_or_else(|panic| Err(panic.into())) {
+        let maintaining = store.spawn_blocking(move |store| writer.maintain(store, &up_to, watermarking));
+        match maintaining.await.unwrap_or_else(|panic| Err(panic.into())) {
             Ok(()) => {}
             // The incarnation has ended, so the next one's store takes over.
-            Err(_) if store.strong_count() == 0 => continue,
+            Err(_) if store.is_closed() => continue,
             Err(error) => {
                 tracing::error!(%error, "cannot write erasure log: check backup.dir");
                 sleep(RETRY_DELAY).await;

@@ -57,7 +57,7 @@ impl Backups {
     ) -> io::Result<Arc<Self>> {
         node.pacer().set_interval(Job::Backup, options.interval);
         let uploads =
-            options.bucket.as_ref().zip(node.shared.context.erasures.clone()).map(|(bucket, log)| {
+            options.bucket.as_ref().zip(node.backup_source().erasure_log.clone()).map(|(bucket, log)| {
                 Uploads::start(bucket, node.name().cluster(), log, Arc::clone(node.pacer()))
             });
         let backups = Arc::new(Self {
@@ -94,13 +94,18 @@ impl Backups {
         if started.as_ref().is_some_and(|backup| backup.result().is_none()) {
             return Ok(None);
         }
-        let reader = node.weak_reader()?;
-        let context = Arc::clone(&node.shared.context);
+        let store = node.job_store()?;
         let backup = Backup::new(options, node.name(), node.cluster_id(), node.replica(), node.now());
         let running = Arc::clone(started.insert(Arc::new(backup)));
         let backups = Arc::clone(self);
+        let creating = {
+            let backup = Arc::clone(&running);
+            let source = node.backup_source().clone();
+            let pacer = Arc::clone(node.pacer());
+            store.spawn_blocking(move |store| backup.create(store, &source, &pacer))
+        };
         tokio::spawn(async move {
-            Arc::clone(&running).run(move |backup| backup.create(&reader, &context)).await;
+            running.finish(creating).await;
             if let Some(Err(error)) = running.result() {
                 tracing::error!(error, "backup failed");
             }
@@ -112,10 +117,13 @@ impl Backups {
     /// Logs and uploads the last erasures before a shutdown. The operator may be about to restore.
     pub async fn flush(&self) {
         let flush = async {
-            let log = self.node.shared.context.erasures.clone()?;
-            let (store, vector, writer) =
-                (self.node.weak_reader().ok()?, self.node.vector(), Arc::clone(&log));
-            spawn_blocking(move || writer.maintain(&store, &vector, Watermarking::Never)).await.ok()?.ok()?;
+            let log = self.node.backup_source().erasure_log.clone()?;
+            let store = self.node.job_store().ok()?;
+            let vector = self.node.vector();
+            let writer = Arc::clone(&log);
+            let written =
+                store.spawn_blocking(move |store| writer.maintain(store, &vector, Watermarking::Never));
+            written.await.ok()?.ok()?;
             let uploads = self.uploads.as_ref()?;
             uploads.hurry();
             while !uploads.has_uploaded(&log.snapshot()?) {

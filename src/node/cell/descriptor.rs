@@ -7,9 +7,11 @@ use std::sync::{
 
 use arc_swap::{ArcSwap, Guard};
 use playmark_core::{
-    cells::{CellDescriptor, ShardRange},
+    cells::{CellDescriptor, CellState, ShardRange},
     crdt::ProfileId,
 };
+
+use crate::{changes::Subscribers, deferral::Deferrals};
 
 /// The descriptor as of the last commit.
 #[derive(Debug)]
@@ -18,24 +20,35 @@ pub(crate) struct PublishedDescriptor {
     /// The cell's first and last shard, packed into 16 bits each. Every read and write checks them,
     /// and loading this atomic costs a tenth as much as loading the descriptor.
     shards: AtomicU32,
-}
-
-impl Default for PublishedDescriptor {
-    fn default() -> Self {
-        Self { descriptor: ArcSwap::default(), shards: pack(CellDescriptor::default().shards).into() }
-    }
+    deferrals: Arc<Deferrals>,
+    subscribers: Arc<Subscribers>,
 }
 
 impl PublishedDescriptor {
+    /// Begins with the descriptor of a whole service. The arguments are closed when the cell retires.
+    pub(crate) fn new(deferrals: Arc<Deferrals>, subscribers: Arc<Subscribers>) -> Self {
+        let shards = pack(CellDescriptor::default().shards).into();
+        Self { descriptor: ArcSwap::default(), shards, deferrals, subscribers }
+    }
+
     pub(crate) fn load(&self) -> Guard<Arc<CellDescriptor>> {
         self.descriptor.load()
     }
 
-    /// Replaces the descriptor, and logs a change.
+    /// Publishes the descriptor as it is committed.
     pub(crate) fn store(&self, descriptor: CellDescriptor) {
-        if **self.load() == descriptor {
-            return;
+        let is_retired = descriptor.state == CellState::Retired;
+        if **self.load() != descriptor {
+            self.replace(descriptor);
         }
+        if is_retired {
+            self.deferrals.close();
+            // Nothing changes here any more. Clients connect again, and reach the successor.
+            self.subscribers.close();
+        }
+    }
+
+    fn replace(&self, descriptor: CellDescriptor) {
         let descriptor = Arc::new(descriptor);
         // Publish the shards first, so that a request routed by the new descriptor is checked
         // against the same shards.

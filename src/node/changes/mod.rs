@@ -11,7 +11,7 @@ pub use subscribers::{ChangedTitle, Subscription};
 pub use tail::TAIL_ENTRIES_MAX;
 pub(super) use tail::follow_changes;
 
-use std::ops::ControlFlow;
+use std::{ops::ControlFlow, sync::Arc};
 
 use playmark_core::{
     crdt::{IndexEntry, ProfileId, SHARDS, Span, TitleId, Version, VersionVector},
@@ -25,14 +25,8 @@ use crate::{COVERED_TIMEOUT, Handle, ReadError, reads::pool::ReadKind};
 /// The part of a node for clients that follow changes.
 #[derive(Clone, Copy, Debug)]
 pub struct Changes<'a> {
-    node: &'a Handle,
-}
-
-impl Handle {
-    /// Follows changes.
-    pub const fn changes(&self) -> Changes<'_> {
-        Changes { node: self }
-    }
+    pub(crate) node: &'a Handle,
+    pub(crate) subscribers: &'a Arc<Subscribers>,
 }
 
 impl Changes<'_> {
@@ -43,7 +37,7 @@ impl Changes<'_> {
 
     /// Subscribes to later changes of a profile, except those that `session` writes.
     pub fn subscribe(&self, profile: ProfileId, session: Option<SessionId>) -> Subscription {
-        Subscribers::subscribe(&self.node.shared.context.subscribers, profile, session)
+        Subscribers::subscribe(self.subscribers, profile, session)
     }
 
     /// Creates the cursor of a client that has received all changes up to `delivered`.

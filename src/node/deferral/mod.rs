@@ -13,12 +13,14 @@
 //! 3. A node reads only files that its own replica has written.
 
 mod backpressure;
+mod heartbeats;
 mod log;
 mod promotion;
 mod request;
 mod sweep;
 
 pub(super) use backpressure::run_backpressure;
+pub use heartbeats::DeferredHeartbeats;
 pub(crate) use request::Deferral;
 pub(super) use sweep::run_sweeps;
 
@@ -35,6 +37,7 @@ use playmark_core::{
     deferral::{Backpressure, Generations, Table, Window},
     playback::to_ms,
 };
+use playmark_util::progress::report_while;
 use tokio::sync::Mutex;
 
 use self::log::Log;
@@ -46,8 +49,8 @@ const SHARDS: NonZeroUsize = NonZeroUsize::new(1_024).expect("it is not zero");
 
 /// The deferred heartbeats of a node. They outlive incarnations.
 #[derive(Debug)]
-pub(super) struct Deferrals {
-    pub(super) table: Table,
+pub(crate) struct Deferrals {
+    table: Table,
     log: Log,
     /// The log's generations, locked while files are rotated or deleted.
     generations: Mutex<Generations>,
@@ -74,13 +77,23 @@ impl Deferrals {
 
     /// Reads what an earlier process of this replica has logged. Call it once, after the store is locked.
     pub(super) fn replay(&self, replica: ReplicaId, now: Monotonic) {
-        let generations = Generations::after(self.log.replay(replica, &self.table), now);
+        let newest = report_while(
+            || self.log.replay(replica, &self.table),
+            |elapsed| {
+                tracing::info!(?elapsed, sessions = self.table.len(), "still replaying the deferral log");
+            },
+        );
+        let generations = Generations::after(newest, now);
         self.log.begin_generation(generations.current());
         *self.generations.try_lock().expect("no task runs yet") = generations;
     }
 
-    /// The window for heartbeats that arrive now.
-    pub(super) fn window(&self) -> Window {
+    /// Lets no further heartbeat wait.
+    pub(super) fn close(&self) {
+        self.table.close();
+    }
+
+    fn window(&self) -> Window {
         if self.log.has_failed() {
             return Window::OFF;
         }

@@ -6,19 +6,19 @@ use playmark_core::{
 };
 use tokio::task::yield_now;
 
-use super::Deferrals;
-use crate::{Handle, ReadError, Readiness, WriteError};
+use super::DeferredHeartbeats;
+use crate::{DurabilityLevel, ReadError, Readiness, WriteError, runner::Commits};
 
 /// Number of entries in one commit. Most have two writes, and the commit takes about 0.3 ms.
 const COMMIT_ENTRIES: usize = 64;
 
-impl Handle {
+impl DeferredHeartbeats<'_> {
     /// Commits the deferred heartbeats of a profile, so that the request that follows sees them.
     ///
     /// # Errors
     /// See [`WriteError`].
-    pub(crate) async fn promote_profile(&self, profile: &ProfileId) -> Result<(), WriteError> {
-        let entries = self.deferrals().table.of_profile(profile);
+    pub(crate) async fn promote_profile(self, profile: &ProfileId) -> Result<(), WriteError> {
+        let entries = self.deferrals.table.of_profile(profile);
         if entries.is_empty() {
             return Ok(());
         }
@@ -27,8 +27,8 @@ impl Handle {
     }
 
     /// Commits the entries that are due at this time. After an error, it still tries those of other titles.
-    pub(super) async fn promote_due(&self, at: Monotonic) -> Result<(), WriteError> {
-        let table = &self.deferrals().table;
+    pub(super) async fn promote_due(self, at: Monotonic) -> Result<(), WriteError> {
+        let table = &self.deferrals.table;
         let mut result = Ok(());
         let mut due = Vec::new();
         for shard in 0..table.shards() {
@@ -47,7 +47,7 @@ impl Handle {
         result
     }
 
-    async fn promote(&self, entries: &[Entry]) -> Result<(), WriteError> {
+    async fn promote(self, entries: &[Entry]) -> Result<(), WriteError> {
         let mut result = Ok(());
         // Use a single commit unless there are over twice as many entries as a sweep collects.
         for entries in entries.chunks(2 * COMMIT_ENTRIES) {
@@ -55,7 +55,7 @@ impl Handle {
             let mut writes = Vec::with_capacity(2 * entries.len());
             let mut promoted = Vec::with_capacity(entries.len());
             for entry in entries {
-                match self.profiles().title(&entry.key().title).await {
+                match self.node.profiles().title(&entry.key().title).await {
                     Ok(state) => writes.extend(entry.to_writes(&state)),
                     // The cell has no register that the entry could replace.
                     Err(ReadError::ForeignProfile) => {}
@@ -74,27 +74,21 @@ impl Handle {
             }
             // The store may have been reopened while a read waited for the disk.
             self.check_caught_up()?;
-            if !writes.is_empty() {
-                self.write_at_once(writes).await?;
-            }
+            self.node.write_regardless_of_cell(Commits::One(writes), DurabilityLevel::Process).await?;
             // Remove the entries only after the commit, so that no read misses them.
             for entry in promoted {
-                self.deferrals().table.remove(entry);
+                self.deferrals.table.remove(entry);
             }
         }
         result
     }
 
     /// A peer may have erased a title while this node was down, so it promotes only after it has caught up.
-    fn check_caught_up(&self) -> Result<(), WriteError> {
-        if self.health().readiness.is_some_and(Readiness::is_caught_up) {
+    fn check_caught_up(self) -> Result<(), WriteError> {
+        if self.node.health().readiness.is_some_and(Readiness::is_caught_up) {
             Ok(())
         } else {
             Err(WriteError::Restarting)
         }
-    }
-
-    pub(crate) fn deferrals(&self) -> &Deferrals {
-        &self.shared.context.deferrals
     }
 }

@@ -1,6 +1,6 @@
 //! The periodic sweep: promotes due entries, deletes old log files, and sets the deferral window.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use playmark_core::{
@@ -12,9 +12,10 @@ use playmark_core::{
 use playmark_util::throttle::Throttle;
 use tokio::{
     task::spawn_blocking,
-    time::{MissedTickBehavior, interval, sleep},
+    time::{MissedTickBehavior, interval, sleep, timeout},
 };
 
+use super::DeferredHeartbeats;
 use crate::{Handle, WriteError};
 
 /// Time over which the load is measured. Players report once a second, and may all do so at the same moment.
@@ -26,12 +27,16 @@ const INCOMPLETE_MAX: Duration = Duration::from_secs(20);
 /// Pause while the driver's queue is full.
 const BUSY_PAUSE: Duration = Duration::from_millis(100);
 
+/// Maximum time for the promotions of a shutdown. The next start promotes the rest.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// Minimum interval between two warnings about files that cannot be deleted.
 const WARNING_INTERVAL: Duration = Duration::from_mins(10);
 
 /// Sweeps the table periodically until the future is dropped.
 pub(crate) async fn run_sweeps(node: Handle) {
-    let deferrals = node.deferrals();
+    let deferred = node.deferred();
+    let deferrals = deferred.deferrals;
     let mut ticks = interval(SWEEP_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut load = Load::default();
@@ -44,11 +49,11 @@ pub(crate) async fn run_sweeps(node: Handle) {
         // them.
         let is_retired = node.cell().descriptor().state == CellState::Retired;
         let up_to = if is_retired { began_at.plus(WAIT_MAX) } else { began_at };
-        if node.promote_due(up_to).await.is_ok() {
+        if deferred.promote_due(up_to).await.is_ok() {
             completed_at = began_at;
             let mut generations = deferrals.generations.lock().await;
             if generations.may_delete(began_at) {
-                if let Err(error) = node.delete_earlier_files(*generations).await
+                if let Err(error) = deferred.delete_earlier_files(*generations).await
                     && warnings.is_due(WARNING_INTERVAL)
                 {
                     tracing::warn!(
@@ -56,7 +61,7 @@ pub(crate) async fn run_sweeps(node: Handle) {
                         "cannot delete old deferral logs: check the disk"
                     );
                 }
-                node.advance_generation(&mut generations);
+                deferred.advance_generation(&mut generations);
             }
         }
         let now = node.now().mono;
@@ -72,10 +77,23 @@ pub(crate) async fn run_sweeps(node: Handle) {
     }
 }
 
-impl Handle {
+impl DeferredHeartbeats<'_> {
+    /// Lets no further heartbeat wait, and commits those that do, for [`DRAIN_TIMEOUT`] at most.
+    pub(crate) async fn drain(self) {
+        let table = &self.deferrals.table;
+        table.close();
+        let drained = timeout(DRAIN_TIMEOUT, self.flush()).await;
+        if !matches!(drained, Ok(Ok(()))) && !table.is_empty() {
+            tracing::warn!(
+                sessions = table.len(),
+                "leaving deferred heartbeats in the log until the next start"
+            );
+        }
+    }
+
     /// Commits all deferred heartbeats, and deletes all existing log files.
-    pub(crate) async fn flush_deferred(&self) -> Result<()> {
-        let mut generations = self.deferrals().generations.lock().await;
+    pub(crate) async fn flush(self) -> Result<()> {
+        let mut generations = self.deferrals.generations.lock().await;
         self.advance_generation(&mut generations);
         self.promote_all().await.context("cannot write deferred heartbeats")?;
         self.delete_earlier_files(*generations).await
@@ -83,8 +101,8 @@ impl Handle {
 
     /// Commits all currently deferred heartbeats. Retries indefinitely while the driver's queue is
     /// full.
-    pub(crate) async fn promote_all(&self) -> Result<(), WriteError> {
-        let all_due_at = self.now().mono.plus(WAIT_MAX);
+    pub(crate) async fn promote_all(self) -> Result<(), WriteError> {
+        let all_due_at = self.node.now().mono.plus(WAIT_MAX);
         loop {
             match self.promote_due(all_due_at).await {
                 Err(WriteError::Full) => sleep(BUSY_PAUSE).await,
@@ -93,15 +111,15 @@ impl Handle {
         }
     }
 
-    fn advance_generation(&self, generations: &mut Generations) {
-        self.deferrals().log.begin_generation(generations.current() + 1);
+    fn advance_generation(self, generations: &mut Generations) {
+        self.deferrals.log.begin_generation(generations.current() + 1);
         // Read the clock after closing the files, so that all their entries predate this time.
-        generations.advance(self.now().mono);
+        generations.advance(self.node.now().mono);
     }
 
-    async fn delete_earlier_files(&self, generations: Generations) -> Result<()> {
-        let node = self.clone();
-        let deleted = spawn_blocking(move || node.deferrals().log.delete_before(generations.current()));
+    async fn delete_earlier_files(self, generations: Generations) -> Result<()> {
+        let deferrals = Arc::clone(self.deferrals);
+        let deleted = spawn_blocking(move || deferrals.log.delete_before(generations.current()));
         deleted.await?.context("cannot delete the deferral log")
     }
 }

@@ -81,17 +81,18 @@ impl SyncTimer {
         Some(Stall { cause: StallCause::Driver(DriverPhase::Syncing), duration: now.since(since) })
     }
 
-    fn needs_probe(&self) -> bool {
+    /// Whether the disk was slow, and no sync is running that would show its recovery.
+    pub(crate) fn needs_probe(&self) -> bool {
         let history = self.0.lock();
         history.slow_since.is_some() && history.running_since.is_none()
     }
 }
 
 /// Syncs a slow disk until it has recovered. Runs until it is dropped.
-pub(crate) async fn probe_slow_disk(node: Handle) {
+pub(crate) async fn probe_slow_disk(node: Handle, needs_probe: impl Fn() -> bool) {
     loop {
         sleep(PROBE_INTERVAL).await;
-        if node.shared.context.health.sync_timer.needs_probe() {
+        if needs_probe() {
             // Only the duration of the sync counts, and the driver records that.
             let _ = probe(&node).await;
         }

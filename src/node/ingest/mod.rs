@@ -8,6 +8,7 @@ mod erasures;
 mod group;
 mod heartbeats;
 mod imports;
+mod items;
 mod large_profiles;
 mod quota;
 mod work;
@@ -29,15 +30,17 @@ use playmark_core::{
 };
 
 use self::work::Work;
-use crate::{Handle, ReadError, Reservation, WriteError};
+use crate::{Handle, ReadError, Reservation, WriteError, health::arrivals::Arrivals};
 
 /// The part of a node that stores what players and services send.
 #[derive(Clone, Copy, Debug)]
 pub struct Ingest<'a> {
-    node: &'a Handle,
-    policy: &'a Policy,
-    quota: Quota,
-    meter: Option<&'a Arc<dyn WorkMeter>>,
+    pub(crate) node: &'a Handle,
+    pub(crate) large_profiles: &'a Arc<LargeProfiles>,
+    pub(crate) arrivals: &'a Arrivals,
+    pub(crate) policy: &'a Policy,
+    pub(crate) quota: Quota,
+    pub(crate) meter: Option<&'a Arc<dyn WorkMeter>>,
 }
 
 /// Why something was not stored.
@@ -54,13 +57,6 @@ pub enum IngestError {
     Write(#[from] WriteError),
 }
 
-impl Handle {
-    /// Returns the node's write path, which applies `policy` and `quota`.
-    pub const fn ingest<'a>(&'a self, policy: &'a Policy, quota: Quota) -> Ingest<'a> {
-        Ingest { node: self, policy, quota, meter: None }
-    }
-}
-
 impl<'a> Ingest<'a> {
     /// Charges the reads and the growth that each write causes to `meter`.
     #[must_use]
@@ -68,7 +64,8 @@ impl<'a> Ingest<'a> {
         Self { meter: Some(meter), ..self }
     }
 
-    /// Checks that the driver's queue has capacity for this many writes, without keeping any.
+    /// Checks that the driver's queue has capacity for this many writes, without keeping any. An overloaded node thus
+    /// rejects a list before it parses the items.
     ///
     /// # Errors
     /// [`WriteError::Full`].
@@ -91,7 +88,7 @@ impl<'a> Ingest<'a> {
     /// # Errors
     /// See [`WriteError`].
     pub async fn promote(&self, profile: &ProfileId) -> Result<(), WriteError> {
-        self.node.promote_profile(profile).await
+        self.node.deferred().promote_profile(profile).await
     }
 
     /// Reads the title that an item writes, and charges its viewer if that title is large.

@@ -7,7 +7,7 @@
 //! A count runs in a separate task, one at a time per profile. A client cannot cancel the task by
 //! disconnecting, and a gateway's batch need not wait for it to finish.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use playmark_core::{
     admission::Usage,
@@ -42,14 +42,13 @@ impl<'a> TitleQuota<'a> {
     /// # Errors
     /// The profile is full, or the node cannot read it.
     pub(super) async fn admit(&mut self, writes: &[Write], state: &TitleState) -> Result<(), IngestError> {
-        let Ingest { node, quota, .. } = self.ingest;
+        let Ingest { node, quota, large_profiles: large, .. } = self.ingest;
         let added = Usage::added_by(writes, state);
         let Some(write) = writes.last().filter(|_| added != Usage::default()) else { return Ok(()) };
         let TitleId { profile, content } = &write.key.title;
         if self.added.get(profile).is_some_and(|titles| titles.contains_key(content)) {
             return Ok(());
         }
-        let large = &node.shared.context.large_profiles;
         let latest_erasure = state.profile.latest_erasure();
         let is_current = large.is_current(profile, latest_erasure, node.now().mono);
         if is_current.map_or_else(|| quota.is_sampled(rand::random()), |is_current| !is_current) {
@@ -66,22 +65,21 @@ impl<'a> TitleQuota<'a> {
 
     /// Counts a profile, and remembers it if it is large.
     async fn count(&mut self, profile: &ProfileId, latest_erasure: Option<Stamp>) -> Result<(), ReadError> {
-        let Ingest { node, quota, .. } = self.ingest;
+        let Ingest { node, quota, large_profiles: large, .. } = self.ingest;
         let own = self.added.get(profile).into_iter().flat_map(BTreeMap::values);
         let uncommitted = own.fold(Usage::default(), |sum, added| sum + *added);
         let counting = async {
-            let large = &node.shared.context.large_profiles;
             let lock = large.counting.lock(profile.clone()).await;
             // Another request may have counted meanwhile.
             if large.is_current(profile, latest_erasure, node.now().mono) == Some(true) {
                 return Ok(());
             }
             let node = node.clone();
+            let large = Arc::clone(large);
             let profile = profile.clone();
             let task = tokio::spawn(async move {
                 let _lock = lock;
                 let usage = uncommitted + read_usage(&node, &profile).await?;
-                let large = &node.shared.context.large_profiles;
                 if quota.is_large(usage) {
                     large.remember(profile, usage, latest_erasure, node.now().mono);
                 } else {

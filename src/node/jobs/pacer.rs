@@ -139,7 +139,7 @@ impl Pacer {
     }
 
     /// The name of each job, and how long it has worked in all.
-    pub(super) fn work(&self) -> impl Iterator<Item = (&'static str, Duration)> {
+    pub(crate) fn work(&self) -> impl Iterator<Item = (&'static str, Duration)> {
         Job::ALL.into_iter().map(|(job, name)| (name, self.runs[job as usize].lock().total))
     }
 

@@ -21,17 +21,21 @@ use tokio::{
 use crate::{
     ExitReason, Options,
     backup::has_files_of_earlier_store,
-    changes::follow_changes,
-    health::{StoreFiles, arrivals::newest_write},
+    changes::{Subscribers, follow_changes},
+    health::{
+        StoreFiles,
+        arrivals::{Arrivals, newest_write},
+    },
     identity,
+    instruments::Instruments,
     lifecycle::{
         cluster_name,
-        context::NodeContext,
-        damage::{self, PendingRepair},
+        damage::{self, DamageNotice, PendingRepair},
         peer_setup::{PeerSetup, StorePast, start_mode},
     },
-    members,
-    runner::{ChunkServer, Command, INBOX_COMMANDS_MAX, Runner, Syncer},
+    members::{self, MembersFile},
+    purge::schedule::PurgeSchedule,
+    runner::{ChunkServer, Command, INBOX_COMMANDS_MAX, NodeHost, Published, Runner, Syncer},
 };
 
 /// Maximum number of link events that wait for the driver: 16 MiB of the longest frames. If the
@@ -79,25 +83,49 @@ pub(crate) struct RunningIncarnation {
     exit_reason: oneshot::Receiver<ExitReason>,
 }
 
-impl RunningIncarnation {
+/// Starts incarnations, and hands each the state that it continues from the one before.
+pub(super) struct Launcher {
+    pub(super) instruments: Instruments,
+    pub(super) published: Arc<Published>,
+    pub(super) damage: Arc<DamageNotice>,
+    pub(super) purges: Arc<PurgeSchedule>,
+    pub(super) subscribers: Arc<Subscribers>,
+    pub(super) arrivals: Arc<Arrivals>,
+    pub(super) members_file: MembersFile,
+}
+
+impl Launcher {
+    /// Starts the first incarnation of a process. Replaces the store if it is damaged.
+    pub(super) fn start_first(&self, options: &Options) -> Result<RunningIncarnation, StartError> {
+        match self.start(options, None) {
+            Err(error) if error.is_store_damaged() => {
+                tracing::error!(%error, "store damaged: replacing it");
+                damage::replace_store(options, &members::read(&options.members))?;
+                self.start(options, None)
+            }
+            result => result,
+        }
+    }
+
     /// Opens the store, starts an incarnation, and connects to the peers. Blocks on the disk.
     ///
     /// After an error, the store is closed.
     ///
     /// # Panics
     /// Panics outside of a tokio runtime.
-    pub(crate) fn start(
+    pub(super) fn start(
+        &self,
         options: &Options,
-        context: &Arc<NodeContext>,
         previous: Option<&PreviousIncarnation>,
-    ) -> Result<Self, StartError> {
+    ) -> Result<RunningIncarnation, StartError> {
+        let Instruments { clock, counters, health, pacer } = &self.instruments;
         let mut store = open_store(options, previous)?;
         let members = match previous {
             Some(previous) => previous.members.clone(),
             None => members::read(&options.members),
         };
         let peers = PeerSetup::new(options, &members);
-        let repair = handle_lost_writes(options, context, &mut store, peers, previous)?;
+        let repair = self.handle_lost_writes(options, &mut store, peers, previous)?;
 
         let reader = store.with_reader(store.tables().share_reader());
         let nonblocking_reader = store.with_reader(reader.tables().nonblocking());
@@ -106,38 +134,129 @@ impl RunningIncarnation {
             StoreFiles::open(&options.store, store.tables().share_reader()).map_err(StoreError::from)?;
         let (vector, published) = watch::channel(store.reader().vector()?);
         let began_restored = is_restored(store.reader())?;
-        let replica = open_replica(options, context, store, &members, repair.as_ref())?;
+        let replica = self.open_replica(options, store, &members, repair.as_ref())?;
         let id = replica.id();
 
         let (event_sender, events) = mpsc::channel(EVENTS_MAX);
-        let transport = start_transport(options, context, &replica, members, event_sender)?;
+        let transport = self.start_transport(options, &replica, members, event_sender)?;
         let (inbox, commands) = mpsc::channel(INBOX_COMMANDS_MAX);
         let chunk_server =
-            ChunkServer::start(reader.clone(), Arc::clone(&context.pacer)).map_err(StartError::Thread)?;
-        let syncer = Syncer::start(log, Arc::clone(context)).map_err(StartError::Thread)?;
-        let runner =
-            Runner::new(Arc::clone(context), replica, commands, events, vector, chunk_server, syncer)?;
+            ChunkServer::start(reader.clone(), Arc::clone(pacer)).map_err(StartError::Thread)?;
+        let syncer = Syncer::start(log, *clock, Arc::clone(counters)).map_err(StartError::Thread)?;
+        let host = NodeHost::new(self.instruments.clone(), Arc::clone(&self.published), vector, chunk_server);
+        let runner = Runner::new(replica, commands, events, host, syncer)?;
         let exit_reason = spawn_driver(runner)?;
 
         // The tasks start last, so that none keeps the store open after an error.
         let mut tasks = JoinSet::new();
-        tasks.spawn(files.watch(Arc::clone(&context.health)));
+        tasks.spawn(files.watch(Arc::clone(health)));
         if let Some(repair) = repair {
-            tasks.spawn(repair.finish_once_caught_up(Arc::clone(&context.health)));
+            tasks.spawn(repair.finish_once_caught_up(Arc::clone(health)));
         }
         if let Some(links) = &transport {
-            tasks.spawn(context.members_file.clone().keep_saved(links.members()));
+            tasks.spawn(self.members_file.clone().keep_saved(links.members()));
         }
-        let subscribers = Arc::clone(&context.subscribers);
+        let subscribers = Arc::clone(&self.subscribers);
         tasks.spawn(follow_changes(subscribers, reader.clone(), published.clone()));
-        context.counters.incarnations.add(1);
+        counters.incarnations.add(1);
         let reader = Arc::new(reader);
         let links = Arc::new(Mutex::new(transport));
         let active = Some(ActiveResources { reader, nonblocking_reader, inbox, links });
         let incarnation = Incarnation { replica: id, began_restored, vector: published, active };
-        Ok(Self { incarnation: Arc::new(incarnation), tasks, exit_reason })
+        Ok(RunningIncarnation { incarnation: Arc::new(incarnation), tasks, exit_reason })
     }
 
+    /// Prepares a store that may have lost writes for its repair, or refuses it if no peer can repair it.
+    fn handle_lost_writes(
+        &self,
+        options: &Options,
+        store: &mut CachedStore<RocksStore>,
+        peers: PeerSetup,
+        previous: Option<&PreviousIncarnation>,
+    ) -> Result<Option<PendingRepair>, StoreError> {
+        let mut repair = None;
+        if peers.can_repair_damage() {
+            repair = damage::accept_if_marked(&options.store, store, &self.damage)?;
+        } else {
+            damage::refuse_if_marked(&options.store, store)?;
+            store.tables().share_reader().fail_on_corrupt_titles()?;
+        }
+        if previous.is_some() || peers.may_hide_a_rollback() {
+            // The store may have lost writes that peers hold.
+            let mut batch = Batch::default();
+            forget_origin(&mut batch);
+            store.commit(&batch, CommitMode::Synced)?;
+        }
+        Ok(repair)
+    }
+
+    /// Opens the replica, and publishes its state.
+    fn open_replica(
+        &self,
+        options: &Options,
+        mut store: CachedStore<RocksStore>,
+        members: &Members,
+        repair: Option<&PendingRepair>,
+    ) -> Result<Replica<CachedStore<RocksStore>>, StoreError> {
+        let mut cluster = identity::load_cluster(&mut store, self.instruments.clock.now().wall)?;
+        let id = identity::load_replica_id(&mut store)?;
+        self.purges.load(&mut store, self.instruments.clock.now())?;
+        self.subscribers.start_incarnation(&store.reader().vector()?);
+        self.published.descriptor.store(CellDescriptor::read(store.reader())?);
+        let had_other_store = || {
+            options
+                .erasures
+                .as_ref()
+                .is_some_and(|dir| has_files_of_earlier_store(dir, &options.name, cluster.id))
+        };
+        let mode =
+            start_mode(PeerSetup::new(options, members), StorePast::read(store.reader())?, had_other_store)?;
+        let mut replica_options = options.replica_options(id, mode);
+        if repair.is_some() {
+            // Alone, the node would serve what the lost erasures had removed.
+            replica_options.solo_timeout = Duration::MAX;
+        }
+        let now = self.instruments.clock.now();
+        let mut replica = Replica::open(replica_options, store, now)?;
+        // The list lacks members that joined while this node was down. Its peers still wait for
+        // them.
+        replica.handle_members(options.other_members(members));
+        self.instruments.health.report_newest_write(newest_write(replica.vector()), now.wall);
+        self.arrivals.record(replica.vector(), now);
+        *self.published.origin.lock() = replica.origin();
+        // A standalone node serves immediately, so even its first hello must say so.
+        if replica.readiness().is_caught_up() {
+            cluster.record_serving(0);
+        }
+        *self.published.cluster.lock() = cluster;
+        Ok(replica)
+    }
+
+    /// Starts to connect to the peers. Returns `None` for a node without replication.
+    fn start_transport(
+        &self,
+        options: &Options,
+        replica: &Replica<CachedStore<RocksStore>>,
+        members: Members,
+        events: mpsc::Sender<LinkEvent>,
+    ) -> Result<Option<Transport>, TransportError> {
+        let Some(replication) = &options.replication else { return Ok(None) };
+        let started_at = members.next_start(replica.id(), Version::new(self.instruments.clock.now().wall, 0));
+        let transport_options = TransportOptions {
+            cluster: Arc::clone(&self.published.cluster),
+            ..replication.transport_options(
+                &options.name,
+                replica.id(),
+                replica.origin(),
+                started_at,
+                members,
+            )
+        };
+        Transport::start(transport_options, events).map(Some)
+    }
+}
+
+impl RunningIncarnation {
     /// Waits until the incarnation has ended. Returns `None` if the driver has panicked.
     pub(crate) async fn wait(&mut self) -> Option<ExitReason> {
         (&mut self.exit_reason).await.ok()
@@ -186,89 +305,6 @@ fn open_store(
     let store = CachedStore::new(open(&options.store, options.rocks)?, options.title_cache_bytes)?;
     cluster_name::adopt(options, store.reader())?;
     Ok(store)
-}
-
-/// Prepares a store that may have lost writes for its repair, or refuses it if no peer can repair it.
-fn handle_lost_writes(
-    options: &Options,
-    context: &NodeContext,
-    store: &mut CachedStore<RocksStore>,
-    peers: PeerSetup,
-    previous: Option<&PreviousIncarnation>,
-) -> Result<Option<PendingRepair>, StoreError> {
-    let mut repair = None;
-    if peers.can_repair_damage() {
-        repair = damage::accept_if_marked(&options.store, store, &context.damage)?;
-    } else {
-        damage::refuse_if_marked(&options.store, store)?;
-        store.tables().share_reader().fail_on_corrupt_titles()?;
-    }
-    if previous.is_some() || peers.may_hide_a_rollback() {
-        // The store may have lost writes that peers hold.
-        let mut batch = Batch::default();
-        forget_origin(&mut batch);
-        store.commit(&batch, CommitMode::Synced)?;
-    }
-    Ok(repair)
-}
-
-/// Opens the replica, and publishes its state in the context.
-fn open_replica(
-    options: &Options,
-    context: &NodeContext,
-    mut store: CachedStore<RocksStore>,
-    members: &Members,
-    repair: Option<&PendingRepair>,
-) -> Result<Replica<CachedStore<RocksStore>>, StoreError> {
-    let mut cluster = identity::load_cluster(&mut store, context.clock.now().wall)?;
-    let id = identity::load_replica_id(&mut store)?;
-    context.purges.load(&mut store, context.clock.now())?;
-    context.subscribers.start_incarnation(&store.reader().vector()?);
-    context.publish_descriptor(CellDescriptor::read(store.reader())?);
-    let had_other_store = || {
-        options
-            .erasures
-            .as_ref()
-            .is_some_and(|dir| has_files_of_earlier_store(dir, &options.name, cluster.id))
-    };
-    let mode =
-        start_mode(PeerSetup::new(options, members), StorePast::read(store.reader())?, had_other_store)?;
-    let mut replica_options = options.replica_options(id, mode);
-    if repair.is_some() {
-        // Alone, the node would serve what the lost erasures had removed.
-        replica_options.solo_timeout = Duration::MAX;
-    }
-    let now = context.clock.now();
-    let mut replica = Replica::open(replica_options, store, now)?;
-    // The list lacks members that joined while this node was down. Its peers still wait for
-    // them.
-    replica.handle_members(options.other_members(members));
-    context.health.report_newest_write(newest_write(replica.vector()), now.wall);
-    context.arrivals.record(replica.vector(), now);
-    *context.origin.lock() = replica.origin();
-    // A standalone node serves immediately, so even its first hello must say so.
-    if replica.readiness().is_caught_up() {
-        cluster.record_serving(0);
-    }
-    *context.cluster.lock() = cluster;
-    Ok(replica)
-}
-
-/// Starts to connect to the peers. Returns `None` for a node without replication.
-fn start_transport(
-    options: &Options,
-    context: &NodeContext,
-    replica: &Replica<CachedStore<RocksStore>>,
-    members: Members,
-    events: mpsc::Sender<LinkEvent>,
-) -> Result<Option<Transport>, TransportError> {
-    let Some(replication) = &options.replication else { return Ok(None) };
-    let started_at = members.next_start(replica.id(), Version::new(context.clock.now().wall, 0));
-    let transport_options = TransportOptions {
-        cluster: Arc::clone(&context.cluster),
-        ..replication.transport_options(&options.name, replica.id(), replica.origin(), started_at, members)
-    };
-    Transport::start(transport_options, events).map(Some)
 }
 
 /// Starts the driver's thread.

@@ -15,39 +15,22 @@
 //!   written.
 //! - Leaving the restart to the process supervisor: it knows no more, and clients lose the address.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use arc_swap::ArcSwap;
-use parking_lot::Mutex;
 use playmark_core::{membership::Members, store::StoreError};
-use playmark_transport::Transport;
-use playmark_util::{backoff::Backoff, clock::Clock, progress::report_while, tasks::keep_running};
+use playmark_util::backoff::Backoff;
 use tokio::{
-    sync::{oneshot, watch},
-    task::{JoinHandle, JoinSet, spawn_blocking},
+    sync::oneshot,
+    task::{JoinSet, spawn_blocking},
     time::{Instant, sleep},
 };
 
 use crate::{
     ExitReason, Handle, Options, StartError,
-    backup::{ErasureLog, log_erasures, remove_checkpoint},
-    cell::descriptor::PublishedDescriptor,
-    deferral::{Deferrals, run_backpressure, run_sweeps},
-    health::{
-        arrivals::{Arrivals, RECORD_INTERVAL},
-        probe_slow_disk, start_watchdog, watch_disk,
-    },
-    ingest::LargeProfiles,
-    jobs::pacer::Pacer,
     lifecycle::{
-        context::NodeContext,
-        damage::{self, DamageNotice},
-        incarnation::{PreviousIncarnation, RunningIncarnation},
+        damage,
+        incarnation::{Launcher, PreviousIncarnation, RunningIncarnation},
     },
-    members::{self, regions::watch_regions},
-    profiles::LargeReads,
-    purge::{run_purges, schedule::PurgeSchedule, watch_damaged_store},
-    reads::{pool::ReaderPool, scrub::load_for_scrub},
 };
 
 /// Upper limit of the first backoff before a restart. Brief failures are over by then.
@@ -60,167 +43,10 @@ pub const RESTART_BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// [`RESTART_BACKOFF_MIN`] again.
 pub const RESTART_BACKOFF_MAX: Duration = Duration::from_secs(30);
 
-/// A running node. Dropping it shuts the node down.
-#[derive(Debug)]
-pub struct Node {
-    handle: Handle,
-    replication_addr: Option<SocketAddr>,
-    shutdown: oneshot::Sender<()>,
-    supervisor: JoinHandle<Result<(), NodeError>>,
-}
-
-impl Node {
-    /// Opens the store, starts the first incarnation, and connects to the peers.
-    ///
-    /// # Panics
-    /// Panics outside of a tokio runtime.
-    pub fn start(mut options: Options, clock: Clock) -> Result<Self, StartError> {
-        let counters = Arc::default();
-        let health = Arc::default();
-        let readers =
-            ReaderPool::start(options.cores, clock, &health, &counters).map_err(StartError::Thread)?;
-        let pacer = Arc::new(Pacer::new(clock));
-        let context = Arc::new(NodeContext {
-            clock,
-            counters,
-            health,
-            damage: DamageNotice::new(&options.store),
-            erasures: options.erasures.as_ref().map(|dir| {
-                Arc::new(ErasureLog::new(
-                    dir,
-                    options.name.name(),
-                    options.name.cluster(),
-                    clock,
-                    Arc::clone(&pacer),
-                ))
-            }),
-            checkpoint: options.store.with_extension("checkpoint"),
-            readers,
-            pacer,
-            scrub_waits_at: watch::Sender::default(),
-            large_reads: LargeReads::new(options.large_reads_bytes),
-            large_profiles: LargeProfiles::default(),
-            arrivals: Arrivals::default(),
-            reserve_bytes: options.reserve_bytes,
-            purges: PurgeSchedule::default(),
-            subscribers: Arc::default(),
-            origin: Mutex::default(),
-            confirmed_by_peers: watch::Sender::default(),
-            cluster: Arc::default(),
-            descriptor: PublishedDescriptor::default(),
-            members_file: members::MembersFile::new(options.members.clone()),
-            deferrals: Deferrals::new(&options.store, options.deferral),
-            outages: ArcSwap::default(),
-            unreachable: ArcSwap::default(),
-        });
-        let running = match RunningIncarnation::start(&options, &context, None) {
-            Err(error) if error.is_store_damaged() => {
-                tracing::error!(%error, "store damaged: replacing it");
-                damage::replace_store(&options, &members::read(&options.members))?;
-                RunningIncarnation::start(&options, &context, None)?
-            }
-            result => result?,
-        };
-        // Only now, because the store's lock proves that no other process is making a backup.
-        remove_checkpoint(&context.checkpoint);
-        report_while(
-            || context.deferrals.replay(running.incarnation.replica, clock.now().mono),
-            |elapsed| {
-                let sessions = context.deferrals.table.len();
-                tracing::info!(?elapsed, sessions, "still replaying the deferral log");
-            },
-        );
-        start_watchdog(&context.health, clock).map_err(StartError::Thread)?;
-        let mut tasks = JoinSet::new();
-        tasks.spawn(watch_disk(options.store.clone(), options.reserve_bytes, Arc::clone(&context.health)));
-        let active = running.incarnation.active.as_ref().expect("it has just started");
-        let replication_addr = active.links.lock().as_ref().map(Transport::local_addr);
-        if let Some(replication) = &mut options.replication
-            && let Some(address) = replication_addr
-        {
-            // Peers know this port, so the next incarnation must use it too.
-            replication.listen = address;
-        }
-        let incarnation = Arc::clone(&running.incarnation);
-        let handle = Handle::new(options.name.clone(), Arc::clone(&context), incarnation);
-        log_start(&handle, None);
-        tasks.spawn(keep_running(handle.clone(), record_arrivals));
-        if options.replication.is_some() {
-            let file = options.members.with_extension("unreachable");
-            let context = Arc::clone(&context);
-            tasks.spawn(keep_running(handle.clone(), move |node| {
-                watch_regions(node, Arc::clone(&context), file.clone())
-            }));
-        }
-        if let Some(log) = context.erasures.clone() {
-            tasks.spawn(keep_running(handle.clone(), move |node| log_erasures(node, Arc::clone(&log))));
-        }
-        tasks.spawn(keep_running(handle.clone(), probe_slow_disk));
-        tasks.spawn(keep_running(handle.clone(), load_for_scrub));
-        tasks.spawn(keep_running(handle.clone(), run_sweeps));
-        tasks.spawn(keep_running(handle.clone(), run_backpressure));
-        tasks.spawn(keep_running(handle.clone(), run_purges));
-        let store = options.store.clone();
-        tasks.spawn(keep_running(handle.clone(), move |node| watch_damaged_store(node, store.clone())));
-        let (shutdown, shutdown_requested) = oneshot::channel();
-        let supervisor = Supervisor {
-            options: Arc::new(options),
-            context,
-            handle: handle.clone(),
-            shutdown_requested,
-            backoff: Backoff::new(RESTART_BACKOFF_MIN, RESTART_BACKOFF_MAX),
-            _tasks: tasks,
-        };
-        let supervisor = tokio::spawn(supervisor.run(running));
-        Ok(Self { handle, replication_addr, shutdown, supervisor })
-    }
-
-    /// Returns a handle for requests.
-    pub fn handle(&self) -> Handle {
-        self.handle.clone()
-    }
-
-    /// The address at which the node listens for peers; `None` without replication.
-    pub fn replication_addr(&self) -> Option<SocketAddr> {
-        self.replication_addr
-    }
-
-    /// Waits until the node has shut down or cannot restart.
-    pub async fn stopped(&mut self) -> Result<(), NodeError> {
-        (&mut self.supervisor).await.unwrap_or(Err(NodeError::Panicked))
-    }
-
-    /// Shuts down: rejects new requests, commits deferred heartbeats and queued writes, syncs, and notifies
-    /// the peers.
-    pub async fn shut_down(self) -> Result<(), NodeError> {
-        self.handle.operator().stop_accepting();
-        self.handle.operator().drain_deferred().await;
-        // Fails if the node has already ended.
-        let _ = self.shutdown.send(());
-        self.supervisor.await.unwrap_or(Err(NodeError::Panicked))
-    }
-}
-
-/// Logs an incarnation that handles already use. `after` is why the one before it ended.
-fn log_start(node: &Handle, after: Option<&ExitReason>) {
-    let after = after.map(tracing::field::display);
-    tracing::info!(name = %node.name(), replica = %node.replica(), origin = %node.origin(), after, "incarnation started");
-}
-
-/// Records the node's vector until it is dropped.
-async fn record_arrivals(node: Handle) {
-    loop {
-        sleep(RECORD_INTERVAL).await;
-        // The vector first, so that the node had all of it at the recorded time.
-        let vector = node.vector();
-        node.shared.context.arrivals.record(&vector, node.now());
-    }
-}
-
 /// Starts a new incarnation whenever one has failed.
-struct Supervisor {
+pub(super) struct Supervisor {
     options: Arc<Options>,
-    context: Arc<NodeContext>,
+    launcher: Arc<Launcher>,
     handle: Handle,
     shutdown_requested: oneshot::Receiver<()>,
     backoff: Backoff,
@@ -229,9 +55,27 @@ struct Supervisor {
 }
 
 impl Supervisor {
-    async fn run(mut self, first: RunningIncarnation) -> Result<(), NodeError> {
+    pub(super) fn new(
+        options: Options,
+        launcher: Launcher,
+        handle: Handle,
+        shutdown_requested: oneshot::Receiver<()>,
+        tasks: JoinSet<()>,
+    ) -> Self {
+        Self {
+            options: Arc::new(options),
+            launcher: Arc::new(launcher),
+            handle,
+            shutdown_requested,
+            backoff: Backoff::new(RESTART_BACKOFF_MIN, RESTART_BACKOFF_MAX),
+            _tasks: tasks,
+        }
+    }
+
+    /// Runs until a shutdown or a permanent error.
+    pub(super) async fn run(mut self, first: RunningIncarnation) -> Result<(), NodeError> {
         let result = self.supervise(first).await;
-        self.context.subscribers.close();
+        self.launcher.subscribers.close();
         result
     }
 
@@ -287,13 +131,13 @@ impl Supervisor {
                 }
             }
             let options = Arc::clone(&self.options);
-            let context = Arc::clone(&self.context);
+            let launcher = Arc::clone(&self.launcher);
             let before = Arc::clone(&previous);
             let result = spawn_blocking(move || {
                 if is_damaged {
                     damage::replace_store(&options, &before.members)?;
                 }
-                RunningIncarnation::start(&options, &context, Some(&before))
+                launcher.start(&options, Some(&before))
             });
             match result.await.expect("starting does not panic") {
                 Ok(running) => {
@@ -309,6 +153,12 @@ impl Supervisor {
             }
         }
     }
+}
+
+/// Logs an incarnation that handles already use. `after` is why the one before it ended.
+pub(super) fn log_start(node: &Handle, after: Option<&ExitReason>) {
+    let after = after.map(tracing::field::display);
+    tracing::info!(name = %node.name(), replica = %node.replica(), origin = %node.origin(), after, "incarnation started");
 }
 
 /// The node has ended without a clean shutdown.

@@ -30,10 +30,8 @@ use tokio::{
     time::sleep,
 };
 
-use crate::{
-    Handle,
-    lifecycle::context::{NodeContext, UnreachableRegion},
-};
+use super::{RegionOutages, UnreachableRegion};
+use crate::Handle;
 
 /// Time without a link after which a region is named. With the [`IDLE_TIMEOUT`], that is 5 s of silence. A node that has
 /// crashed is usually back sooner.
@@ -75,7 +73,7 @@ struct Outage {
 ///
 /// The start time of each outage is saved in `file`. Otherwise every restart would report a dead
 /// region for another day.
-pub(crate) async fn watch_regions(node: Handle, context: Arc<NodeContext>, file: PathBuf) {
+pub(crate) async fn watch_regions(node: Handle, published: Arc<RegionOutages>, file: PathBuf) {
     let mut saved = read_start_times(&file);
     let mut outages = Outages::from_start_times(&saved, node.now().mono);
     let mut saving: Option<JoinHandle<()>> = None;
@@ -84,11 +82,10 @@ pub(crate) async fn watch_regions(node: Handle, context: Arc<NodeContext>, file:
         if let Some(contacts) = node.read_links(Transport::contacts) {
             outages.update(&contacts, node.now());
             // Publish before querying the driver, which is slow if the driver stalls.
-            context.outages.store(Arc::new(outages.start_times()));
-            context.unreachable.store(Arc::new(outages.named(node.now().wall)));
+            published.publish(outages.start_times(), outages.named(node.now().wall));
         }
         if outages.needs_peer_vectors(node.now().mono)
-            && let Some(missed) = node.merge_peer_vectors().await
+            && let Some(missed) = merge_peer_vectors(&node).await
         {
             outages.record_missed(&missed, node.now().mono);
         }
@@ -107,19 +104,17 @@ pub(crate) async fn watch_regions(node: Handle, context: Arc<NodeContext>, file:
     }
 }
 
-impl Handle {
-    /// Returns all that the peers have. `None` if one has not reported yet.
-    async fn merge_peer_vectors(&self) -> Option<VersionVector> {
-        let merged = self.query(|replica| {
-            let mut merged = VersionVector::default();
-            for peer in replica.peers().values() {
-                peer.wall?;
-                merged.merge(&peer.vector);
-            }
-            Some(merged)
-        });
-        merged.await.ok()?
-    }
+/// Returns all that the peers have. `None` if one has not reported yet.
+async fn merge_peer_vectors(node: &Handle) -> Option<VersionVector> {
+    let merged = node.query(|replica| {
+        let mut merged = VersionVector::default();
+        for peer in replica.peers().values() {
+            peer.wall?;
+            merged.merge(&peer.vector);
+        }
+        Some(merged)
+    });
+    merged.await.ok()?
 }
 
 impl Outages {

@@ -81,7 +81,7 @@ impl Operator<'_> {
             sleep(SYNCED_INTERVAL).await;
         }
         // No vector covers deferred heartbeats.
-        self.node.promote_all().await?;
+        self.node.deferred().promote_all().await?;
         let held = self.node.query(|replica| replica.vector().clone()).await?;
         loop {
             let held = held.clone();
@@ -144,6 +144,6 @@ impl Operator<'_> {
     pub async fn save_members(&self) -> io::Result<()> {
         let members =
             self.node.read_links(Transport::members).ok_or(io::Error::other(WriteError::Restarting))?;
-        self.node.shared.context.members_file.save(members).await
+        self.members_file.save(members).await
     }
 }

@@ -31,14 +31,8 @@ const READ_TIMEOUT: Duration = Duration::from_millis(500);
 /// The part of a node that reads viewers' data.
 #[derive(Clone, Copy, Debug)]
 pub struct ProfileReader<'a> {
-    node: &'a Handle,
-}
-
-impl Handle {
-    /// Reads viewers' data.
-    pub const fn profiles(&self) -> ProfileReader<'_> {
-        ProfileReader { node: self }
-    }
+    pub(crate) node: &'a Handle,
+    pub(crate) large_reads: &'a LargeReads,
 }
 
 impl ProfileReader<'_> {
@@ -46,7 +40,7 @@ impl ProfileReader<'_> {
     ///
     /// The timeout is short, because reads must also work if the driver is overloaded.
     pub async fn promote_for_read(&self, profile: &ProfileId) -> bool {
-        with_timeout(READ_TIMEOUT, self.node.promote_profile(profile)).await == Some(Ok(()))
+        with_timeout(READ_TIMEOUT, self.node.deferred().promote_profile(profile)).await == Some(Ok(()))
     }
 
     /// Reads a title from committed state.
@@ -121,11 +115,7 @@ impl ProfileReader<'_> {
 
     /// Fails unless the profile belongs to this cell. The store would answer that the viewer has watched nothing.
     fn check_cell(self, profile: &ProfileId) -> Result<(), ReadError> {
-        if self.node.shared.context.descriptor.has_profile(profile) {
-            Ok(())
-        } else {
-            Err(ReadError::ForeignProfile)
-        }
+        if self.node.is_in_cell(profile) { Ok(()) } else { Err(ReadError::ForeignProfile) }
     }
 }
 

@@ -51,8 +51,8 @@ impl<'a> ProfileReader<'a> {
     }
 
     /// Begins to count what a request reads from many titles.
-    pub fn start_read(self) -> ReadMeter<'a> {
-        self.node.shared.context.large_reads.start_read()
+    pub const fn start_read(self) -> ReadMeter<'a> {
+        self.large_reads.start_read()
     }
 }
 

@@ -4,19 +4,17 @@
 //! queues one short read at a time, so scans take turns.
 
 use std::{
-    collections::VecDeque,
-    fmt, io,
+    io,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::Arc,
     thread,
 };
 
-use parking_lot::{Condvar, Mutex};
+use crossbeam_channel::{Receiver, Sender, bounded};
 use playmark_core::crdt::Monotonic;
 use playmark_util::clock::Clock;
 use tokio::sync::oneshot;
 
-use crate::{Counters, health::Health};
+use crate::instruments::Instruments;
 
 /// Maximum number of queued reads of each kind. Further ones are rejected.
 ///
@@ -42,27 +40,9 @@ pub(crate) enum ReadKind {
 /// The reader threads of a node. After it is dropped, they finish the queued reads and end.
 #[derive(Debug)]
 pub(crate) struct ReaderPool {
-    titles: Arc<Queue>,
-    scans: Arc<Queue>,
+    titles: Sender<QueuedRead>,
+    scans: Sender<QueuedRead>,
     clock: Clock,
-}
-
-#[derive(Debug, Default)]
-struct Queue {
-    state: Mutex<QueueState>,
-    changed: Condvar,
-}
-
-#[derive(Default)]
-struct QueueState {
-    reads: VecDeque<QueuedRead>,
-    is_closed: bool,
-}
-
-impl fmt::Debug for QueueState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("QueueState").field("reads", &self.reads.len()).finish_non_exhaustive()
-    }
 }
 
 struct QueuedRead {
@@ -71,40 +51,28 @@ struct QueuedRead {
     run: Box<dyn FnOnce() -> bool + Send>,
 }
 
-/// One of the threads.
-struct Reader {
-    kind: ReadKind,
-    queue: Arc<Queue>,
-    clock: Clock,
-    health: Arc<Health>,
-    counters: Arc<Counters>,
-}
-
 impl ReaderPool {
-    /// Starts the threads. They report to `health` and `counters` how long their reads take.
+    /// Starts the threads, which report how long their reads take.
     ///
     /// # Errors
     /// The system cannot create a thread.
-    pub(crate) fn start(
-        cores: usize,
-        clock: Clock,
-        health: &Arc<Health>,
-        counters: &Arc<Counters>,
-    ) -> io::Result<Self> {
-        let pool = Self { titles: Arc::default(), scans: Arc::default(), clock };
-        for (kind, name) in [(ReadKind::Title, "title_reader"), (ReadKind::Scan, "scan_reader")] {
+    pub(crate) fn start(cores: usize, instruments: &Instruments) -> io::Result<Self> {
+        let start_threads = |kind, name: &str| {
+            let (sender, queue) = bounded(READS_QUEUED_MAX);
             for _ in 0..(THREADS_PER_CORE * cores).clamp(THREADS_MIN, THREADS_MAX) {
-                let reader = Reader {
-                    kind,
-                    queue: Arc::clone(pool.queue(kind)),
-                    clock,
-                    health: Arc::clone(health),
-                    counters: Arc::clone(counters),
-                };
-                thread::Builder::new().name(name.into()).spawn(move || reader.run())?;
+                let queue = queue.clone();
+                let instruments = instruments.clone();
+                thread::Builder::new()
+                    .name(name.into())
+                    .spawn(move || run_reads(kind, &queue, &instruments))?;
             }
-        }
-        Ok(pool)
+            io::Result::Ok(sender)
+        };
+        Ok(Self {
+            titles: start_threads(ReadKind::Title, "title_reader")?,
+            scans: start_threads(ReadKind::Scan, "scan_reader")?,
+            clock: instruments.clock,
+        })
     }
 
     /// Queues a read, and returns the receiver of its result. Returns `None` if the queue is full.
@@ -123,15 +91,15 @@ impl ReaderPool {
             is_wanted
         });
         let read = QueuedRead { queued_at: self.clock.now().mono, run };
-        self.queue(kind).push(read).then_some(result)
+        self.queue(kind).try_send(read).is_ok().then_some(result)
     }
 
     /// Number of reads that wait for a thread.
     pub(crate) fn queued(&self, kind: ReadKind) -> usize {
-        self.queue(kind).state.lock().reads.len()
+        self.queue(kind).len()
     }
 
-    const fn queue(&self, kind: ReadKind) -> &Arc<Queue> {
+    const fn queue(&self, kind: ReadKind) -> &Sender<QueuedRead> {
         match kind {
             ReadKind::Title => &self.titles,
             ReadKind::Scan => &self.scans,
@@ -139,64 +107,32 @@ impl ReaderPool {
     }
 }
 
-impl Drop for ReaderPool {
-    fn drop(&mut self) {
-        self.titles.close();
-        self.scans.close();
-    }
-}
-
-impl Queue {
-    /// Adds a read, unless the queue is full. Returns whether it did.
-    fn push(&self, read: QueuedRead) -> bool {
-        let mut state = self.state.lock();
-        if state.reads.len() >= READS_QUEUED_MAX {
-            return false;
+/// Runs the reads of one thread, until the pool is dropped.
+fn run_reads(kind: ReadKind, queue: &Receiver<QueuedRead>, instruments: &Instruments) {
+    let Instruments { clock, health, counters, .. } = instruments;
+    let durations = match kind {
+        ReadKind::Title => &counters.title_reads,
+        ReadKind::Scan => &counters.scan_reads,
+    };
+    for QueuedRead { queued_at, run } in queue {
+        let began_at = clock.now().mono;
+        health.read_timers.start(began_at);
+        // A panic fails its request, but must not cost the pool a thread.
+        let has_read = catch_unwind(AssertUnwindSafe(run)).unwrap_or(false);
+        health.read_timers.stop();
+        let now = clock.now().mono;
+        if has_read {
+            health.reads.record_run(kind, now.since(began_at), now);
         }
-        state.reads.push_back(read);
-        drop(state);
-        self.changed.notify_one();
-        true
-    }
-
-    /// Waits for the oldest read. Returns `None` once the queue is closed and empty.
-    fn pop(&self) -> Option<QueuedRead> {
-        let mut state = self.state.lock();
-        self.changed.wait_while(&mut state, |state| state.reads.is_empty() && !state.is_closed);
-        state.reads.pop_front()
-    }
-
-    fn close(&self) {
-        self.state.lock().is_closed = true;
-        self.changed.notify_all();
-    }
-}
-
-impl Reader {
-    fn run(self) {
-        let Self { kind, queue, clock, health, counters } = self;
-        let durations = match kind {
-            ReadKind::Title => &counters.title_reads,
-            ReadKind::Scan => &counters.scan_reads,
-        };
-        while let Some(QueuedRead { queued_at, run }) = queue.pop() {
-            let began_at = clock.now().mono;
-            health.read_timers.start(began_at);
-            // A panic fails its request, but must not cost the pool a thread.
-            let has_read = catch_unwind(AssertUnwindSafe(run)).unwrap_or(false);
-            health.read_timers.stop();
-            let now = clock.now().mono;
-            if has_read {
-                health.reads.record_run(kind, now.since(began_at), now);
-            }
-            durations.record(now.since(queued_at));
-        }
+        durations.record(now.since(queued_at));
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::mpsc;
+    use std::sync::{Arc, mpsc};
+
+    use parking_lot::Mutex;
 
     use super::*;
     use crate::STALL_TIMEOUT;
@@ -230,7 +166,7 @@ mod tests {
 
     #[tokio::test]
     async fn full_queue_of_scans_rejects_scans_and_delays_no_title() {
-        let pool = ReaderPool::start(1, Clock::start(), &Arc::default(), &Arc::default()).unwrap();
+        let pool = ReaderPool::start(1, &Instruments::new(Clock::start())).unwrap();
         let running = hold_all_threads(&pool, ReadKind::Scan).await;
         let abandoned = Arc::new(Mutex::new(0));
         for _ in 0..READS_QUEUED_MAX - 1 {
@@ -247,9 +183,9 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_running_read_can_stall_however_long_it_was_queued() {
-        let clock = Clock::start();
-        let health = Arc::<Health>::default();
-        let pool = ReaderPool::start(1, clock, &health, &Arc::default()).unwrap();
+        let instruments = Instruments::new(Clock::start());
+        let pool = ReaderPool::start(1, &instruments).unwrap();
+        let Instruments { clock, health, .. } = instruments;
         let running = hold_all_threads(&pool, ReadKind::Title).await;
         let mut queued = hold(&pool, ReadKind::Title).unwrap();
         let deadline = clock.now().mono.plus(STALL_TIMEOUT);
@@ -268,7 +204,7 @@ mod tests {
 
     #[tokio::test]
     async fn threads_survive_panics() {
-        let pool = ReaderPool::start(1, Clock::start(), &Arc::default(), &Arc::default()).unwrap();
+        let pool = ReaderPool::start(1, &Instruments::new(Clock::start())).unwrap();
         for _ in 0..=THREADS_MIN {
             assert!(pool.submit(ReadKind::Title, || panic!("on purpose")).unwrap().await.is_err());
         }

@@ -4,6 +4,7 @@
 //! the next blocks. It is a [job](crate::jobs), and so sets the pace of the scrub in a store that exceeds the cache.
 
 use playmark_core::{replica::ScrubPosition, store::StoreError};
+use tokio::sync::watch;
 
 use super::pool::ReadKind;
 use crate::{Handle, ReadError, jobs::pacer::Job};
@@ -16,8 +17,7 @@ const LOAD_BYTES: usize = 256 * 1024;
 const LOADS_IN_VAIN_MAX: u32 = 5;
 
 /// Loads what the scrub waits for, until the task is dropped.
-pub(crate) async fn load_for_scrub(node: Handle) {
-    let mut wanted = node.shared.context.scrub_waits_at.subscribe();
+pub(crate) async fn load_for_scrub(node: Handle, mut wanted: watch::Receiver<Option<ScrubPosition>>) {
     let mut last = None;
     let mut loads = 0;
     while wanted.changed().await.is_ok() {

@@ -11,30 +11,32 @@ use playmark_core::{
 use playmark_transport::LinkEvent;
 use tokio::sync::watch;
 
-use super::{ChunkServer, inbox::Reply, links::Links};
-use crate::{health::Health, identity, lifecycle::context::NodeContext};
+use super::{ChunkServer, Published, inbox::Reply, links::Links};
+use crate::{health::Health, identity, instruments::Instruments};
 
 /// The environment of a node's driver.
-pub(super) struct NodeHost {
-    pub(super) context: Arc<NodeContext>,
+pub(crate) struct NodeHost {
+    pub(super) instruments: Instruments,
+    pub(super) published: Arc<Published>,
     pub(super) links: Links,
     chunk_server: ChunkServer,
     /// Link events for the next turn.
     pub(super) events: VecDeque<LinkEvent>,
     /// Publishes what is committed.
-    vector: watch::Sender<VersionVector>,
+    pub(super) vector: watch::Sender<VersionVector>,
     commit_began: Duration,
 }
 
 impl NodeHost {
-    pub(super) fn new(
-        context: Arc<NodeContext>,
+    pub(crate) fn new(
+        instruments: Instruments,
+        published: Arc<Published>,
         vector: watch::Sender<VersionVector>,
         chunk_server: ChunkServer,
     ) -> Self {
-        let links = Links::new(Arc::clone(&context.counters));
+        let links = Links::new(Arc::clone(&instruments.counters));
         let events = VecDeque::new();
-        Self { context, links, chunk_server, events, vector, commit_began: Duration::ZERO }
+        Self { instruments, published, links, chunk_server, events, vector, commit_began: Duration::ZERO }
     }
 
     /// Fixes the cluster ID before the replica learns that a peer serves. Returns `false` if the link has closed.
@@ -43,7 +45,7 @@ impl NodeHost {
     /// adopted the ID of a third new node, the two would become a second cluster.
     fn pin_cluster_id(&self, peer: ReplicaId) -> bool {
         // An adoption closes all links under this lock, so an open link has the current ID.
-        let mut cluster = self.context.cluster.lock();
+        let mut cluster = self.published.cluster.lock();
         let is_open = self.links.get(peer).is_some_and(|link| !link.is_closed());
         if is_open {
             cluster.record_catching_up();
@@ -53,7 +55,7 @@ impl NodeHost {
 
     /// Whether messages of the peers may have waited for this node.
     fn is_behind(&self) -> bool {
-        self.context.health.gap.is_behind(self.context.clock.now().mono)
+        self.instruments.health.gap.is_behind(self.instruments.clock.now().mono)
     }
 }
 
@@ -61,9 +63,9 @@ impl Host for NodeHost {
     type Reply = Reply;
 
     fn enter(&mut self, phase: DriverPhase) {
-        self.context.health.turn_timer.enter(phase);
+        self.instruments.health.turn_timer.enter(phase);
         if phase == DriverPhase::Committing {
-            self.commit_began = self.context.clock.since_start();
+            self.commit_began = self.instruments.clock.since_start();
         }
     }
 
@@ -79,7 +81,7 @@ impl Host for NodeHost {
                     continue;
                 }
                 if let Message::Status(Status { is_catching_up: false, .. }) = message
-                    && self.context.health.flags().readiness != Some(Readiness::CaughtUp)
+                    && self.instruments.health.flags().readiness != Some(Readiness::CaughtUp)
                     && !self.pin_cluster_id(*from)
                 {
                     continue;
@@ -93,12 +95,12 @@ impl Host for NodeHost {
     }
 
     fn is_disk_full(&self) -> bool {
-        self.context.health.flags().drops_peer_data()
+        self.instruments.health.flags().drops_peer_data()
     }
 
     fn new_origin(&mut self, fork: &ForkDetected) -> Origin {
         let origin = identity::new_origin();
-        *self.context.origin.lock() = origin;
+        *self.published.origin.lock() = origin;
         match fork {
             // A precaution after each start while a member is down.
             ForkDetected::Unverified { .. } => {
@@ -113,14 +115,14 @@ impl Host for NodeHost {
 
     fn committed(&mut self, advanced: VersionVector, readiness: Readiness) {
         if !advanced.is_empty() {
-            let took = self.context.clock.since_start().saturating_sub(self.commit_began);
-            self.context.counters.commits.record(took);
+            let took = self.instruments.clock.since_start().saturating_sub(self.commit_began);
+            self.instruments.counters.commits.record(took);
         }
-        publish(&advanced, readiness, &self.vector, &self.context.health);
+        publish(&advanced, readiness, &self.vector, &self.instruments.health);
     }
 
     fn descriptor_committed(&mut self, descriptor: CellDescriptor) {
-        self.context.publish_descriptor(descriptor);
+        self.published.descriptor.store(descriptor);
     }
 
     fn respond(&mut self, reply: Reply, response: WriteResponse) {

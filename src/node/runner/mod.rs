@@ -3,37 +3,40 @@
 //! One thread owns the driver. It sleeps until a command, a link event, a finished sync or a timer
 //! wakes it, and then runs one turn of [`playmark_core::driver`]. A second thread, the [`Syncer`],
 //! only syncs, so a slow disk delays only the writes that must be durable.
+//!
+//! Rejected: encoding frames on other threads, which adds queues and a second order of events. Also rejected: pausing
+//! after small commits so that more heartbeats share a turn, which saves no CPU time.
 
 mod chunk_server;
+mod commits;
 mod host;
 mod inbox;
 mod links;
-mod query;
+mod published;
 mod shutdown;
 mod syncer;
-mod write;
 
-use std::{iter, mem, sync::Arc, time::Duration};
+use std::{iter, mem, time::Duration};
 
 use playmark_core::driver::{Driver, DriverPhase};
 use tokio::{
     runtime::{self, Runtime},
-    sync::{mpsc, watch},
+    sync::mpsc,
     time::sleep,
 };
 
 pub(super) use chunk_server::ChunkServer;
-use host::NodeHost;
+pub(super) use commits::Commits;
+pub(super) use host::NodeHost;
 pub use inbox::{COMMIT_WRITES_MAX, INBOX_QUERIES_MAX, INBOX_WRITES_MAX};
-pub(super) use inbox::{Command, INBOX_COMMANDS_MAX, Reply};
+pub(super) use inbox::{Command, INBOX_COMMANDS_MAX, PLAYER_PERMITS, PLAYER_WRITES_MAX, Reply};
 pub use links::Links;
+pub(super) use published::Published;
 pub use shutdown::HANDOFF_TIMEOUT;
 pub(super) use syncer::Syncer;
-pub use write::Reservation;
-pub(super) use write::{ItemOutcome, ItemWrites};
 
 use playmark_core::{
-    crdt::{Monotonic, VersionVector},
+    crdt::Monotonic,
     membership::ClusterIdentity,
     replica::{AntiEntropyStats, ClockCheck, Replica},
     store::{CachedStore, Store, StoreError},
@@ -41,7 +44,7 @@ use playmark_core::{
 use playmark_rocks::RocksStore;
 use playmark_transport::LinkEvent;
 
-use crate::{identity, lifecycle::context::NodeContext};
+use crate::{identity, instruments::Instruments};
 
 /// Time from a commit until its sync starts, unless the previous sync is still running.
 ///
@@ -85,23 +88,21 @@ pub(super) struct Runner {
 }
 
 impl Runner {
-    /// Starts the driver of an incarnation. `vector` publishes what is committed.
+    /// Starts the driver of an incarnation.
     pub(super) fn new(
-        context: Arc<NodeContext>,
         replica: Replica<CachedStore<RocksStore>>,
         commands: mpsc::Receiver<Command>,
         events: mpsc::Receiver<LinkEvent>,
-        vector: watch::Sender<VersionVector>,
-        chunk_server: ChunkServer,
+        host: NodeHost,
         syncer: Syncer,
     ) -> Result<Self, StoreError> {
         let saved_cluster = identity::read_cluster(replica.store().reader())?;
         // Opening the replica may have reissued writes.
-        vector.send_replace(replica.vector().clone());
-        context.health.report_readiness(replica.readiness());
+        host.vector.send_replace(replica.vector().clone());
+        host.instruments.health.report_readiness(replica.readiness());
         Ok(Self {
             driver: Driver::new(replica, ClockCheck::default(), SYNC_INTERVAL),
-            host: NodeHost::new(context, vector, chunk_server),
+            host,
             commands,
             events,
             syncer,
@@ -121,7 +122,7 @@ impl Runner {
         if let Err(error) = self.serve(&runtime).and_then(|()| self.hand_off(&runtime)) {
             return Err(runtime.block_on(self.syncer.add_sync_error(error)));
         }
-        self.driver.close(self.host.context.clock.now(), &mut self.host)?.close()?;
+        self.driver.close(self.host.instruments.clock.now(), &mut self.host)?.close()?;
         Ok(())
     }
 
@@ -139,7 +140,7 @@ impl Runner {
     /// # Errors
     /// A sync has failed.
     fn wait_for_work(&mut self, runtime: &Runtime, deadline: Monotonic) -> Result<Vec<Command>, StoreError> {
-        let NodeContext { clock, health, .. } = &*self.host.context;
+        let Instruments { clock, health, .. } = &self.host.instruments;
         let mut commands = Vec::new();
         runtime.block_on(async {
             tokio::select! {
@@ -169,7 +170,7 @@ impl Runner {
         if self.events.is_closed() {
             return;
         }
-        let NodeContext { clock, health, .. } = &*self.host.context;
+        let Instruments { clock, health, .. } = &self.host.instruments;
         // A node with a full disk drops its peers' data, so it is behind even if the queue is empty.
         if health.flags().drops_peer_data() {
             health.gap.record_dropped(clock.now().mono);
@@ -180,10 +181,9 @@ impl Runner {
 
     /// Runs one turn: commits, answers, starts a sync if one is due, and sends.
     fn turn(&mut self, commands: Vec<Command>) -> Result<(), StoreError> {
-        let context = Arc::clone(&self.host.context);
-        let NodeContext { clock, health, .. } = &*context;
+        let clock = self.host.instruments.clock;
         let began = clock.now();
-        health.turn_timer.start(DriverPhase::Staging, began.mono);
+        self.host.instruments.health.turn_timer.start(DriverPhase::Staging, began.mono);
 
         let mut requests = Vec::new();
         let mut queries = Vec::new();
@@ -208,27 +208,34 @@ impl Runner {
         // Statuses tell peers the time, so a slow commit must not make it stale.
         self.driver.send(TURN_TRANSMITS_MAX, clock.now(), &mut self.host)?;
 
-        let confirmed = self.driver.replica().confirmed_by_peers();
-        context.confirmed_by_peers.send_if_modified(|known| mem::replace(known, confirmed) != confirmed);
+        self.publish_progress();
         self.report_anti_entropy();
-        if let Some(position) = self.driver.replica_mut().take_scrub_wait() {
-            context.scrub_waits_at.send_replace(Some(position));
-        }
+        let Instruments { health, pacer, .. } = &self.host.instruments;
         health.report_clock(self.driver.clock_check(), began, clock.wall_adjustment_ms());
         let ended = clock.now().mono;
         health.turn_timer.stop(ended);
         health.load.record(began.mono, ended);
         if is_for_others {
-            context.pacer.report_load(health.load.percent());
+            pacer.report_load(health.load.percent());
         }
         Ok(())
+    }
+
+    /// Publishes how far the peers and the scrub have come.
+    fn publish_progress(&mut self) {
+        let published = &self.host.published;
+        let confirmed = self.driver.replica().confirmed_by_peers();
+        published.confirmed_by_peers.send_if_modified(|known| mem::replace(known, confirmed) != confirmed);
+        if let Some(position) = self.driver.replica_mut().take_scrub_wait() {
+            published.scrub_waits_at.send_replace(Some(position));
+        }
     }
 
     /// Updates the standing of the store in its cluster, and saves the cluster identity if it has changed.
     fn save_cluster(&mut self) -> Result<(), StoreError> {
         let replica = self.driver.replica_mut();
         let cluster = {
-            let mut cluster = self.host.context.cluster.lock();
+            let mut cluster = self.host.published.cluster.lock();
             if replica.readiness().is_caught_up() {
                 cluster.record_serving(replica.peers().len());
             }
@@ -244,7 +251,7 @@ impl Runner {
     /// Starts a sync if one is due by this time. The watchdog reports it if it hangs.
     fn start_sync(&mut self, due_by: Monotonic) {
         if self.driver.start_sync(due_by) {
-            let NodeContext { clock, health, .. } = &*self.host.context;
+            let Instruments { clock, health, .. } = &self.host.instruments;
             health.sync_timer.start(clock.now().mono);
             self.syncer.request();
         }
@@ -256,7 +263,7 @@ impl Runner {
         let before = mem::replace(&mut self.anti_entropy_stats, after);
         let registers = after.mismatches - before.mismatches;
         let shards = after.scrub_errors - before.scrub_errors;
-        let counters = &self.host.context.counters;
+        let counters = &self.host.instruments.counters;
         counters.anti_entropy_rounds.add(after.rounds - before.rounds);
         counters.anti_entropy_mismatches.add(registers);
         counters.scrub_errors.add(shards);

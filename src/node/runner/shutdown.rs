@@ -21,7 +21,7 @@ impl Runner {
     ///
     /// Gives up on the peers after [`HANDOFF_TIMEOUT`].
     pub(super) fn hand_off(&mut self, runtime: &Runtime) -> Result<(), StoreError> {
-        let clock = self.host.context.clock;
+        let clock = self.host.instruments.clock;
         let deadline = clock.now().mono.plus(HANDOFF_TIMEOUT);
         let committed = self.driver.replica().vector().clone();
         while clock.now().mono < deadline {

@@ -4,9 +4,10 @@ use std::{io, sync::Arc, thread, time::Duration};
 
 use playmark_core::store::StoreError;
 use playmark_rocks::RocksReader;
+use playmark_util::clock::Clock;
 use tokio::{sync::mpsc, time::timeout};
 
-use crate::lifecycle::context::NodeContext;
+use crate::Counters;
 
 /// Maximum time that a failed driver waits for the running sync. Then it reports only its own error.
 const LAST_SYNC_TIMEOUT: Duration = Duration::from_secs(1);
@@ -21,14 +22,14 @@ pub(crate) struct Syncer {
 
 impl Syncer {
     /// Starts the thread, which keeps the store open until it ends.
-    pub(crate) fn start(store: RocksReader, context: Arc<NodeContext>) -> io::Result<Self> {
+    pub(crate) fn start(store: RocksReader, clock: Clock, counters: Arc<Counters>) -> io::Result<Self> {
         let (requests, mut requested) = mpsc::channel(1);
         let (finished, results) = mpsc::channel(1);
         thread::Builder::new().name("syncer".into()).spawn(move || {
             while requested.blocking_recv().is_some() {
-                let began = context.clock.since_start();
+                let began = clock.since_start();
                 let result = store.sync_wal();
-                context.counters.syncs.record(context.clock.since_start().saturating_sub(began));
+                counters.syncs.record(clock.since_start().saturating_sub(began));
                 // The driver may have ended during the sync.
                 let _ = finished.blocking_send(result);
             }

@@ -111,10 +111,9 @@ pub(super) async fn submit(
     durability: DurabilityLevel,
     group: Option<&mut WriteGroup<'_>>,
 ) -> Result<Submitted, Problem> {
-    // Reserve only for heartbeats that passed all checks, so that refused ones take no queue
-    // capacity from other viewers.
-    let reservation = app.ingest().reserve(heartbeats.iter().flatten().count())?;
-    let mut ingest = app.ingest().heartbeats(durability);
+    // Count only heartbeats that passed all checks, so that refused ones take no queue capacity
+    // from other viewers.
+    let mut ingest = app.ingest().heartbeats(heartbeats.iter().flatten().count(), durability)?;
     let mut items = Vec::with_capacity(heartbeats.len());
     let mut slice = Slice::for_list(heartbeats.len());
     for identified in heartbeats {
@@ -136,8 +135,6 @@ pub(super) async fn submit(
             Err(failure) => return Err(failure.into()),
         });
     }
-    // The reservation was only an estimate; the write takes one permit per register.
-    drop(reservation);
     let pending = items.iter_mut().flatten().map(|item| &mut item.pending);
     let durability = ingest.store(pending, group).await?;
     Ok(Submitted { results: build_results(app, &ingest, &items).await?, durability })

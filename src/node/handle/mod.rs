@@ -1,4 +1,20 @@
-//! The API of a node for the layers above it.
+//! The way to a running node, for the layers above it and for its own parts.
+//!
+//! A [`Handle`] offers what every part needs: the node's name, time and health, and access to the current
+//! incarnation, to [`read`], [`write`](mod@write), [`query`] the driver or list the [`peers`]. All other state belongs to
+//! one of the node's [`parts`], and is private to this folder, which lends each part only its own.
+
+mod error;
+mod parts;
+mod peers;
+mod query;
+mod read;
+mod state;
+mod write;
+
+pub use error::{ReadError, WriteError};
+pub(crate) use state::PartStates;
+pub use write::Reservation;
 
 use std::{
     fmt,
@@ -12,17 +28,19 @@ use std::{
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 use playmark_core::{
-    crdt::{Monotonic, Now, Origin, ReplicaId, VALUE_BYTES_MAX, VersionVector, WallTime},
+    crdt::{Monotonic, Now, Origin, ReplicaId, VersionVector, WallTime},
     membership::ClusterId,
-    store::StoreError,
 };
 use playmark_transport::NodeName;
 use tokio::sync::{Notify, Semaphore, watch};
 
 use crate::{
-    Counters, ExitReason, HealthFlags, INBOX_QUERIES_MAX, INBOX_WRITES_MAX, UnreachableRegion,
-    lifecycle::{context::NodeContext, incarnation::Incarnation},
-    runner::Command,
+    Counters, ExitReason, HealthFlags, INBOX_QUERIES_MAX, INBOX_WRITES_MAX, Options, UnreachableRegion,
+    instruments::Instruments,
+    jobs::pacer::Pacer,
+    lifecycle::incarnation::Incarnation,
+    reads::pool::ReaderPool,
+    runner::{Command, Published},
 };
 
 /// Timeout of a write, after which its outcome is unknown.
@@ -43,21 +61,25 @@ pub const COVERED_TIMEOUT: Duration = Duration::from_secs(2);
 /// While the replica restarts, whatever needs the driver or the store returns an error.
 #[derive(Clone)]
 pub struct Handle {
-    pub(super) shared: Arc<Shared>,
+    shared: Arc<Shared>,
 }
 
 /// What all handles share.
-pub(super) struct Shared {
+struct Shared {
     name: NodeName,
-    pub(super) context: Arc<NodeContext>,
+    reserve_bytes: u64,
+    instruments: Instruments,
+    published: Arc<Published>,
+    readers: ReaderPool,
+    parts: PartStates,
     /// The current incarnation. Every request loads it several times, without taking a lock or
     /// changing a reference count.
     incarnation: ArcSwap<Incarnation>,
-    pub(super) last_failure: Mutex<Option<LastFailure>>,
-    pub(super) write_permits: Arc<Semaphore>,
-    pub(super) query_permits: Arc<Semaphore>,
-    pub(super) is_shutting_down: AtomicBool,
-    pub(super) shutdown_requested: Notify,
+    last_failure: Mutex<Option<LastFailure>>,
+    write_permits: Arc<Semaphore>,
+    query_permits: Arc<Semaphore>,
+    is_shutting_down: AtomicBool,
+    shutdown_requested: Notify,
 }
 
 /// Why and when the last incarnation ended.
@@ -79,10 +101,21 @@ pub struct InboxLevel {
 }
 
 impl Handle {
-    pub(super) fn new(name: NodeName, context: Arc<NodeContext>, incarnation: Arc<Incarnation>) -> Self {
+    pub(super) fn new(
+        options: &Options,
+        instruments: Instruments,
+        published: Arc<Published>,
+        readers: ReaderPool,
+        parts: PartStates,
+        incarnation: Arc<Incarnation>,
+    ) -> Self {
         let shared = Shared {
-            name,
-            context,
+            name: options.name.clone(),
+            reserve_bytes: options.reserve_bytes,
+            instruments,
+            published,
+            readers,
+            parts,
             incarnation: ArcSwap::new(incarnation),
             last_failure: Mutex::default(),
             write_permits: Arc::new(Semaphore::new(INBOX_WRITES_MAX)),
@@ -97,7 +130,7 @@ impl Handle {
     pub(super) fn start_incarnation(&self, incarnation: Arc<Incarnation>) {
         self.shared.incarnation.store(incarnation);
         if self.is_shutting_down() {
-            self.shared.context.subscribers.close();
+            self.shared.parts.subscribers.close();
         }
     }
 
@@ -107,7 +140,19 @@ impl Handle {
         let failure = LastFailure { reason: exit_reason.to_string(), at: self.now().wall };
         *self.shared.last_failure.lock() = Some(failure);
         self.shared.incarnation.store(Arc::new(Incarnation { active: None, ..incarnation.clone() }));
-        self.shared.context.health.end_incarnation();
+        self.shared.instruments.health.end_incarnation();
+    }
+
+    /// How the previous incarnation ended; `None` in the first one.
+    pub(super) fn last_failure(&self) -> Option<LastFailure> {
+        self.shared.last_failure.lock().clone()
+    }
+
+    /// Rejects new requests from now on, and closes all subscriptions.
+    pub(super) fn begin_shutdown(&self) {
+        self.shared.is_shutting_down.store(true, Ordering::Relaxed);
+        self.shared.shutdown_requested.notify_waiters();
+        self.shared.parts.subscribers.close();
     }
 
     /// Returns the current incarnation. During a restart, returns the last one without its store.
@@ -118,7 +163,7 @@ impl Handle {
     }
 
     /// Sends a command to the driver. The command's permit guarantees room in the inbox.
-    pub(super) fn enqueue(&self, command: Command) -> Result<(), WriteError> {
+    fn enqueue(&self, command: Command) -> Result<(), WriteError> {
         if let Some(active) = &self.incarnation().active
             && active.inbox.try_send(command).is_ok()
         {
@@ -134,7 +179,7 @@ impl Handle {
 
     /// ID of the node's cluster.
     pub fn cluster_id(&self) -> ClusterId {
-        self.shared.context.cluster.lock().id
+        self.shared.published.cluster.lock().id
     }
 
     /// ID of the node's replica.
@@ -144,12 +189,12 @@ impl Handle {
 
     /// Origin of the current incarnation, or of the last one during a restart.
     pub fn origin(&self) -> Origin {
-        *self.shared.context.origin.lock()
+        *self.shared.published.origin.lock()
     }
 
     /// The system time and the monotonic time.
     pub fn now(&self) -> Now {
-        self.shared.context.clock.now()
+        self.shared.instruments.clock.now()
     }
 
     /// Time since the node started.
@@ -159,17 +204,17 @@ impl Handle {
 
     /// Counters since the node started.
     pub fn counters(&self) -> &Counters {
-        &self.shared.context.counters
+        &self.shared.instruments.counters
     }
 
     /// Whether the node may lack recent writes of its peers: it was paused, or its disk was full.
     pub fn is_behind(&self) -> bool {
-        self.shared.context.health.is_stale(self.now().mono)
+        self.shared.instruments.health.is_stale(self.now().mono)
     }
 
     /// The regions whose writes the node may lack, because it cannot reach them. Normally none.
     pub fn unreachable_regions(&self) -> Arc<Vec<UnreachableRegion>> {
-        self.shared.context.unreachable.load_full()
+        self.shared.parts.outages.unreachable()
     }
 
     /// Whether the node accepts requests: the replica is running, and no shutdown was requested.
@@ -195,7 +240,7 @@ impl Handle {
 
     /// Returns the health flags that every request must check.
     pub fn health(&self) -> HealthFlags {
-        let mut flags = self.shared.context.health.flags();
+        let mut flags = self.shared.instruments.health.flags();
         // A new driver reports its readiness before handles can reach it.
         if self.incarnation().active.is_none() {
             flags.readiness = None;
@@ -203,9 +248,14 @@ impl Handle {
         flags
     }
 
+    /// Free disk space below which the node refuses writes.
+    pub(crate) fn reserve_bytes(&self) -> u64 {
+        self.shared.reserve_bytes
+    }
+
     /// Says which file of the store is missing or not writable.
     pub fn files_fault(&self) -> Option<Arc<String>> {
-        self.shared.context.health.files_fault.load_full()
+        self.shared.instruments.health.files_fault.load_full()
     }
 
     /// Watches the version vector of committed state. The channel closes when the incarnation ends.
@@ -220,7 +270,23 @@ impl Handle {
 
     /// Share of the last second for which the driver was busy, in percent.
     pub fn driver_load_percent(&self) -> u64 {
-        self.shared.context.health.load.percent()
+        self.shared.instruments.health.load.percent()
+    }
+
+    /// Tells the node's background work how a thread that serves viewers is doing: how long its requests wait for it,
+    /// and how busy it was in the last second.
+    pub fn report_request_thread(&self, wait: Duration, load_percent: u64) {
+        self.pacer().report_wait(wait);
+        self.pacer().report_load(load_percent);
+    }
+
+    /// The name of each job, and how long it has worked since the node started.
+    pub fn job_work(&self) -> impl Iterator<Item = (&'static str, Duration)> {
+        self.pacer().work()
+    }
+
+    pub(crate) fn pacer(&self) -> &Arc<Pacer> {
+        &self.shared.instruments.pacer
     }
 
     /// Returns the fill level of the driver's queue.
@@ -234,51 +300,4 @@ impl fmt::Debug for Handle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Handle").field("name", self.name()).finish_non_exhaustive()
     }
-}
-
-/// A read failed. The request was valid, and another node may be able to answer it.
-#[derive(Debug, thiserror::Error)]
-pub enum ReadError {
-    /// The store cannot be read.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    /// The store is closed while the replica restarts.
-    #[error("this node's store failed and is being reopened; use another node or retry later")]
-    Restarting,
-    /// The request was routed to the wrong cell.
-    #[error("the profile belongs to another cell; use another node or retry later")]
-    ForeignProfile,
-    /// The queue of reads that wait for the disk is full.
-    #[error("too many reads are waiting for this node's disk; use another node or retry later")]
-    Overloaded,
-    /// A read of the disk took too long.
-    #[error("reading this node's disk took too long; use another node or retry later")]
-    TimedOut,
-}
-
-/// The reason why a write was not acknowledged.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum WriteError {
-    /// The queue is full, and nothing was written. Retry after a pause.
-    #[error("the write queue is full ({INBOX_WRITES_MAX} writes)")]
-    Full,
-    /// The node is shutting down, and nothing was written. Use another node.
-    #[error("this node is starting or shutting down; use another node")]
-    ShuttingDown,
-    /// The replica is restarting, and nothing was written. Use another node, or retry soon.
-    #[error("{}", ReadError::Restarting)]
-    Restarting,
-    /// The store failed or was too slow, so the outcome is unknown. Send the same write again, to
-    /// any node.
-    #[error("the write may or may not have been stored; retry it on any node")]
-    OutcomeUnknown,
-    /// The request was routed to the wrong cell, and nothing was written.
-    #[error("{}", ReadError::ForeignProfile)]
-    ForeignProfile,
-    /// The value is too long.
-    #[error("the value is {bytes} bytes; the limit is {VALUE_BYTES_MAX}")]
-    ValueTooLong {
-        /// Length in bytes.
-        bytes: usize,
-    },
 }

@@ -1,10 +1,12 @@
-//! What the transport knows of the peers.
+//! What the node knows of its peers.
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use playmark_core::crdt::Version;
 use playmark_transport::{PeerStatus, Transport};
+use tokio::sync::watch;
 
-use crate::{Handle, WriteError};
+use crate::{Handle, WriteError, jobs::turn::Turn};
 
 impl Handle {
     /// Whether other nodes can accept writes of this cluster.
@@ -36,6 +38,17 @@ impl Handle {
             .given_up()
             .map(|member| format!("{}.{}.{cluster}", member.name, member.region))
             .collect()
+    }
+
+    /// This node's turn among the members that it knows.
+    pub(crate) fn turn(&self) -> Turn {
+        let peers = self.peers();
+        Turn::new(peers.iter().filter(|peer| peer.name < *self.name()).count(), peers.len() + 1)
+    }
+
+    /// Watches the version of this node's origin up to which every linked peer has committed.
+    pub(crate) fn confirmed_by_peers(&self) -> watch::Receiver<Version> {
+        self.shared.published.confirmed_by_peers.subscribe()
     }
 
     /// Calls the transport, if it is running.
