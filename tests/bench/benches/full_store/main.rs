@@ -18,8 +18,6 @@
 #![expect(clippy::cast_precision_loss, reason = "figures for people")]
 
 mod capacity;
-mod costs;
-mod episodes;
 mod jobs;
 mod overload;
 mod replace;
@@ -64,12 +62,8 @@ enum Case {
     Fill,
     /// Bytes per history entry, with regular and irregular viewing, behind two and three nodes.
     Sizes,
-    /// Bytes on disk for an episode behind two nodes.
-    Episodes,
     /// Latency and CPU time of up to three nodes with TLS and access tokens.
     Capacity(capacity::Options),
-    /// CPU time of viewers with a long history, and with none.
-    Costs,
     /// A crash, a backup, purges and the erasure of old history, while viewers play.
     Jobs(jobs::Options),
     /// A new node from a backup, and one from a bootstrap.
@@ -96,11 +90,9 @@ async fn main() -> Result<()> {
     match case {
         Case::Fill => println!("{}", FilledStore::find_or_fill(profiles)?.directory.display()),
         Case::Sizes => store::measure_sizes(profiles)?,
-        Case::Episodes => episodes::measure().await?,
         Case::Capacity(options) => {
             capacity::measure(&FilledStore::find_or_fill(profiles)?, &disk, &options).await?;
         }
-        Case::Costs => costs::measure(&FilledStore::find_or_fill(profiles)?).await?,
         Case::Jobs(options) => jobs::measure(&FilledStore::find_or_fill(profiles)?, &options).await?,
         Case::Replace(options) => replace::measure(&FilledStore::find_or_fill(profiles)?, &options).await?,
         Case::Split => split::measure(&FilledStore::find_or_fill(profiles)?).await?,

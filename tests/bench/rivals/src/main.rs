@@ -4,7 +4,7 @@
 //! docs/evidence/comparison.md. All designs have the same HTTP server, and get the same requests. They take
 //! turns, so changes on a shared machine affect all.
 //!
-//! [`regions`] is the comparison: three distant regions, viewers in real time, and partitions. [`history`] compares
+//! [`regions`] is the comparison: three distant regions, viewers in real time, and a crash. [`history`] compares
 //! the stores at rest. This program also runs the [`frontends`] of the other designs, each as a process.
 #![expect(clippy::disallowed_methods, reason = "it tells how fast others are; no run of it sees the time")]
 

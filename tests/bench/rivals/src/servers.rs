@@ -185,12 +185,6 @@ fn postgres_binaries() -> Result<PathBuf> {
     binaries.pop().context("PostgreSQL's initdb is missing: Debian's package is postgresql")
 }
 
-/// Whether the installed version of PostgreSQL knows a setting.
-pub(crate) fn postgres_has_setting(name: &str) -> Result<bool> {
-    let described = Command::new(postgres_binaries()?.join("postgres")).arg("--describe-config").output()?;
-    Ok(String::from_utf8_lossy(&described.stdout).lines().any(|line| line.starts_with(name)))
-}
-
 /// A command of PostgreSQL that does not run as root, with a directory that it may write to.
 fn as_nobody(name: &str, dir: &Path) -> Result<Command> {
     let program = postgres_binaries()?.join(name);

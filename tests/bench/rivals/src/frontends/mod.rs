@@ -31,13 +31,8 @@ use playmark_http::listener::{BODY_BYTES_MAX, CONNECTIONS_MAX, Connections, Resp
 use serde::Deserialize;
 use tower_service::Service;
 
-pub(crate) use self::postgres::{TABLE, connect as connect_to_postgres};
-use self::{
-    history::Store,
-    postgres::Postgres,
-    queue::Queue,
-    redis::{Forwarding, Redis},
-};
+pub(crate) use self::postgres::connect as connect_to_postgres;
+use self::{history::Store, queue::Queue, redis::Redis};
 
 /// What a forwarder or a worker prints when it runs.
 pub(crate) const STARTED: &str = "started";
@@ -49,7 +44,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum time for a batch to another region. A new connection needs several round trips for a large one.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Time for which a lazy forwarder or a worker lets a playing title wait: Playmark's longest window.
+/// Time for which a forwarder or a worker lets a playing title wait: Playmark's longest window.
 const LAZY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Pause of a forwarder or a worker after a failure.
@@ -95,17 +90,7 @@ trait Backend: Clone + Send + Sync + 'static {
 /// Runs an HTTP server, a forwarder or a worker until the program ends.
 pub(crate) async fn serve_as(role: &[String]) -> Result<()> {
     match role.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["http", listen, "redis", store] => serve_with(Redis::new(store, store, None)?, listen).await,
-        ["http", listen, "redis", primary, replica] => {
-            serve_with(Redis::new(primary, replica, None)?, listen).await
-        }
-        ["http", listen, "redis-eager", store] => {
-            serve_with(Redis::new(store, store, Some(Forwarding::Eager))?, listen).await
-        }
-        ["http", listen, "redis-lazy", store] => {
-            serve_with(Redis::new(store, store, Some(Forwarding::Lazy))?, listen).await
-        }
-        ["http", listen, "postgres", database] => serve_with(Postgres::new(database).await?, listen).await,
+        ["http", listen, "redis", store] => serve_with(Redis::new(store)?, listen).await,
         ["http", listen, "queue", queue, database] => {
             serve_with(Queue::new(queue, database).await?, listen).await
         }

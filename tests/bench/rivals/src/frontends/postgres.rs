@@ -1,6 +1,4 @@
-//! Stores each position in a row of PostgreSQL, with a prepared, conditional upsert.
-//!
-//! As in Playmark, only a pause, a seek or a stop waits for the disk.
+//! The table of positions in PostgreSQL, which the workers of the queue fill.
 
 use std::sync::{
     Arc,
@@ -11,17 +9,13 @@ use anyhow::Result;
 use tokio::sync::Mutex;
 use tokio_postgres::{Client, NoTls, Statement};
 
-use super::{Backend, Row, Urgency};
+use super::Row;
 
 /// Its pages have free space for updated rows, so that updates do not touch the index.
-pub(crate) const TABLE: &str = "CREATE TABLE IF NOT EXISTS positions
+const TABLE: &str = "CREATE TABLE IF NOT EXISTS positions
     (title text PRIMARY KEY, stamp bigint NOT NULL, position_ms bigint NOT NULL) WITH (fillfactor = 50)";
 
-const UPSERT: &str = "INSERT INTO positions VALUES ($1, $2, $3)
-    ON CONFLICT (title) DO UPDATE SET stamp = excluded.stamp, position_ms = excluded.position_ms
-    WHERE positions.stamp < excluded.stamp";
-
-/// The same for a batch, in which no title may occur twice.
+/// Keeps the newest position of each title. No title may occur twice in a batch.
 pub(super) const UPSERT_MANY: &str =
     "INSERT INTO positions SELECT * FROM unnest($1::text[], $2::bigint[], $3::bigint[])
     ON CONFLICT (title) DO UPDATE SET stamp = excluded.stamp, position_ms = excluded.position_ms
@@ -29,19 +23,18 @@ pub(super) const UPSERT_MANY: &str =
 
 const FIND: &str = "SELECT position_ms FROM positions WHERE title = $1";
 
-/// Connections of a thread for each [`Urgency`]. More would only wake more processes.
+/// Connections of a thread. More would only wake more processes.
 const CONNECTIONS: usize = 2;
 
 thread_local! {
     /// The connections of this thread. Requests that find one missing wait for the first that opens it.
-    static SESSIONS: [[Arc<Slot>; CONNECTIONS]; 2] = Default::default();
+    static SESSIONS: [Arc<Slot>; CONNECTIONS] = Default::default();
 }
 
 type Slot = Mutex<Option<Arc<Session>>>;
 
 struct Session {
     client: Client,
-    upsert: Statement,
     find: Statement,
 }
 
@@ -57,20 +50,21 @@ impl Postgres {
         Ok(Self { address: address.into(), next: Arc::default() })
     }
 
-    async fn session(&self, urgency: Urgency) -> Result<Arc<Session>> {
+    pub(super) async fn find(&self, key: String) -> Result<Option<i64>> {
+        let session = self.session().await?;
+        Ok(session.client.query_opt(&session.find, &[&key]).await?.map(|row| row.get(0)))
+    }
+
+    async fn session(&self) -> Result<Arc<Session>> {
         let index = self.next.fetch_add(1, Ordering::Relaxed) % CONNECTIONS;
-        let slot = SESSIONS.with(|sessions| Arc::clone(&sessions[urgency as usize][index]));
+        let slot = SESSIONS.with(|sessions| Arc::clone(&sessions[index]));
         let mut slot = slot.lock().await;
         if let Some(session) = slot.as_ref().filter(|session| !session.client.is_closed()) {
             return Ok(Arc::clone(session));
         }
         let client = connect(&self.address).await?;
-        if urgency == Urgency::Playing {
-            client.batch_execute("SET synchronous_commit = off").await?;
-        }
-        let upsert = client.prepare(UPSERT).await?;
         let find = client.prepare(FIND).await?;
-        let session = Arc::new(Session { client, upsert, find });
+        let session = Arc::new(Session { client, find });
         *slot = Some(Arc::clone(&session));
         Ok(session)
     }
@@ -98,18 +92,5 @@ impl<'a> Columns<'a> {
             stamps: rows.iter().map(|row| row.stamp).collect(),
             positions_ms: rows.iter().map(|row| row.position_ms).collect(),
         }
-    }
-}
-
-impl Backend for Postgres {
-    async fn put(&self, Row { key, stamp, position_ms }: Row, urgency: Urgency) -> Result<()> {
-        let session = self.session(urgency).await?;
-        session.client.execute(&session.upsert, &[&key, &stamp, &position_ms]).await?;
-        Ok(())
-    }
-
-    async fn find(&self, key: String) -> Result<Option<i64>> {
-        let session = self.session(Urgency::Playing).await?;
-        Ok(session.client.query_opt(&session.find, &[&key]).await?.map(|row| row.get(0)))
     }
 }

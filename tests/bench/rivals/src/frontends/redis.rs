@@ -20,7 +20,7 @@ pub(super) const URGENT_SETS: [&str; 2] = ["urgent:0", "urgent:1"];
 /// The same for the keys that can wait.
 pub(super) const LAZY_SETS: [&str; 2] = ["lazy:0", "lazy:1"];
 
-/// Maximum time for a player's request. Six round trips to the most distant region.
+/// Maximum time for a player's request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A value begins with its stamp, in a fixed width. So the greater text is the newer position.
@@ -48,54 +48,37 @@ static KEEP_AND_NOTE: LazyLock<Script> = LazyLock::new(|| {
 /// A connection, or the attempt to open it that all waiting requests share.
 type Connecting = Shared<BoxFuture<'static, RedisResult<MultiplexedConnection>>>;
 
-type Slot = RefCell<Option<Connecting>>;
-
 thread_local! {
     /// Each connection pipelines the commands of all players of its thread.
     static WRITER: Slot = const { RefCell::new(None) };
     static READER: Slot = const { RefCell::new(None) };
 }
 
-/// When a forwarder sends a position to the other regions.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Forwarding {
-    /// Always immediately.
-    Eager,
-    /// Immediately only after an action of the viewer.
-    Lazy,
-}
+type Slot = RefCell<Option<Connecting>>;
 
 #[derive(Clone)]
-pub(super) struct Redis {
-    writer: Client,
-    reader: Client,
-    forwarding: Option<Forwarding>,
-}
+pub(super) struct Redis(Client);
 
 impl Redis {
-    pub(super) fn new(writer: &str, reader: &str, forwarding: Option<Forwarding>) -> Result<Self> {
-        Ok(Self { writer: client(writer)?, reader: client(reader)?, forwarding })
+    pub(super) fn new(url: &str) -> Result<Self> {
+        Ok(Self(client(url)?))
     }
 }
 
 impl Backend for Redis {
     async fn put(&self, Row { key, stamp, position_ms }: Row, urgency: Urgency) -> Result<()> {
-        let sets = self.forwarding.map(|forwarding| match (forwarding, urgency) {
-            (Forwarding::Lazy, Urgency::Playing) => LAZY_SETS,
-            _ => URGENT_SETS,
-        });
-        let mut pipeline = redis::pipe();
-        pipeline.cmd("EVALSHA");
-        match sets {
-            Some(sets) => pipeline.arg(KEEP_AND_NOTE.get_hash()).arg(3).arg(key).arg(&sets),
-            None => pipeline.arg(KEEP_NEWEST.get_hash()).arg(1).arg(key),
+        let sets = match urgency {
+            Urgency::Playing => LAZY_SETS,
+            Urgency::Action => URGENT_SETS,
         };
+        let mut pipeline = redis::pipe();
+        pipeline.cmd("EVALSHA").arg(KEEP_AND_NOTE.get_hash()).arg(3).arg(key).arg(&sets);
         pipeline.arg(format!("{stamp:016} {position_ms}"));
-        query(&WRITER, &self.writer, &pipeline).await
+        query(&WRITER, &self.0, &pipeline).await
     }
 
     async fn find(&self, key: String) -> Result<Option<i64>> {
-        let (value,): (Option<String>,) = query(&READER, &self.reader, redis::pipe().get(key)).await?;
+        let (value,): (Option<String>,) = query(&READER, &self.0, redis::pipe().get(key)).await?;
         Ok(value.and_then(|value| value.split_once(' ')?.1.parse().ok()))
     }
 }

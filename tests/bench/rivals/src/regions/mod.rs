@@ -5,7 +5,6 @@
 
 mod designs;
 mod page;
-mod travellers;
 mod trial;
 mod wan;
 
@@ -13,7 +12,6 @@ use std::{fs, io::Write, path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result};
 use clap::ValueEnum;
-use serde::{Deserialize, Serialize};
 
 use self::{
     designs::Kind,
@@ -31,26 +29,11 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// Mean time until a viewer pauses, seeks or changes the title.
 const ACTION_INTERVAL: Duration = Duration::from_mins(2);
 
-const SHORT_PARTITION: Duration = Duration::from_mins(1);
-const LONG_PARTITION: Duration = Duration::from_mins(5);
-
-/// How many viewers are watching.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-enum Load {
-    /// 1,000 viewers per region.
-    Light,
-    /// An evening peak of 6,000 viewers in `eu`, and 100 in each other region.
-    Peak,
-}
-
-impl Load {
-    fn viewers(self, region: Region) -> usize {
-        match (self, region) {
-            (Self::Light, _) => 1_000,
-            (Self::Peak, Region::Eu) => 6_000,
-            (Self::Peak, _) => 100,
-        }
+/// Number of viewers in a region. The evening peak is in `eu`.
+const fn count_viewers(region: Region) -> usize {
+    match region {
+        Region::Eu => 6_000,
+        Region::Us | Region::Ap => 100,
     }
 }
 
@@ -62,16 +45,10 @@ pub(crate) struct Options {
     /// Measures only these designs.
     #[arg(long, value_delimiter = ',')]
     designs: Vec<Kind>,
-    /// How many viewers are watching.
-    #[arg(long, value_enum, default_value_t = Load::Light)]
-    load: Load,
-    /// Also isolates a region for five minutes, under the light load.
-    #[arg(long)]
-    long_partition: bool,
     /// Appends each result to this file, and skips the rounds that it has. So an interrupted run can continue.
     #[arg(long, value_name = "FILE")]
     results: Option<PathBuf>,
-    /// Writes all results in that file into `docs/evidence`, as tables and a chart.
+    /// Writes all results in that file into docs/evidence/comparison.md.
     #[arg(long, requires = "results")]
     write: bool,
 }
@@ -80,23 +57,16 @@ pub(crate) struct Options {
 pub(crate) async fn compare(options: &Options) -> Result<()> {
     let mut trials = options.read_results()?;
     let wan = Wan::start()?;
-    let Options { rounds, load, .. } = *options;
-    let partitions: &[_] = match load {
-        Load::Light if options.long_partition => &[SHORT_PARTITION, LONG_PARTITION],
-        Load::Light => &[SHORT_PARTITION],
-        // Catching up at the peak would mostly measure how little CPU time this machine can spare.
-        Load::Peak => &[],
-    };
+    let rounds = options.rounds;
     for round in 1..=rounds {
         for &kind in Kind::value_variants() {
-            let is_known =
-                trials.iter().any(|trial| (trial.design, trial.load, trial.round) == (kind, load, round));
+            let is_known = trials.iter().any(|trial| (trial.design, trial.round) == (kind, round));
             let is_chosen = options.designs.is_empty() || options.designs.contains(&kind);
             if is_known || !is_chosen {
                 continue;
             }
             eprintln!("round {round} of {rounds}: {}", kind.name());
-            let trial = trial::run(kind, round, load, partitions, &wan).await.context(kind.name())?;
+            let trial = trial::run(kind, round, &wan).await.context(kind.name())?;
             options.append_result(&trial)?;
             trials.push(trial);
         }
@@ -104,7 +74,7 @@ pub(crate) async fn compare(options: &Options) -> Result<()> {
     let results = Results::new(trials);
     println!("{}", results.tables());
     if options.write {
-        results.write_pages()?;
+        results.write_page()?;
     }
     Ok(())
 }

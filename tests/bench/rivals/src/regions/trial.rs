@@ -1,8 +1,6 @@
-//! One round of one design: a quiet time, partitions, and a crash during a partition.
-//!
-//! The same viewers play throughout, also while the regions catch up.
+//! One round of one design: a quiet time, and a crash during a partition.
 
-use std::{cell::Cell, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use futures_util::future::{join_all, try_join_all};
@@ -11,12 +9,11 @@ use load::{
     Viewer, check, uuid_profile, wait_until_readable,
 };
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 
 use super::{
-    ACTION_INTERVAL, INTERVAL, ISOLATED, Load,
+    ACTION_INTERVAL, INTERVAL, ISOLATED, count_viewers,
     designs::{Design, Kind},
-    travellers::{TRAVELLERS, Traveller},
     wan::{Region, Wan},
 };
 use crate::table::as_f64;
@@ -39,9 +36,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Time from the partition until the crash.
 const PARTITION_BEFORE_CRASH: Duration = Duration::from_secs(10);
 
-/// Viewers play in steps of this length while they wait for something else.
-const STEP: Duration = Duration::from_secs(2);
-
 /// Maximum time until a design replicates after a partition. The run fails then.
 const CONVERGENCE_MAX: Duration = Duration::from_mins(10);
 
@@ -60,11 +54,9 @@ const EPISODE_PERCENT: u32 = 80;
 pub(super) struct Trial {
     pub(super) design: Kind,
     pub(super) round: usize,
-    pub(super) load: Load,
     pub(super) costs: Costs,
     /// Time from sending a pause to `eu` until `us` returns it.
     pub(super) replication: Latency,
-    pub(super) partitions: Vec<Partition>,
     /// Number of titles with an acknowledged position at the end. Each was read in each region.
     pub(super) checked: usize,
     /// Number of those whose last position is missing after the crash, in the region that lacks most.
@@ -90,18 +82,6 @@ pub(super) struct Latency {
     pub(super) p99_ms: f64,
 }
 
-/// The figures of a partition.
-#[derive(Serialize, Deserialize)]
-pub(super) struct Partition {
-    pub(super) seconds: u64,
-    /// Share of the heartbeats that the isolated region has acknowledged.
-    pub(super) served: f64,
-    /// Mean distance of the travellers' resume points from their pauses.
-    pub(super) behind_s: f64,
-    /// Time from the heal until all regions return all travellers' pauses.
-    pub(super) converged_s: f64,
-}
-
 /// The viewers of all regions.
 struct Crowd {
     /// By region.
@@ -110,31 +90,16 @@ struct Crowd {
 }
 
 /// Starts a design, runs a round, and ends the design.
-pub(super) async fn run(
-    kind: Kind,
-    round: usize,
-    load: Load,
-    partitions: &[Duration],
-    wan: &Wan,
-) -> Result<Trial> {
+pub(super) async fn run(kind: Kind, round: usize, wan: &Wan) -> Result<Trial> {
     let mut design = Design::start(kind).await.context("starting")?;
     let mut profiles = Profiles { next: 0 };
-    let mut crowd = Crowd::open(&design, load, &mut profiles).await.context("opening sessions")?;
+    let mut crowd = Crowd::open(&design, &mut profiles).await.context("opening sessions")?;
     wait_until_replicating(&design, &mut profiles).await?;
     check_late_retry(&design, &mut profiles).await?;
 
     let costs = measure_costs(&design, &mut crowd, wan).await.context("without a partition")?;
     let ((), replication) = tokio::join!(crowd.play(PROBING), measure_replication(&design, &mut profiles));
     let replication = replication.context("measuring the replication delay")?;
-    let mut measured = Vec::new();
-    for &partition in partitions {
-        eprintln!("  isolated for {} s", partition.as_secs());
-        measured.push(
-            measure_partition(&design, &mut crowd, wan, &mut profiles, partition)
-                .await
-                .context("in a partition")?,
-        );
-    }
 
     wan.isolate(ISOLATED);
     // The players fall silent at the crash. Otherwise their next heartbeats would replace what is lost.
@@ -144,7 +109,7 @@ pub(super) async fn run(
     wait_until_replicating(&design, &mut profiles).await.context("after the crash")?;
     let checked = crowd.audiences.iter().flat_map(Audience::positions).count();
     let lost = count_lost(&design, &crowd).await?;
-    Ok(Trial { design: kind, round, load, costs, replication, partitions: measured, checked, lost })
+    Ok(Trial { design: kind, round, costs, replication, checked, lost })
 }
 
 async fn measure_costs(design: &Design, crowd: &mut Crowd, wan: &Wan) -> Result<Costs> {
@@ -199,52 +164,6 @@ async fn measure_replication(design: &Design, profiles: &mut Profiles) -> Result
     let mut delays = Latencies::default();
     delays.extend(try_join_all(offsets.map(|offset| probe(offset, profiles.take(1)))).await?);
     Ok(Latency::of(&delays))
-}
-
-async fn measure_partition(
-    design: &Design,
-    crowd: &mut Crowd,
-    wan: &Wan,
-    profiles: &mut Profiles,
-    partition: Duration,
-) -> Result<Partition> {
-    let meter = Arc::clone(&crowd.meters[ISOLATED as usize]);
-    let has_ended = Cell::new(false);
-    let measure = async {
-        let mut travellers = Traveller::open_all(design, profiles.take(TRAVELLERS as usize + 1)).await?;
-        sleep(SETTLE).await;
-        wan.isolate(ISOLATED);
-        meter.take();
-        let start = Instant::now();
-        let travels = travellers.iter_mut().map(|traveller| traveller.travel(design, start, partition));
-        let behind = try_join_all(travels).await?;
-        sleep_until(start + partition).await;
-        let tally = meter.take();
-        wan.heal();
-
-        let healed_at = Instant::now();
-        let positions: Vec<_> = travellers.iter().rev().map(Traveller::position).collect();
-        wait_until_everywhere(design, &positions).await?;
-        let served = count_heartbeats(&tally);
-        Ok(Partition {
-            seconds: partition.as_secs(),
-            served: as_f64(served) / as_f64(served + tally.failure_count()),
-            behind_s: (behind.iter().sum::<Duration>() / TRAVELLERS).as_secs_f64(),
-            converged_s: healed_at.elapsed().as_secs_f64(),
-        })
-    };
-    let play = async {
-        crowd.play(partition).await;
-        while !has_ended.get() {
-            crowd.play(STEP).await;
-        }
-    };
-    let measure = async {
-        let result = measure.await;
-        has_ended.set(true);
-        result
-    };
-    tokio::join!(play, measure).1
 }
 
 /// Waits until a new pause in each region has reached the others.
@@ -329,14 +248,14 @@ impl Latency {
 }
 
 impl Crowd {
-    async fn open(design: &Design, load: Load, profiles: &mut Profiles) -> Result<Self> {
+    async fn open(design: &Design, profiles: &mut Profiles) -> Result<Self> {
         let mut audiences = Region::ALL.map(|region| {
-            let viewers = load.viewers(region);
+            let viewers = count_viewers(region);
             let numbers = (profiles.take(viewers)..).take(viewers);
             Audience {
                 viewers: numbers.map(|number| Viewer::new(&uuid_profile(number), EPISODE_PERCENT)).collect(),
                 player: design.kind.player(),
-                // No request waits for a connection, even if a distant primary answers it.
+                // No request waits for a connection.
                 balancer: Balancer::single(design.endpoint(region).clone(), viewers).into(),
             }
         });
