@@ -30,7 +30,7 @@ pub(super) const CURRENT_FILE: &str = "CURRENT";
 const MISSING_FORMAT: &str = "the directory contains a database without the file FORMAT, so it is incomplete \
     or not a playmark store: copy it again, or choose another directory";
 const MISSING_CURRENT: &str = "the store holds data, but the file CURRENT is missing: copy the store again, or \
-    create an empty CURRENT to let the node salvage it. See \"Damaged files\" in docs/operations/disks.md";
+    create an empty CURRENT to let the node salvage it. See \"Damaged files\" in docs/operations/runbooks.md";
 
 /// Creates the directory if it does not exist, and checks that it contains a store of a known format.
 pub(super) fn create_or_check(directory: &Path) -> Result<(), StoreError> {

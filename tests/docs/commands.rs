@@ -43,7 +43,6 @@ const NOT_RUN: &[&str] = &[
     // Builds and runs a cluster until it is stopped. `tests/run processes` tests all its commands.
     "cluster/up",
     "cluster/scripts/soak",
-    "playmark-cluster soak",
     // Needs the local cluster. `cluster/tests/programs/release.rs` runs these blocks of the README.
     "cluster/ctl ",
     // Needs root, and certificates of certbot.

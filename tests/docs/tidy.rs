@@ -261,22 +261,14 @@ fn readme_starts_with_the_two_commands() {
     }
 }
 
-#[test]
-fn index_of_decisions_links_every_record() {
-    assert_links_every_page("docs/design/decisions/README.md", "docs/design/decisions");
-}
-
 /// The book leaves out a page that its summary does not link.
 #[test]
 fn summary_links_every_page() {
-    assert_links_every_page("docs/SUMMARY.md", "docs");
-}
-
-fn assert_links_every_page(index: &str, folder: &str) {
+    let index = "docs/SUMMARY.md";
     // Without `..`. Another test reports the links to missing files.
     let links = local_links(Path::new(index));
     let linked: BTreeSet<_> = links.iter().filter_map(|link| link.file.canonicalize().ok()).collect();
-    let mut missing = files_in(Path::new(folder), "md");
+    let mut missing = files_in(Path::new("docs"), "md");
     missing.retain(|page| page != Path::new(index) && !linked.contains(&page.canonicalize().unwrap()));
     assert!(missing.is_empty(), "link these pages from {index}: {missing:?}");
 }
@@ -341,13 +333,7 @@ fn tests_that_pages_name_exist() {
     for file in ["cluster", "simulations", "src", "tests"].into_iter().flat_map(rust_files) {
         sources.push_str(&read(file));
     }
-    for page in [
-        "docs/contributing/recipes.md",
-        "docs/evidence/failures.md",
-        "docs/evidence/guarantees.md",
-        "docs/design/storage.md",
-        "docs/reference/compatibility.md",
-    ] {
+    for page in ["docs/CONTRIBUTING.md", "tests/README.md"] {
         for name in read(page).split('`').skip(1).step_by(2).filter(|code| code.matches('_').count() >= 4) {
             let function = name.rsplit("::").next().unwrap_or(name);
             assert!(sources.contains(&format!("fn {function}(")), "{page} names {name}, which is no test");

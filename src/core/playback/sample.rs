@@ -68,7 +68,7 @@ impl fmt::Debug for Device {
 /// unknown ones are ignored. The bytes depend only on the request and its token. So every node writes
 /// the same register for a heartbeat.
 ///
-/// To add a field, follow the recipe in `docs/contributing/recipes.md`.
+/// To add a field, follow the recipe in `docs/CONTRIBUTING.md`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Sample {
     /// Position of the playhead in milliseconds.

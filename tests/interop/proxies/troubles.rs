@@ -103,7 +103,7 @@ impl Tutorial {
         wait_until(async || operator.status().await["heartbeats_total"] != before).await;
     }
 
-    /// Waits until `eu` gives the verdicts of an incident of the runbooks.
+    /// Waits until `eu` gives the verdicts of an incident in `incidents.txt`.
     async fn expect_incident(&self, name: &str) {
         expect_verdicts(name, &self.eu.node, Some(&self.issuer.sign("EdDSA", "one", &claims()))).await;
     }
