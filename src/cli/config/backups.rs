@@ -7,9 +7,7 @@ use std::{
 
 use playmark_node::{BackupOptions, BucketOptions};
 
-use super::{
-    ConfigError, DEFAULT_DATA_DIR, INSTALLED_CONFIG, environment::Environment, identity, open, reader::Reader,
-};
+use super::{ConfigError, DEFAULT_DATA_DIR, INSTALLED_CONFIG, identity, read_some_keys, reader::Reader};
 
 /// Default of `backup.keep`: a week of daily backups.
 const BACKUPS_KEPT: usize = 7;
@@ -48,25 +46,23 @@ impl RestoreSettings {
     /// # Errors
     /// Only for the keys that it needs.
     pub fn read(file: Option<&Path>) -> Result<Self, ConfigError> {
-        let figment = open(file)?.merge(Environment::read().values);
-        figment.find_value("").map_err(|error| ConfigError::single(error.to_string()))?;
-        let mut reader = Reader::new(&figment);
+        read_some_keys(file, |reader| Self::from_keys(reader, file))
+    }
+
+    fn from_keys(reader: &mut Reader<'_>, file: Option<&Path>) -> Self {
         let home = Path::new(if file == Some(Path::new(INSTALLED_CONFIG)) { INSTALLED_HOME } else { "" });
         let has_replication = reader.value("replication").is_some();
-        let paths = if has_replication { identity::read_paths(&mut reader) } else { None };
-        let name = identity::read_name(&mut reader, paths.as_ref());
+        let paths = if has_replication { identity::read_paths(reader) } else { None };
+        let name = identity::read_name(reader, paths.as_ref());
         let is_named = |key| has_replication || reader.value(key).is_some();
         let node = name.as_ref().filter(|_| is_named("name")).map(|name| name.name().to_owned());
         let cluster = name.as_ref().filter(|_| is_named("cluster")).map(|name| name.cluster().to_owned());
         let data_dir = home.join(reader.string_or("data_dir", DEFAULT_DATA_DIR));
         let credentials_file = reader.string("backup.credentials_file").map(|file| home.join(file));
-        let bucket = read_bucket(&mut reader, credentials_file.clone());
-        let backup_dir = read_dir(&mut reader, home, &data_dir);
-        if !reader.problems.is_empty() {
-            return Err(ConfigError { problems: reader.problems });
-        }
+        let bucket = read_bucket(reader, credentials_file.clone());
+        let backup_dir = read_dir(reader, home, &data_dir);
         let is_standalone = file.is_some() && !has_replication;
-        Ok(Self { node, cluster, is_standalone, data_dir, backup_dir, bucket, credentials_file })
+        Self { node, cluster, is_standalone, data_dir, backup_dir, bucket, credentials_file }
     }
 }
 

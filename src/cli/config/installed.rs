@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::config::{ConfigError, environment::Environment, http, open, reader::Reader};
+use crate::config::{ConfigError, http, read_some_keys, reader::Reader};
 
 /// The configuration that the systemd unit names.
 pub const INSTALLED_CONFIG: &str = "/etc/playmark/playmark.toml";
@@ -31,10 +31,11 @@ impl LocalNode {
     /// Only for the keys that it needs. A node continues to run after a mistake in its file, and then an operator
     /// needs the commands most.
     pub fn find(file: Option<&Path>) -> Result<Self, ConfigError> {
-        let figment = open(file)?.merge(Environment::read().values);
-        figment.find_value("").map_err(|error| ConfigError::single(error.to_string()))?;
-        let mut reader = Reader::new(&figment);
-        let mut address = http::read_addresses(&mut reader).operators;
+        read_some_keys(file, Self::from_keys)
+    }
+
+    fn from_keys(reader: &mut Reader<'_>) -> Self {
+        let mut address = http::read_addresses(reader).operators;
         if address.ip().is_unspecified() {
             address.set_ip(if address.is_ipv4() {
                 Ipv4Addr::LOCALHOST.into()
@@ -45,9 +46,6 @@ impl LocalNode {
         let has_tls = reader.boolean("admin.tls");
         let key_file =
             reader.string("auth.keys_file").map(|file| Path::new(&file).with_file_name(OPERATOR_KEY));
-        if !reader.problems.is_empty() {
-            return Err(ConfigError { problems: reader.problems });
-        }
-        Ok(Self { address, has_tls, key_file })
+        Self { address, has_tls, key_file }
     }
 }
