@@ -18,10 +18,8 @@ use super::{
     Failure,
     cells::{backup_note, parse_cells, read_status},
     client::{OneNode, config_or_installed},
-    migration::format_time,
-    output::{print_line, print_note},
+    output::{format_duration, format_time, print_line, print_note},
     progress::{progress_bar, sleep},
-    status::format_duration,
 };
 
 /// Interval between progress requests.

@@ -16,13 +16,12 @@ use ureq::http::StatusCode;
 use super::{
     Failure,
     client::{Client, OneNode, encode_path, has_status, is_gone, retry},
-    migration::format_time,
-    output::{print_line, print_note},
+    output::{format_time, print_line, print_note},
     progress::progress_bar,
 };
 
-/// The first time with 13 digits, in 2001. An earlier one is probably in seconds.
-const TIME_MS_MIN: u64 = 1_000_000_000_000;
+/// The least `to_ms`: the first time with 13 digits, in 2001. A smaller number is probably in seconds.
+const TO_MS_MIN: u64 = 1_000_000_000_000;
 
 /// Maximum size of the file in MB: a million erasures with UUIDs as ids.
 const FILE_MB_MAX: u64 = 100;
@@ -179,7 +178,7 @@ impl Erasure {
                 let time_ms = rest.strip_prefix("history?to_ms=").and_then(|time| time.parse().ok());
                 let time_ms = time_ms.context(FORMS)?;
                 ensure!(
-                    (TIME_MS_MIN..=now.as_ms()).contains(&time_ms),
+                    (TO_MS_MIN..=now.as_ms()).contains(&time_ms),
                     "expected a past time in milliseconds since 1970"
                 );
                 Target::UpTo(WallTime::from_ms(time_ms))

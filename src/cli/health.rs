@@ -6,7 +6,7 @@ use playmark_core::cells::CellState;
 use playmark_http::admin::{CellView, HealthView, MemberView, StatusView};
 use playmark_util::plural::counted;
 
-use super::{output::format_table, status::format_duration};
+use super::output::{format_duration, format_table};
 
 const HEADINGS: [&str; 10] = [
     "node",

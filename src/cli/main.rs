@@ -22,6 +22,7 @@ mod machines;
 mod migration;
 mod open;
 mod output;
+mod parallel;
 mod probe;
 mod progress;
 mod purge;

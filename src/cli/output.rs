@@ -1,4 +1,4 @@
-//! Prints without a panic, and without codes that control the terminal.
+//! Prints without a panic, and without codes that control the terminal. Also formats tables and times.
 //!
 //! Only line breaks and tabs pass. A caller that prints text from outside quotes or escapes those, so that the
 //! text cannot forge a line.
@@ -12,6 +12,8 @@ use std::{
 };
 
 use anyhow::Context;
+use jiff::Timestamp;
+use playmark_core::crdt::WallTime;
 use playmark_util::text::escape_lines;
 
 /// Prints a text to the standard output. A command fails if its result does not arrive.
@@ -44,4 +46,26 @@ pub(super) fn format_table<const COLUMNS: usize>(rows: &[[String; COLUMNS]]) -> 
         text.push('\n');
     }
     text
+}
+
+/// Formats milliseconds in a unit that suits their size, such as `2.5 s` or `36 h`.
+pub(super) fn format_duration(ms: u64) -> String {
+    match ms {
+        0..1_000 => format!("{ms} ms"),
+        1_000..120_000 => format!("{}.{} s", ms / 1_000, ms % 1_000 / 100),
+        120_000..7_200_000 => format!("{} min", ms / 60_000),
+        7_200_000..172_800_000 => format!("{} h", ms / 3_600_000),
+        _ => format!("{} d", ms / 86_400_000),
+    }
+}
+
+/// Formats a time in UTC, to the second.
+pub(super) fn format_time(time: WallTime) -> String {
+    format!("{:.0}", to_timestamp(time))
+}
+
+/// Converts a time for printing. One beyond the year 9999 becomes the latest that can be printed.
+pub(super) fn to_timestamp(time: WallTime) -> Timestamp {
+    let time = i64::try_from(time.as_ms()).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    time.unwrap_or(Timestamp::MAX)
 }

@@ -20,9 +20,7 @@ use tempfile::TempDir;
 use super::{
     Failure,
     backup::{Location, describe_choice, find_sources, parse_time, progress_of_copy, read_settings},
-    migration::format_time,
-    output::print_line,
-    status::format_duration,
+    output::{format_duration, format_time, print_line},
 };
 
 /// What to do with a machine that has no backup to restore.

@@ -13,8 +13,9 @@ use serde::de::DeserializeOwned;
 
 use super::{
     Failure,
-    client::{Address, Client, Credentials, run_parallel},
+    client::{Address, Client, Credentials},
     output::print_line,
+    parallel::run_parallel,
     progress::{progress_bar, sleep},
 };
 

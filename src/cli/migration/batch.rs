@@ -8,7 +8,7 @@ use playmark_http::{
 use serde_json::Value;
 
 use super::{CONCURRENT_REQUESTS, quoting::one_line};
-use crate::client::{Client, run_parallel};
+use crate::{client::Client, parallel::run_parallel};
 
 /// Maximum length of a row as JSON, from the limits of its fields. A state can grow sixfold by escapes.
 pub(crate) const ROW_BYTES_MAX: usize = 10 * 1024;

@@ -14,10 +14,9 @@ use super::{
     quoting::quote_name,
     rows::{Parsed, RowOptions, Rows},
     survey::Examples,
-    times::format_time,
     values::format_position,
 };
-use crate::output::print_line;
+use crate::output::{format_time, print_line};
 
 /// What an empty node would have after the import.
 ///

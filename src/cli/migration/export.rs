@@ -11,10 +11,12 @@ use ureq::http::Response;
 
 use super::{
     quoting::{one_line, quote},
-    times::format_time,
     values::Fields,
 };
-use crate::client::{Client, encode_path, retry};
+use crate::{
+    client::{Client, encode_path, retry},
+    output::format_time,
+};
 
 /// Maximum length of an export. A full profile's usually takes under 100 MB.
 const EXPORT_BYTES_MAX: u64 = 1 << 30;

@@ -34,7 +34,6 @@ pub(super) use batch::{Batch, check_access};
 pub(super) use compare::{CompareFlags, run as compare};
 pub(super) use export::{ExportLine, Register, Slot};
 pub(super) use import::{ImportFlags, run as import};
-pub(super) use times::{format_time, to_timestamp};
 
 /// Number of requests that are sent at the same time. More do not help a node on two cores.
 const CONCURRENT_REQUESTS: usize = 4;

@@ -100,21 +100,12 @@ fn parse_date(text: &str, zone: Option<&TimeZone>, order: Option<DateOrder>) -> 
     Ok(time.earlier()?)
 }
 
-/// Formats a time in UTC, to the second.
-pub(crate) fn format_time(time: WallTime) -> String {
-    format!("{:.0}", to_timestamp(time))
-}
-
-pub(crate) fn to_timestamp(time: WallTime) -> Timestamp {
-    let time = i64::try_from(time.as_ms()).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    time.unwrap_or(Timestamp::MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::output::format_time;
 
     const TIME: WallTime = WallTime::from_ms(1_400_000_000_000);
 

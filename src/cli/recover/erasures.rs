@@ -8,7 +8,7 @@ use playmark_core::{
 };
 use playmark_node::{Erased, LoggedErasure};
 
-use crate::migration::{Register, to_timestamp};
+use crate::{migration::Register, output::to_timestamp};
 
 /// An erasure, as the cluster or an erasure log has it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -30,8 +30,9 @@ use super::{
 };
 use crate::{
     Failure,
-    client::{Client, OneNode, run_parallel},
+    client::{Client, OneNode},
     output::print_line,
+    parallel::run_parallel,
     progress::progress_bar,
 };
 

@@ -23,10 +23,9 @@ use super::{
     quoting::{one_line, quote_value},
     survey::{Doubt, Survey},
     table::{Record, Table},
-    times::format_time,
     values::{Fields, Misread, format_position},
 };
-use crate::output::print_note;
+use crate::output::{format_time, print_note};
 
 /// Maximum time by which a row may be ahead of this machine's clock, which may be behind. The node allows less.
 const AHEAD_MS_MAX: u64 = 60_000;
