@@ -15,10 +15,14 @@ use crate::{DurabilityLevel, Handle, ReadError, WriteError, reads::pool::ReadKin
 /// The gate of a node's cluster. A node looks at it only before it first admits players.
 #[derive(Clone, Copy, Debug)]
 pub struct Gate<'a> {
-    pub(crate) node: &'a Handle,
+    node: &'a Handle,
 }
 
-impl Gate<'_> {
+impl<'a> Gate<'a> {
+    pub(crate) const fn new(node: &'a Handle) -> Self {
+        Self { node }
+    }
+
     /// Whether players must wait.
     ///
     /// # Errors

@@ -62,7 +62,7 @@ pub(crate) enum Entrance {
     /// The handler takes the request itself, which avoids the extractors' allocations and a
     /// reference count shared by all threads.
     ///
-    /// Only for a route that has no profile in its path, and whose response needs no warning about stale reads.
+    /// Only for a route whose response needs no warning about stale reads or unreachable regions.
     Direct(DirectHandler),
 }
 

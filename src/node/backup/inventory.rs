@@ -89,8 +89,8 @@ impl StoreDisk<'_> {
 
 /// Free space that a purge would need now.
 fn purge_bytes(node: &Handle) -> u64 {
-    let estimate = node.read_memory(|store| Rewrite::estimate_bytes(store.tables()).ok());
-    estimate.ok().flatten().unwrap_or_default()
+    let store = node.read_memory(|store| store.tables().clone()).ok();
+    store.and_then(|store| Rewrite::estimate_bytes(&store).ok()).unwrap_or_default()
 }
 
 /// See [`BackupInventory::leftovers`].

@@ -35,7 +35,7 @@ impl PublishedDescriptor {
         self.descriptor.load()
     }
 
-    /// Publishes the descriptor as it is committed.
+    /// Publishes the descriptor as it is committed. If the cell has retired, also ends deferral and subscriptions.
     pub(crate) fn store(&self, descriptor: CellDescriptor) {
         let is_retired = descriptor.state == CellState::Retired;
         if **self.load() != descriptor {

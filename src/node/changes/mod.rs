@@ -25,11 +25,15 @@ use crate::{COVERED_TIMEOUT, Handle, ReadError, reads::pool::ReadKind};
 /// The part of a node for clients that follow changes.
 #[derive(Clone, Copy, Debug)]
 pub struct Changes<'a> {
-    pub(crate) node: &'a Handle,
-    pub(crate) subscribers: &'a Arc<Subscribers>,
+    node: &'a Handle,
+    subscribers: &'a Arc<Subscribers>,
 }
 
-impl Changes<'_> {
+impl<'a> Changes<'a> {
+    pub(crate) const fn new(node: &'a Handle, subscribers: &'a Arc<Subscribers>) -> Self {
+        Self { node, subscribers }
+    }
+
     /// The version vector of committed state; during a restart, that of the last incarnation.
     pub fn vector(&self) -> VersionVector {
         self.node.vector()

@@ -10,11 +10,15 @@ use crate::Handle;
 /// The part of a node that holds heartbeats back, and commits them later.
 #[derive(Clone, Copy, Debug)]
 pub struct DeferredHeartbeats<'a> {
-    pub(crate) node: &'a Handle,
-    pub(crate) deferrals: &'a Arc<Deferrals>,
+    pub(super) node: &'a Handle,
+    pub(super) deferrals: &'a Arc<Deferrals>,
 }
 
-impl DeferredHeartbeats<'_> {
+impl<'a> DeferredHeartbeats<'a> {
+    pub(crate) const fn new(node: &'a Handle, deferrals: &'a Arc<Deferrals>) -> Self {
+        Self { node, deferrals }
+    }
+
     /// The window for heartbeats that arrive now.
     pub(crate) fn window(self) -> Window {
         self.deferrals.window()

@@ -55,8 +55,8 @@ pub const COVERED_TIMEOUT: Duration = Duration::from_secs(2);
 /// A handle to a node. It is cheap to clone, and stays valid when the replica restarts.
 ///
 /// The handle provides what every caller needs: the node's name, time and health. Each kind of
-/// caller gets the rest from [`Self::ingest`], [`Self::profiles`], [`Self::changes`],
-/// [`Self::cell`] or [`Self::operator`].
+/// caller gets the rest from [`Self::ingest`], [`Self::deferred`], [`Self::profiles`], [`Self::changes`],
+/// [`Self::cell`], [`Self::gate`] or [`Self::operator`].
 ///
 /// While the replica restarts, whatever needs the driver or the store returns an error.
 #[derive(Clone)]

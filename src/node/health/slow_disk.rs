@@ -7,7 +7,7 @@
 //! [`RECOVERY_TIME`]. And the node keeps syncing by itself, because its load balancer has taken its
 //! writes away.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use playmark_core::{
@@ -17,7 +17,7 @@ use playmark_core::{
 };
 use tokio::time::sleep;
 
-use super::{STALL_TIMEOUT, Stall, StallCause};
+use super::{Health, STALL_TIMEOUT, Stall, StallCause};
 use crate::{Handle, WriteError};
 
 /// Time for which a slow disk must be fast again. With a longer one, a single hiccup would page.
@@ -82,17 +82,17 @@ impl SyncTimer {
     }
 
     /// Whether the disk was slow, and no sync is running that would show its recovery.
-    pub(crate) fn needs_probe(&self) -> bool {
+    fn needs_probe(&self) -> bool {
         let history = self.0.lock();
         history.slow_since.is_some() && history.running_since.is_none()
     }
 }
 
 /// Syncs a slow disk until it has recovered. Runs until it is dropped.
-pub(crate) async fn probe_slow_disk(node: Handle, needs_probe: impl Fn() -> bool) {
+pub(crate) async fn probe_slow_disk(node: Handle, health: Arc<Health>) {
     loop {
         sleep(PROBE_INTERVAL).await;
-        if needs_probe() {
+        if health.sync_timer.needs_probe() {
             // Only the duration of the sync counts, and the driver records that.
             let _ = probe(&node).await;
         }

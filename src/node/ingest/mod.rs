@@ -35,12 +35,12 @@ use crate::{Handle, ReadError, Reservation, WriteError, health::arrivals::Arriva
 /// The part of a node that stores what players and services send.
 #[derive(Clone, Copy, Debug)]
 pub struct Ingest<'a> {
-    pub(crate) node: &'a Handle,
-    pub(crate) large_profiles: &'a Arc<LargeProfiles>,
-    pub(crate) arrivals: &'a Arrivals,
-    pub(crate) policy: &'a Policy,
-    pub(crate) quota: Quota,
-    pub(crate) meter: Option<&'a Arc<dyn WorkMeter>>,
+    node: &'a Handle,
+    large_profiles: &'a Arc<LargeProfiles>,
+    arrivals: &'a Arrivals,
+    policy: &'a Policy,
+    quota: Quota,
+    meter: Option<&'a Arc<dyn WorkMeter>>,
 }
 
 /// Why something was not stored.
@@ -58,6 +58,16 @@ pub enum IngestError {
 }
 
 impl<'a> Ingest<'a> {
+    pub(crate) const fn new(
+        node: &'a Handle,
+        large_profiles: &'a Arc<LargeProfiles>,
+        arrivals: &'a Arrivals,
+        policy: &'a Policy,
+        quota: Quota,
+    ) -> Self {
+        Self { node, large_profiles, arrivals, policy, quota, meter: None }
+    }
+
     /// Charges the reads and the growth that each write causes to `meter`.
     #[must_use]
     pub const fn with_meter(self, meter: &'a Arc<dyn WorkMeter>) -> Self {

@@ -73,7 +73,7 @@ impl Node {
 
         let tasks = Tasks {
             health: Arc::clone(&instruments.health),
-            scrub_waits_at: published.scrub_waits_at.subscribe(),
+            scrub_waits_at: published.scrub_waits_at.clone(),
             arrivals: Arc::clone(&parts.arrivals),
             outages: Arc::clone(&parts.outages),
             purges: Arc::clone(&parts.purges),

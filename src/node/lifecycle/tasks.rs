@@ -23,7 +23,7 @@ use crate::{
 /// What the tasks need besides a handle. Each gets only its own field.
 pub(super) struct Tasks {
     pub(super) health: Arc<Health>,
-    pub(super) scrub_waits_at: watch::Receiver<Option<ScrubPosition>>,
+    pub(super) scrub_waits_at: watch::Sender<Option<ScrubPosition>>,
     pub(super) arrivals: Arc<Arrivals>,
     pub(super) outages: Arc<RegionOutages>,
     pub(super) purges: Arc<PurgeSchedule>,
@@ -44,9 +44,8 @@ impl Tasks {
         if let Some(log) = node.backup_source().erasure_log.clone() {
             tasks.spawn(keep_running(node.clone(), move |node| log_erasures(node, Arc::clone(&log))));
         }
-        let needs_probe = move || health.sync_timer.needs_probe();
-        tasks.spawn(keep_running(node.clone(), move |node| probe_slow_disk(node, needs_probe.clone())));
-        tasks.spawn(keep_running(node.clone(), move |node| load_for_scrub(node, scrub_waits_at.clone())));
+        tasks.spawn(keep_running(node.clone(), move |node| probe_slow_disk(node, Arc::clone(&health))));
+        tasks.spawn(keep_running(node.clone(), move |node| load_for_scrub(node, scrub_waits_at.subscribe())));
         tasks.spawn(keep_running(node.clone(), run_sweeps));
         tasks.spawn(keep_running(node.clone(), run_backpressure));
         tasks.spawn(keep_running(node.clone(), move |node| run_purges(node, Arc::clone(&purges))));

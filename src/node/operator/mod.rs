@@ -20,15 +20,26 @@ use crate::{
 /// The part of a node for its operators: the status, purges and members.
 #[derive(Clone, Copy, Debug)]
 pub struct Operator<'a> {
-    pub(crate) node: &'a Handle,
-    pub(crate) health: &'a Health,
-    pub(crate) purges: &'a PurgeSchedule,
-    pub(crate) damage: &'a DamageNotice,
-    pub(crate) members_file: &'a MembersFile,
-    pub(crate) outages: &'a RegionOutages,
+    node: &'a Handle,
+    health: &'a Health,
+    purges: &'a PurgeSchedule,
+    damage: &'a DamageNotice,
+    members_file: &'a MembersFile,
+    outages: &'a RegionOutages,
 }
 
-impl Operator<'_> {
+impl<'a> Operator<'a> {
+    pub(crate) const fn new(
+        node: &'a Handle,
+        health: &'a Health,
+        purges: &'a PurgeSchedule,
+        damage: &'a DamageNotice,
+        members_file: &'a MembersFile,
+        outages: &'a RegionOutages,
+    ) -> Self {
+        Self { node, health, purges, damage, members_file, outages }
+    }
+
     /// Commits registers as they are, and waits until they have this durability. No rule checks them.
     ///
     /// # Errors

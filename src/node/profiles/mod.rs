@@ -31,11 +31,15 @@ const READ_TIMEOUT: Duration = Duration::from_millis(500);
 /// The part of a node that reads viewers' data.
 #[derive(Clone, Copy, Debug)]
 pub struct ProfileReader<'a> {
-    pub(crate) node: &'a Handle,
-    pub(crate) large_reads: &'a LargeReads,
+    node: &'a Handle,
+    large_reads: &'a LargeReads,
 }
 
-impl ProfileReader<'_> {
+impl<'a> ProfileReader<'a> {
+    pub(crate) const fn new(node: &'a Handle, large_reads: &'a LargeReads) -> Self {
+        Self { node, large_reads }
+    }
+
     /// Commits the deferred heartbeats of a profile, so that a read sees them. Returns whether it has succeeded.
     ///
     /// The timeout is short, because reads must also work if the driver is overloaded.

@@ -8,7 +8,8 @@
 //! # Invariant
 //!
 //! **No function lends a blocking reader to its caller's thread.** [`Handle::read`](crate::Handle::read) for requests
-//! and [`Handle::job_store`](crate::Handle::job_store) for jobs run closures on a thread of their choice.
+//! and [`Handle::run_blocking`](crate::Handle::run_blocking) for jobs take closures, and decide where they run. So does
+//! the [store of a long job](crate::Handle::job_store).
 //!
 //! Rejected alternatives:
 //!

@@ -1,4 +1,4 @@
-//! Divides the writes of a request into commits of a bounded size.
+//! Divides the writes of a request into commits, so that a long request delays no heartbeat.
 
 use std::slice;
 
@@ -9,7 +9,7 @@ use super::inbox::COMMIT_WRITES_MAX;
 /// The writes of one request, in their order.
 #[derive(Debug)]
 pub(crate) enum Commits {
-    /// A short request, which shares the driver's next turn with all others.
+    /// A short request, or a promotion that must not be divided. It shares the driver's next turn with all others.
     One(Vec<Write>),
     /// A long request, which takes turns with the other long ones.
     Several(Vec<Vec<Write>>),

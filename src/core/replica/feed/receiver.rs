@@ -133,8 +133,8 @@ impl FeedReceiver {
 ///
 /// A span can take several deltas, and the vector advances only with the last. Two versions of the delta's origin
 /// therefore decide what is logged. Up to `covered`, the index was complete before this delta. Up to `span_end`, it
-/// will be complete after it. A register above both, or of another origin, has no entry in this span, so
-/// `merge_item` logs one for it.
+/// will be complete after it. No other register is sure to get an entry from this span, so `merge_item` logs one
+/// under the register's own dot.
 pub(in crate::replica) fn merge_delta(
     core: &mut Core,
     bootstrap: &mut Bootstrap,
