@@ -90,7 +90,7 @@ struct SyncResult {
     summary = "Sync a device that was offline",
     description = "Uploads a device's activity and returns the changes it missed. Only `profile` is \
         required. Items succeed or fail individually, and the request is safe to retry on any node. \
-        `commands` also requires the `write` scope, and `cursor` requires `read` or `events`.",
+        `commands` also requires the `write` or `mark` scope, and `cursor` requires `read` or `events`.",
     params(DurabilityQuery),
     request_body = requests::Sync,
     responses((status = 200, description = "Results for each part, in request order.",
