@@ -48,7 +48,7 @@ pub(crate) async fn measure(store: &FilledStore, Options { jobs, setup }: &Optio
     let backups = authority.dir().join("backups");
     let serve = authority.prepare_member("eu-1", "eu", "demo").await.with_setting("backup.dir", backups);
     copy_cold_store(&store.directory, &serve.store())?;
-    let mut small = SmallNode::start("jobs", serve, setup.memory_mb).await?;
+    let mut small = SmallNode::start("jobs", serve.with_init(None), setup.memory_mb).await?;
     small.wait_until_ready().await?;
     let meter = Arc::new(Meter::default());
     if jobs.contains(&Job::Crash) {

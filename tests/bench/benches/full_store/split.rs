@@ -48,7 +48,7 @@ pub(crate) async fn measure(store: &FilledStore) -> Result<()> {
         if nodes.is_empty() {
             copy_cold_store(&store.directory, &serve.store())?;
         }
-        let mut small = SmallNode::start_at(name, serve, MEMORY_MB, address).await?;
+        let mut small = SmallNode::start_at(name, serve.with_init(None), MEMORY_MB, address).await?;
         small.wait_until_ready().await?;
         nodes.push(small);
     }
