@@ -25,8 +25,8 @@ use crate::{
 /// The name and the shards of each cell. The first is the old one.
 const CELLS: [(&str, &str); 3] = [("demo", "0-4095"), ("a", "0-2047"), ("b", "2048-4095")];
 
-/// Three nodes, the command and the viewers share the cores of one machine.
-const VIEWERS: u32 = 1_000;
+/// So few that the copy need not rest for them.
+const VIEWERS: u32 = 100;
 
 /// Distance between the idle profiles that are compared. A prime, so that they have all sizes.
 const SAMPLE_STEP: usize = 23;
