@@ -1,4 +1,4 @@
-//! What a heartbeat costs if viewers play in real time. Capacity planning is computed from this.
+//! What a heartbeat costs if viewers play in real time.
 //!
 //! `tests/bench/run viewers`: each viewer sends what the SDK sends, with a browser's headers, to a random node of
 //! the viewer's region. Four in five play an episode. About once in two minutes, each pauses, seeks or changes
