@@ -4,7 +4,7 @@
 //! neighbours. All figures are estimates, not measurements. Those of shows are tuned to three shares
 //! in real viewing histories, and every run prints what it has reached: 79 % of the sessions are episodes,
 //! 43 % of the breaks in a show lie between two episodes, and one episode in seven is left before 95 %.
-//! Those histories are Netflix exports of 34 profiles from public repositories. They are personal data, so
+//! The viewing histories are Netflix exports of 34 profiles from public repositories. They are personal data, so
 //! this repository neither links nor ships them.
 
 use std::ops::RangeInclusive;

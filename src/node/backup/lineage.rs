@@ -79,7 +79,7 @@ impl MissingLog {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use playmark_core::membership::ClusterId;
 
     use super::*;
@@ -118,7 +118,7 @@ mod tests {
         assert_eq!(lineage.complete_up_to("old"), Ok(WallTime::from_ms(20)));
     }
 
-    fn watermark(cluster: &str, complete_ms: u64, successors: &[&str]) -> Watermark {
+    pub(in crate::backup) fn watermark(cluster: &str, complete_ms: u64, successors: &[&str]) -> Watermark {
         Watermark {
             cluster: cluster.to_owned(),
             cluster_id: ClusterId::default(),

@@ -222,6 +222,7 @@ fn read_watermarks(log: &Path) -> io::Result<Vec<Watermark>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backup::lineage::tests::watermark;
 
     #[test]
     fn log_belongs_to_the_cluster_that_its_last_watermark_names() {
@@ -270,16 +271,6 @@ mod tests {
             let found = LogSelection::find(&logs, &Rollbacks::from_iter([id(1), id(8), rolled_back]), backup)
                 .unwrap();
             assert_eq!(Vec::from_iter(found.selected.iter().map(|log| &log.path)), [&logs[2].path]);
-        }
-    }
-
-    fn watermark(cluster: &str, complete_ms: u64, successors: &[&str]) -> Watermark {
-        Watermark {
-            cluster: cluster.to_owned(),
-            cluster_id: ClusterId::default(),
-            complete_ms: WallTime::from_ms(complete_ms),
-            predecessors: Vec::new(),
-            successors: successors.iter().map(ToString::to_string).collect(),
         }
     }
 }
