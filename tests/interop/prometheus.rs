@@ -3,8 +3,9 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
-    path::Path,
+    path::{Path, PathBuf},
     process::Stdio,
+    thread,
     time::Duration,
 };
 
@@ -24,46 +25,63 @@ const CELLS_DASHBOARD: &str = include_str!("../../cluster/deploy/monitoring/dash
 /// A Prometheus that scrapes these nodes and evaluates the alerts.
 struct Prometheus {
     _process: Child,
+    log: PathBuf,
     url: String,
     client: Client,
 }
 
 impl Prometheus {
-    fn start(home: &Path, nodes: &[String]) -> Self {
+    async fn start(home: &Path, nodes: &[String]) -> Self {
         let configuration = format!(
             "global: {{ scrape_interval: 2s, scrape_timeout: 2s, evaluation_interval: 1s }}\n\
              rule_files: [alerts.yaml]\n\
              scrape_configs:\n  - job_name: playmark\n    static_configs: [{{ targets: {nodes:?} }}]\n"
         );
-        Self::start_with(home, &configuration, &ALERTS.replace("interval: 15s", "interval: 1s"))
+        Self::start_with(home, &configuration, &ALERTS.replace("interval: 15s", "interval: 1s")).await
     }
 
-    fn start_with(home: &Path, configuration: &str, alerts: &str) -> Self {
-        // Prometheus does not report which free port it has chosen.
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        drop(listener);
+    /// Starts it, and waits until it answers queries.
+    async fn start_with(home: &Path, configuration: &str, alerts: &str) -> Self {
         fs::write(home.join("prometheus.yml"), configuration).unwrap();
         fs::write(home.join("alerts.yaml"), alerts).unwrap();
-        let log = fs::File::create(home.join("log")).unwrap();
+        let log = home.join("log");
         let mut command = Command::new("prometheus");
-        command.arg(format!("--web.listen-address={address}")).args(["--config.file=prometheus.yml"]);
-        command.current_dir(home).stdout(Stdio::null()).stderr(log).kill_on_drop(true);
-        let process = command.spawn().expect("Prometheus is installed");
-        Self { _process: process, url: format!("http://{address}/api/v1"), client: direct_client() }
+        // Debian's default for the data is one folder for the whole machine.
+        command.args(["--config.file=prometheus.yml", "--storage.tsdb.path=data"]);
+        command.args(["--web.listen-address=127.0.0.1:0", "--log.format=json"]).current_dir(home);
+        command.stdout(Stdio::null()).stderr(fs::File::create(&log).unwrap()).kill_on_drop(true);
+        let mut process = command.spawn().expect("Prometheus is installed");
+        let address = wait_for(async || {
+            let text = fs::read_to_string(&log).unwrap();
+            assert!(process.try_wait().unwrap().is_none(), "Prometheus ended: {text}");
+            let mut entries = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+            let listening = entries.find(|entry| entry["msg"] == "Listening on")?;
+            text.contains("Server is ready").then(|| listening["address"].as_str().unwrap().to_owned())
+        })
+        .await;
+        assert!(home.join("data/wal").exists(), "each Prometheus has its own data");
+        Self { _process: process, log, url: format!("http://{address}/api/v1"), client: direct_client() }
     }
 
-    async fn get(&self, path: &str) -> Option<Value> {
-        let response = with_timeout(self.client.get(format!("{}{path}", self.url)).send()).await.ok()?;
-        response.json().await.ok()
+    async fn get(&self, path: &str) -> Value {
+        let response = with_timeout(self.client.get(format!("{}{path}", self.url)).send()).await;
+        response.expect("Prometheus answers").json().await.unwrap()
     }
 
     /// Whether a query returns data.
     async fn has_data(&self, query: &str) -> bool {
         let encoded = percent_encode(query);
-        let Some(answer) = self.get(&format!("/query?query={encoded}")).await else { return false };
+        let answer = self.get(&format!("/query?query={encoded}")).await;
         assert_eq!(answer["status"], "success", "{query}: {answer}");
         answer["data"]["result"].as_array().is_some_and(|result| !result.is_empty())
+    }
+}
+
+impl Drop for Prometheus {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            eprintln!("Prometheus said:\n{}", fs::read_to_string(&self.log).unwrap_or_default());
+        }
     }
 }
 
@@ -112,7 +130,7 @@ async fn all_queries_of_the_dashboard_and_the_alerts_return_data() {
     let service = Service::start("a=0-2047 b=2048-4095").await;
     let [a, b] = ["a", "b"].map(|name| service.cell(name));
     let nodes = [&cluster.eu, &cluster.us, &cluster.ap, &sa, a, b].map(|node| node.admin_address.to_string());
-    let prometheus = Prometheus::start(home.path(), &nodes);
+    let prometheus = Prometheus::start(home.path(), &nodes).await;
     let mut missing = queries();
     assert!(missing.len() > 30, "{missing:?}");
     let mut position_ms = 0;
@@ -133,7 +151,7 @@ async fn all_queries_of_the_dashboard_and_the_alerts_return_data() {
         missing.is_empty().then_some(())
     })
     .await;
-    let response = prometheus.get("/rules").await.unwrap();
+    let response = prometheus.get("/rules").await;
     let groups = response["data"]["groups"].as_array().unwrap();
     let rules: Vec<_> = groups.iter().flat_map(|group| group["rules"].as_array().unwrap()).collect();
     assert!(rules.len() > 10 && rules.iter().all(|rule| rule["health"] != "err"), "{rules:?}");
@@ -203,11 +221,11 @@ async fn documented_job_and_rules_set_their_own_intervals() {
     // Without its targets, which are other machines.
     configuration.truncate(configuration.find("    static_configs:").unwrap());
     fs::write(home.path().join("playmark.key"), "").unwrap();
-    let prometheus = Prometheus::start_with(home.path(), &configuration, ALERTS);
-    let rules = wait_for(async || prometheus.get("/rules").await).await;
+    let prometheus = Prometheus::start_with(home.path(), &configuration, ALERTS).await;
+    let rules = prometheus.get("/rules").await;
     let groups = rules["data"]["groups"].as_array().unwrap();
     assert!(!groups.is_empty() && groups.iter().all(|group| group["interval"] == 15), "{rules}");
-    let loaded = prometheus.get("/status/config").await.unwrap();
+    let loaded = prometheus.get("/status/config").await;
     let (_, job) = loaded["data"]["yaml"].as_str().unwrap().split_once("job_name: playmark").unwrap();
     assert!(job.contains("scrape_interval: 15s"), "{job}");
 }
