@@ -4,12 +4,12 @@
 
 use std::{cell::Cell, collections::BTreeMap, fs, path::Path, time::Duration};
 
-use harness::{Certificate, HttpClient, KeyFile, Node, ServeCommand, playmark_in, wait_until};
+use harness::{Certificate, Haproxy, HttpClient, KeyFile, Node, ServeCommand, playmark_in, wait_until};
 use serde_json::json;
 use tempfile::TempDir;
-use tokio::{process::Child, time::sleep};
+use tokio::time::sleep;
 
-use crate::proxies::load_balancer::{free_address, run_haproxy};
+use crate::proxies::load_balancer::run_haproxy;
 
 const DESCRIPTION: &str = "
 cluster = 'tv'
@@ -105,13 +105,12 @@ fn serve(folder: &Path) -> ServeCommand {
 }
 
 /// The HAProxy of a generated folder, without what needs root: its user, port 443 and the key in /etc.
-async fn start_haproxy(folder: &Path) -> (Child, HttpClient) {
+async fn start_haproxy(folder: &Path) -> (Haproxy, HttpClient) {
     let generated = fs::read_to_string(folder.join("haproxy/haproxy.cfg")).unwrap();
     let bind = generated.lines().find(|line| line.starts_with("    bind ")).unwrap();
-    let address = free_address();
-    let configuration = generated.replace(bind, &format!("    bind {address}"));
+    let configuration = generated.replace(bind, &format!("    bind {}", Haproxy::BIND));
     let configuration = configuration.replace("user haproxy", "").replace("group haproxy", "");
-    run_haproxy(folder, &configuration, address).await
+    run_haproxy(folder, &configuration).await
 }
 
 /// Lets viewers of both cells pause and read, with and without a routing hint. They never retry.

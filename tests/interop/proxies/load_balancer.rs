@@ -3,10 +3,8 @@
 use std::{
     fmt::Write,
     fs,
-    net::SocketAddr,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
-    process::Stdio,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -15,8 +13,8 @@ use std::{
 };
 
 use harness::{
-    Authority, HttpClient, Node, ServeCommand, anonymous_heartbeat, expect_full_batch_stored, full_batch,
-    playmark, session_heartbeat, wait_for, wait_until, with_timeout,
+    Authority, Haproxy, HttpClient, Node, ServeCommand, anonymous_heartbeat, expect_full_batch_stored,
+    full_batch, playmark, session_heartbeat, wait_for, wait_until, with_timeout,
 };
 use serde_json::{Value, json};
 use tokio::{
@@ -145,41 +143,30 @@ async fn play(
     (content, u64::from(seq) * 1_000, errors)
 }
 
-/// An address for a proxy, which cannot report which free port it has chosen.
-pub(super) fn free_address() -> SocketAddr {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    listener.local_addr().unwrap()
-}
-
 /// A proxy for these nodes, configured by `playmark generate haproxy`, and a client for it.
-async fn start_haproxy(home: &Path, nodes: &[&str]) -> (Child, HttpClient) {
+async fn start_haproxy(home: &Path, nodes: &[&str]) -> (Haproxy, HttpClient) {
     start_haproxy_with(home, nodes.iter().map(|node| format!("--node={node}")).collect()).await
 }
 
 /// The same with any flags of `playmark generate haproxy`.
-pub(crate) async fn start_haproxy_with(home: &Path, flags: Vec<String>) -> (Child, HttpClient) {
-    let address = free_address();
-    let mut args = Vec::from(["generate", "haproxy", "--keep-user"].map(str::to_owned));
-    args.push(format!("--bind={address}"));
+pub(crate) async fn start_haproxy_with(home: &Path, flags: Vec<String>) -> (Haproxy, HttpClient) {
+    let mut args =
+        Vec::from(["generate", "haproxy", "--keep-user", "--bind", Haproxy::BIND].map(str::to_owned));
     args.extend(flags);
-    run_haproxy(home, &playmark(args).await.expect_success(), address).await
+    run_haproxy(home, &playmark(args).await.expect_success()).await
 }
 
-/// Runs HAProxy with a configuration that binds `address`.
-pub(super) async fn run_haproxy(
-    home: &Path,
-    configuration: &str,
-    address: SocketAddr,
-) -> (Child, HttpClient) {
-    let file = home.join("haproxy.cfg");
-    fs::write(&file, configuration).unwrap();
-    let mut command = Command::new("haproxy");
-    let log = fs::File::create(home.join("haproxy.log")).unwrap();
-    command.arg("-db").arg("-f").arg(file).stdout(Stdio::null()).stderr(log).kill_on_drop(true);
-    let process = command.spawn().expect("HAProxy is installed");
-    let client = HttpClient::new(address);
-    wait_for(async || client.try_get("/healthz").await.filter(|response| response.status() == 200)).await;
-    (process, client)
+/// Runs HAProxy with a configuration that binds [`Haproxy::BIND`].
+pub(super) async fn run_haproxy(home: &Path, configuration: &str) -> (Haproxy, HttpClient) {
+    let haproxy = Haproxy::run(home, configuration).unwrap();
+    let client = HttpClient::new(haproxy.address);
+    wait_until_serving(&client).await;
+    (haproxy, client)
+}
+
+async fn wait_until_serving(proxy: &HttpClient) {
+    wait_until(async || proxy.try_get("/healthz").await.is_some_and(|response| response.status() == 200))
+        .await;
 }
 
 /// Starts nginx with the lines of the documentation, but with enough patience for a busy machine.
@@ -193,7 +180,8 @@ fn nginx_recipe() -> String {
 }
 
 async fn run_nginx(home: &Path, recipe: &str, nodes: [&str; 3]) -> (Child, HttpClient) {
-    let address = free_address();
+    // nginx cannot report which free port it has chosen.
+    let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
     let mut recipe = recipe.replace("listen 80;", &format!("listen {address};"));
     for (index, node) in nodes.into_iter().enumerate() {
         recipe = recipe.replace(&format!("10.0.0.{}:7080", index + 1), node);
@@ -209,7 +197,7 @@ async fn run_nginx(home: &Path, recipe: &str, nodes: [&str; 3]) -> (Child, HttpC
     command.arg("-p").arg(home).args(["-c", "nginx.conf", "-e", "nginx.log"]).kill_on_drop(true);
     let process = command.spawn().expect("nginx is installed");
     let client = HttpClient::new(address);
-    wait_for(async || client.try_get("/healthz").await.filter(|response| response.status() == 200)).await;
+    wait_until_serving(&client).await;
     (process, client)
 }
 
@@ -393,14 +381,13 @@ async fn dead_machine_delays_players_only_briefly_behind_nginx() {
 #[tokio::test]
 async fn generated_haproxy_never_serves_as_root() {
     let (home, node) = Node::start_with_config("http.unauthenticated = true").await;
-    let address = free_address();
-    let flags = [format!("--bind={address}"), format!("--node={}", node.address)];
-    let configuration = playmark(["generate", "haproxy", &flags[0], &flags[1]]).await.expect_success();
+    let generate = ["generate", "haproxy", "--bind", Haproxy::BIND, "--node", &node.address.to_string()];
+    let configuration = playmark(generate).await.expect_success();
     assert!(configuration.contains("    user haproxy\n    group haproxy\n"), "{configuration}");
     // Only root can start that configuration.
     if fs::metadata(home.path()).unwrap().uid() == 0 {
-        let (haproxy, _) = run_haproxy(home.path(), &configuration, address).await;
-        let status = fs::read_to_string(format!("/proc/{}/status", haproxy.id().unwrap())).unwrap();
+        let (haproxy, _) = run_haproxy(home.path(), &configuration).await;
+        let status = fs::read_to_string(format!("/proc/{}/status", haproxy.pid())).unwrap();
         for line in
             status.lines().filter(|line| ["Uid:", "Gid:", "Groups:"].iter().any(|it| line.starts_with(it)))
         {

@@ -14,12 +14,12 @@ use std::{
 };
 
 use harness::{
-    Authority, HttpClient, Issuer, JwksServer, NO_URL, ada_claims, anonymous_heartbeat, cell_entry, playmark,
-    resume_point_path, session_heartbeat, wait_until,
+    Authority, Haproxy, HttpClient, Issuer, JwksServer, NO_URL, ada_claims, anonymous_heartbeat, cell_entry,
+    playmark, resume_point_path, session_heartbeat, wait_until,
 };
 use reqwest::{Response, StatusCode};
 use serde_json::{Value, json};
-use tokio::{process::Child, sync::watch, task::JoinSet, time::sleep};
+use tokio::{sync::watch, task::JoinSet, time::sleep};
 
 use crate::{
     incidents::expect_verdicts,
@@ -45,7 +45,7 @@ struct Tutorial {
     ap: Member,
     /// Ada's app, which uses the load balancer.
     proxy: HttpClient,
-    _haproxy: Child,
+    haproxy: Haproxy,
     issuer: Issuer,
     published: JwksServer,
     authority: Authority,
@@ -82,7 +82,7 @@ impl Tutorial {
         ];
         let (haproxy, proxy) = start_haproxy_with(authority.dir(), flags).await;
         let proxy = proxy.with_bearer(&issuer.sign("EdDSA", "one", &claims()));
-        Self { eu, us, ap, proxy, _haproxy: haproxy, issuer, published, authority }
+        Self { eu, us, ap, proxy, haproxy, issuer, published, authority }
     }
 
     fn members(&self) -> [&Member; 3] {
@@ -332,9 +332,8 @@ async fn wait_until_no_node_is_ready(tutorial: &Tutorial, words: &str) {
     for member in tutorial.members() {
         wait_until_failing(member, "/readyz", words).await;
     }
-    let log = tutorial.authority.dir().join("haproxy.log");
     let message = "backend 'playmark' has no server available";
-    wait_until(async || fs::read_to_string(&log).unwrap().contains(message)).await;
+    wait_until(async || tutorial.haproxy.log().unwrap().contains(message)).await;
 }
 
 #[tokio::test]
@@ -355,13 +354,20 @@ async fn nodes_whose_disks_all_hang_still_read_and_accept_playing_titles() {
     let token = tutorial.issuer.sign("EdDSA", "one", &claims());
     let mut faults = Vec::new();
     for member in tutorial.members() {
-        let node = member.node.with_bearer(&token);
-        // The first write of a node needs a sync.
-        node.store_heartbeat(&anonymous_heartbeat("film", 300_000, "paused")).await;
         faults.push(FaultInjection::start(&member.node, "fsync,fdatasync", HANG).await);
-        // A title of its own, because one that a peer has sent would cause no write, and so no sync. It may or may not
-        // be acknowledged before the disk hangs.
-        node.post_heartbeat(&anonymous_heartbeat(&member.address, 300_000, "playing")).await;
+    }
+    // Only a write starts a sync, and a single heartbeat may be rejected. Each node gets its own title, because one
+    // that a peer has sent causes no write.
+    for Member { node, address, .. } in tutorial.members() {
+        let node = node.with_bearer(&token);
+        let mut position_ms = 300_000;
+        wait_until(async || {
+            position_ms += 100;
+            node.post_heartbeat(&anonymous_heartbeat(address, position_ms, "playing")).await;
+            sleep(VIEWER_PAUSE).await;
+            node.get("/readyz").await.status() == 503
+        })
+        .await;
     }
     wait_until_no_node_is_ready(&tutorial, "because its disk is slow").await;
     tutorial.proxy.store_position("film", 600_000).await;
@@ -446,7 +452,7 @@ async fn rejected_requests_of_a_client_make_no_node_unready() {
     for member in tutorial.members() {
         assert_eq!(member.node.get("/readyz").await.status(), StatusCode::OK);
     }
-    let log = fs::read_to_string(tutorial.authority.dir().join("haproxy.log")).unwrap();
+    let log = tutorial.haproxy.log().unwrap();
     let mut removals =
         log.lines().filter(|line| line.contains("Server playmark/") && line.contains("is DOWN"));
     // On a busy machine, a check can time out.
