@@ -36,6 +36,7 @@ mod replay;
 mod restore;
 mod retention;
 mod rollbacks;
+mod room;
 mod schedule;
 mod source;
 mod upload;

@@ -14,8 +14,9 @@ use tokio::{
 use super::{
     create::Backup,
     erasure_log::Watermarking,
-    inventory::BackupInventory,
-    retention::BackupOptions,
+    inventory::{BackupInventory, list_leftovers},
+    retention::{BackupOptions, NodeBackups},
+    room::make_room,
     upload::{UploadStatus, Uploads},
 };
 use crate::{Handle, ReadError, Readiness, jobs::pacer::Job};
@@ -145,7 +146,7 @@ impl Backups {
             // Before the list, so that it has every backup that has ended.
             let may_start = self.may_start();
             let mut pause = SCHEDULE_INTERVAL;
-            if let Ok(Err(error)) = spawn_blocking(move || backups.take_inventory(was_serving)).await {
+            if let Ok(Err(error)) = spawn_blocking(move || backups.review_backups(was_serving)).await {
                 // Without the list, every round would add a backup, and none could remove an old one.
                 tracing::error!(%error, "cannot list backups: check that backup.dir is readable");
                 pause = RETRY_INTERVAL;
@@ -169,12 +170,22 @@ impl Backups {
         })
     }
 
-    /// Refreshes the inventory, and passes its backups to the upload.
-    fn take_inventory(&self, is_serving: bool) -> io::Result<()> {
-        let (inventory, backups) = BackupInventory::take(&self.node, &self.options, is_serving)?;
-        *self.inventory.lock() = inventory;
+    /// Removes expendable backups, refreshes the inventory, and passes the other backups to the upload.
+    fn review_backups(&self, is_serving: bool) -> io::Result<()> {
+        let Self { node, options, .. } = self;
+        let name = node.name();
+        let mut backups = NodeBackups::list(&options.dir, name.name(), name.cluster(), node.cluster_id())?;
+        // A node that does not serve may need its backups, however old.
+        let lacks_room = is_serving && !make_room(&mut backups, node, options)?;
+        let NodeBackups { mut own, foreign, .. } = backups;
+        // A backup from a clock that was ahead would stop the schedule until its time has come.
+        let now_ms = node.now().wall.as_ms();
+        own.retain(|&made_at_ms, _| made_at_ms <= now_ms);
+        let made_at_ms = own.keys().next_back().copied();
+        let leftovers = list_leftovers(&node.backup_source().store, options);
+        *self.inventory.lock() = BackupInventory { made_at_ms, foreign, leftovers, lacks_room };
         if let Some(uploads) = &self.uploads {
-            uploads.set_backups(backups);
+            uploads.set_backups(Vec::from_iter(own));
         }
         Ok(())
     }
