@@ -40,7 +40,7 @@ COUNTS_FROM_MS       =                     countsFromMs     =                   
 GLANCE_MS            =                     glanceMs         =                     =           GLANCE_MS_MAX
 COMPLETED_SHARE      =                     completedPercent =                     -           COMPLETED_PERCENT
 CREDITS_MAX_MS       =                     creditsMs        =                     -           CREDITS_MS_MAX
-ENDED_REST_MS        =                     endedRestMs      -                     -           ENDED_REST_MS_MAX
+ENDED_REST_MS        =                     endedRestMs      =                     -           ENDED_REST_MS_MAX
 IDLE_MS              =                     idleMs           ENGAGED_MS            =           -
 NUDGE_MS             =                     nudgeMs          =                     =           -
 DATE_MIN_MS          =                     dateMs           LENGTH_MAX_S          -           -

@@ -117,6 +117,22 @@ const scenarios = {
     await page.expect({ watched: true, duration_ms: 120_000 });
   },
 
+  async shortTitleThatEndsSecondsEarlyIsCompletedAlsoOffline(page) {
+    // 91 s are less than 95 % of this length.
+    Object.defineProperty(page.video, "duration", { value: 96, configurable: true });
+    await page.open(silence(91), { live: false });
+    await page.seek(60);
+    await page.playUntilSample(({ duration_ms }) => duration_ms === 96_000);
+    page.network = "offline";
+    delete page.video.duration;
+    await page.seek(90);
+    await page.waitForSample(({ event }) => event === "ended");
+    const point = await page.playmark.position(page.content);
+    check(point.local && point.completed && point.resume_position_ms === 0, point);
+    page.network = "online";
+    await page.expect({ completed: true, resume_position_ms: 0, position_ms: 91_000, duration_ms: 96_000 });
+  },
+
   async advertisementAndLiveWindowKeepNoEarlierLength(page) {
     Object.defineProperty(page.video, "duration", { value: 5_400, configurable: true });
     await page.open(FILM, { live: false, isTitle: true });

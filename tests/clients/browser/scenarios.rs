@@ -23,6 +23,7 @@ async fn titles_end_and_shows_go_on() {
         "playerThatRewindsLeavesTheEpisodeCompleted",
         "clipIsCompletedIfThePageSaysThatItIsTheTitle",
         "streamThatBreaksOffKeepsItsLength",
+        "shortTitleThatEndsSecondsEarlyIsCompletedAlsoOffline",
         "advertisementAndLiveWindowKeepNoEarlierLength",
         "markHoldsAlthoughTheSessionEndsAfterIt",
         "stateOutlastsASessionThatSendsNone",

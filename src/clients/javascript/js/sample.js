@@ -26,6 +26,8 @@ export const COUNTS_FROM_MS = 90_000;
 const GLANCE_MS = 600_000;
 /** A title with more than this time left is not completed. */
 const CREDITS_MAX_MS = 600_000;
+/** With this much time left, `ended` is the end of any title, however short. */
+const ENDED_REST_MS = 5_000;
 /** With less time left, even an uncertain end starts over. */
 const LAST_SCENE_MIN_MS = 60_000;
 /** A title with which the viewer has done nothing. */
@@ -73,8 +75,10 @@ export function isEnd({ position_ms, duration_ms, credits_ms, live, event }) {
   if (live) return false;
   if (position_ms >= credits_ms) return true;
   if (credits_ms !== undefined && event !== "ended") return false;
-  // Without a length, both comparisons are false.
-  return position_ms >= duration_ms * COMPLETED_SHARE && duration_ms - position_ms <= CREDITS_MAX_MS;
+  // Without a length, all comparisons are false.
+  const rest_ms = duration_ms - position_ms;
+  if (event === "ended" && rest_ms <= ENDED_REST_MS) return true;
+  return position_ms >= duration_ms * COMPLETED_SHARE && rest_ms <= CREDITS_MAX_MS;
 }
 
 /** Whether an end is only a guess from the length, so that the title still resumes there. */
