@@ -83,6 +83,12 @@ def failing(_request):
     return problem(500, "internal")
 
 
+def failing_slowly(request):
+    """Two such nodes keep a request waiting for most of a second, so that the client takes a sample meanwhile."""
+    time.sleep(0.45)
+    return failing(request)
+
+
 def slow(request):
     """The fault of a node that is far away or busy."""
     time.sleep(SLOW_S)

@@ -290,7 +290,7 @@ def network_returns(stage, tv):
 def long_outage(stage, tv):
     """All nodes fail for 20 s while the film plays. The suite counts the requests."""
     continue_film(stage, tv)
-    stage.network.set_all(network.failing)
+    stage.network.set_all(network.failing_slowly)
     began = time.monotonic()
     tv.play(20)
     count = sum(each.arrived > began for each in stage.network.requests)

@@ -43,6 +43,8 @@ export class Loop {
 
   /** Schedules a run after a failure, but not before `wait_ms` has passed. */
   retry(wait_ms) {
+    // Work that was added during the failed step has scheduled a run, which would skip the backoff.
+    if (!this.#hasFailed) this.#cancel();
     this.#hasFailed = true;
     this.schedule(this.backoff.next(wait_ms));
   }

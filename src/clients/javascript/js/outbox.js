@@ -215,7 +215,7 @@ export class Outbox {
     const loop = sample.token ? this.#heartbeats : this.#commands;
     if (sample.event === "playing") {
       // The interval counts from the latest request. From this sample, it would be a second too long.
-      loop.schedule(this.#interval_ms - (sample.token ? now_ms - this.#sent_ms : 0));
+      loop.schedule(Math.max(0, this.#interval_ms - (sample.token ? now_ms - this.#sent_ms : 0)));
     } else if (sample.event === "seeked" && now_ms - this.#seeked_ms < DRAG_GAP_MS) {
       loop.reschedule(DRAG_GAP_MS);
     } else {
