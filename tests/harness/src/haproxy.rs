@@ -21,7 +21,7 @@ pub struct Haproxy {
 }
 
 impl Haproxy {
-    /// The socket that it inherits, so that no other program can take the port before it has started.
+    /// The socket that HAProxy inherits, so that no other program can take the port before it has started.
     pub const BIND: &str = "fd@3";
 
     /// Starts it with the configuration that `playmark generate` prints, and waits until it reaches the node.
@@ -48,7 +48,7 @@ impl Haproxy {
         Ok(Self { address, process, log })
     }
 
-    /// Its log so far.
+    /// What HAProxy has logged so far.
     pub fn log(&self) -> io::Result<String> {
         fs::read_to_string(&self.log)
     }
@@ -58,7 +58,7 @@ impl Haproxy {
         self.process.id().expect("nothing waits for its end")
     }
 
-    /// The lines of its log that take the node out of a backend.
+    /// The lines of its log that take a node out of a backend.
     pub fn removals(&self) -> io::Result<Vec<String>> {
         Ok(self.log()?.lines().filter(|line| line.contains(" is DOWN")).map(str::to_owned).collect())
     }

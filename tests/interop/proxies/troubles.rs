@@ -452,10 +452,9 @@ async fn rejected_requests_of_a_client_make_no_node_unready() {
     for member in tutorial.members() {
         assert_eq!(member.node.get("/readyz").await.status(), StatusCode::OK);
     }
-    let log = tutorial.haproxy.log().unwrap();
-    let mut removals =
-        log.lines().filter(|line| line.contains("Server playmark/") && line.contains("is DOWN"));
+    let mut removals = tutorial.haproxy.removals().unwrap();
+    removals.retain(|line| line.contains("Server playmark/"));
     // On a busy machine, a check can time out.
-    assert!(removals.all(|line| line.contains("timeout")), "{log}");
+    assert!(removals.iter().all(|line| line.contains("timeout")), "{removals:?}");
     viewers.expect_no_failure().await;
 }
