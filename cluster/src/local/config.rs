@@ -61,7 +61,7 @@ impl Certificates {
     }
 }
 
-/// Title cache of a node that shares the machine's memory with the others: enough for 130,000 viewers.
+/// Title cache of a node that shares the machine's memory with the others: enough for 90,000 viewers.
 const TITLE_CACHE_MB: u64 = 128;
 
 /// Name, addresses and directory of a node.

@@ -84,7 +84,7 @@ use dirty_entries::DirtyEntries;
 use shard_events::ShardEvents;
 use titles::Titles;
 
-/// Default size of the cache in bytes: enough for about 65,000 viewers.
+/// Default size of the cache in bytes: enough for about 45,000 viewers.
 pub const TITLE_CACHE_BYTES: u64 = 64 * 1024 * 1024;
 
 /// State shared by the readers and the writer. The fields are in lock order.
