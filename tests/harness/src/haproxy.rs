@@ -3,13 +3,14 @@
 use std::{
     fs::{self, File},
     io,
-    net::SocketAddr,
+    net::{SocketAddr, TcpListener},
+    os::fd::OwnedFd,
     path::{Path, PathBuf},
 };
 
-use tokio::process::Child;
+use tokio::process::{Child, Command};
 
-use crate::{HttpClient, command_with_socket, playmark, wait_until};
+use crate::{HttpClient, playmark, wait_until};
 
 /// A running HAProxy. Dropping it ends the process.
 pub struct Haproxy {
@@ -20,7 +21,7 @@ pub struct Haproxy {
 }
 
 impl Haproxy {
-    /// The socket that HAProxy inherits.
+    /// The socket that HAProxy inherits, so that no other program can take the port before it has started.
     pub const BIND: &str = "fd@3";
 
     /// Starts it with the configuration that `playmark generate` prints, and waits until it reaches the node.
@@ -36,10 +37,14 @@ impl Haproxy {
 
     /// Starts it with a configuration that binds [`Self::BIND`].
     pub fn run(home: &Path, configuration: &str) -> io::Result<Self> {
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let address = listener.local_addr()?;
         let [file, log] = ["haproxy.cfg", "haproxy.log"].map(|name| home.join(name));
         fs::write(&file, configuration)?;
-        let (mut command, address) = command_with_socket("haproxy")?;
-        let process = command.args(["-db", "-f"]).arg(file).stderr(File::create(&log)?).spawn()?;
+        let mut shell = Command::new("sh");
+        shell.args(["-c", r#"exec haproxy -db -f "$0" 3<&0 </dev/null"#]).arg(file);
+        let process =
+            shell.stdin(OwnedFd::from(listener)).stderr(File::create(&log)?).kill_on_drop(true).spawn()?;
         Ok(Self { address, process, log })
     }
 

@@ -29,7 +29,6 @@ mod full_batch;
 mod haproxy;
 mod http_client;
 mod in_process;
-mod inherited_socket;
 mod issuer;
 mod key_file;
 mod load_generator;
@@ -59,7 +58,6 @@ pub use http_client::{
     session_heartbeat, title_json, title_path,
 };
 pub use in_process::{single_node_options, start_in_process};
-pub use inherited_socket::command_with_socket;
 pub use issuer::{Issuer, JwksServer, ada_claims};
 pub use key_file::KeyFile;
 pub use load_generator::{LoadGenerator, RunningLoad};

@@ -13,14 +13,14 @@ use std::{
 };
 
 use harness::{
-    Authority, Haproxy, HttpClient, Node, ServeCommand, anonymous_heartbeat, command_with_socket,
-    expect_full_batch_stored, full_batch, playmark, session_heartbeat, wait_for, wait_until, with_timeout,
+    Authority, Haproxy, HttpClient, Node, ServeCommand, anonymous_heartbeat, expect_full_batch_stored,
+    full_batch, playmark, session_heartbeat, wait_for, wait_until, with_timeout,
 };
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
-    process::Child,
+    process::{Child, Command},
     sync::watch,
     task::JoinSet,
     time::{Instant, sleep},
@@ -180,7 +180,8 @@ fn nginx_recipe() -> String {
 }
 
 async fn run_nginx(home: &Path, recipe: &str, nodes: [&str; 3]) -> (Child, HttpClient) {
-    let (mut command, address) = command_with_socket("nginx").unwrap();
+    // nginx cannot report which free port it has chosen.
+    let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
     let mut recipe = recipe.replace("listen 80;", &format!("listen {address};"));
     for (index, node) in nodes.into_iter().enumerate() {
         recipe = recipe.replace(&format!("10.0.0.{}:7080", index + 1), node);
@@ -192,9 +193,9 @@ async fn run_nginx(home: &Path, recipe: &str, nodes: [&str; 3]) -> (Child, HttpC
         let _ = writeln!(text, "{kind}_temp_path {kind};");
     }
     fs::write(home.join("nginx.conf"), format!("{text}{recipe}}}")).unwrap();
-    command.arg("-p").arg(home).args(["-c", "nginx.conf", "-e", "nginx.log"]);
-    // The variable with which nginx hands its sockets to a new version of itself.
-    let process = command.env("NGINX", "3;").spawn().unwrap();
+    let mut command = Command::new("nginx");
+    command.arg("-p").arg(home).args(["-c", "nginx.conf", "-e", "nginx.log"]).kill_on_drop(true);
+    let process = command.spawn().expect("nginx is installed");
     let client = HttpClient::new(address);
     wait_until_serving(&client).await;
     (process, client)
